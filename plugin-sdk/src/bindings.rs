@@ -1,9 +1,9 @@
-//! The contract of `wit/plugin.wit` as Rust, generated. Nothing here is meant to be called by hand: the export
-//! macros of [`crate::guest`] do.
+//! Rust bindings generated from the plugin interface, `wit/plugin.wit`. Plugin authors do not call them
+//! directly: the export macros, such as [`export_resolver!`](crate::export_resolver), do.
 //!
-//! One small world for each interface, not one for each world of the contract: the macros that `wit-bindgen` makes
-//! per interface may exist only once in a crate. A plugin embeds the metadata of the parts it exports, and whoever
-//! makes a component of it takes their union, which is the world.
+//! The bindings use one small world per interface instead of the worlds in the WIT file, because the macros
+//! that `wit-bindgen` generates for an interface may exist only once in a crate. A plugin embeds the metadata
+//! of the parts that it exports, and their union is the world of the resulting component.
 #![allow(missing_docs, unreachable_pub)]
 
 /// Interface `plugin`, the log, and the types that all parts share.

@@ -1,6 +1,6 @@
-//! What the export macros expand to. The thin layer between the generated `Guest` traits and an author's type.
+//! The export macros, which connect the generated `Guest` traits to a plugin author's type.
 
-/// Sends panics to the log, so that the host can say more than "unreachable".
+/// Sends panic messages to the log, so that the host can report more than "unreachable".
 pub fn report_panics() {
     #[cfg(target_arch = "wasm32")]
     std::panic::set_hook(Box::new(|panic| crate::log::error(&panic.to_string())));
@@ -60,7 +60,7 @@ macro_rules! __implement_merge {
     };
 }
 
-/// Makes the crate a plugin of world `resolver`. Name, version and summary are those of the crate's manifest.
+/// Exports a [`Resolver`](crate::Resolver) as the plugin. Name, version and summary come from `Cargo.toml`.
 #[macro_export]
 macro_rules! export_resolver {
     ($ty:ty) => {
@@ -81,7 +81,7 @@ macro_rules! export_resolver {
     };
 }
 
-/// Makes the crate a plugin of world `lattice`. Name, version and summary are those of the crate's manifest.
+/// Exports a [`Lattice`](crate::Lattice) as the plugin. Name, version and summary come from `Cargo.toml`.
 #[macro_export]
 macro_rules! export_lattice {
     ($ty:ty) => {
@@ -93,7 +93,7 @@ macro_rules! export_lattice {
     };
 }
 
-/// Makes the crate a plugin of world `replicated-type`. Name, version and summary are those of the crate's manifest.
+/// Exports a [`ReplicatedType`](crate::ReplicatedType). Name, version and summary come from `Cargo.toml`.
 #[macro_export]
 macro_rules! export_replicated_type {
     ($ty:ty) => {

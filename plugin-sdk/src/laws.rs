@@ -1,20 +1,20 @@
-//! The laws of the contract, checked natively in an author's own tests.
+//! Checks the laws that a plugin must obey, in the plugin's own native tests.
 //!
-//! In come sample values; out comes the first broken law with the values that break it. The host checks the same
-//! laws again when a plugin is uploaded, on the compiled module, with generated and recorded values and a shrunk
-//! counterexample; here they are at hand while the code is being written. This is testing, not proof.
+//! Each function takes sample values and returns the first violated law with a counterexample. The host
+//! checks the same laws on the compiled module at upload, with generated and recorded values, and shrinks its
+//! counterexample. These checks give earlier feedback. Passing them is evidence, not proof.
 
 use std::fmt::Debug;
 
 use crate::testing::{key, operation, siblings};
 use crate::{Lattice, ReplicatedType, Resolver, Verdict};
 
-/// A law does not hold, and for these values.
+/// A violated law, with a counterexample.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broken {
-    /// Which law.
+    /// The name of the law.
     pub law: &'static str,
-    /// What was put in and what came out.
+    /// The inputs, and the results that should have been equal.
     pub example: String,
 }
 
@@ -26,8 +26,8 @@ fn same<T: PartialEq + Debug>(law: &'static str, input: &[&[u8]], left: T, right
     Err(Broken { law, example: format!("for {input:?}: {left:?} is not {right:?}") })
 }
 
-/// Checks that a resolver answers alike twice, and that settling a settled key changes nothing: one value is kept as it
-/// is, and two nodes that each resolved a part agree with one that saw all. Tries all pairs and triples of samples.
+/// Checks, over all pairs and triples of samples, that a resolver is deterministic (L0), keeps a single value
+/// unchanged (L2), and gives the same result whether it resolves siblings in parts or at once (L4).
 pub fn resolver<R: Resolver>(samples: &[&[u8]]) -> Result<(), Broken> {
     let resolve = |values: &[&[u8]]| R::resolve(&key("law"), &siblings(values));
     for &a in samples {
@@ -38,7 +38,7 @@ pub fn resolver<R: Resolver>(samples: &[&[u8]]) -> Result<(), Broken> {
                 let whole = resolve(&distinct(&[a, b, c]));
                 let parts = (resolve(&distinct(&[a, b])), resolve(&distinct(&[b, c])));
                 if let (Verdict::Keep(left), Verdict::Keep(right)) = parts {
-                    // The samples have no content type, and a value that is left alone keeps its own.
+                    // Compare bytes only: the samples have no content type, but a resolver may set one.
                     let settled = kept(resolve(&distinct(&[&left.value, &right.value])));
                     same("L4: settled in parts or at once", &[a, b, c], settled, kept(whole))?;
                 }
@@ -48,7 +48,7 @@ pub fn resolver<R: Resolver>(samples: &[&[u8]]) -> Result<(), Broken> {
     Ok(())
 }
 
-/// The bytes that are kept.
+/// Returns the value of a [`Verdict::Keep`].
 fn kept(verdict: Verdict) -> Option<Vec<u8>> {
     match verdict {
         Verdict::Keep(kept) => Some(kept.value),
@@ -56,7 +56,7 @@ fn kept(verdict: Verdict) -> Option<Vec<u8>> {
     }
 }
 
-/// The host shows equal bytes once.
+/// Removes duplicates, as the host does before it calls a resolver.
 fn distinct<'a>(values: &[&'a [u8]]) -> Vec<&'a [u8]> {
     let mut seen: Vec<&[u8]> = Vec::new();
     for value in values {
@@ -75,7 +75,7 @@ pub fn lattice<L: Lattice>(samples: &[&[u8]]) -> Result<(), Broken> {
     })
 }
 
-/// As [`lattice`], and that an operation only ever adds to a state, and that a retry changes nothing.
+/// Runs the checks of [`lattice`], and checks that operations only add and that a retry changes nothing.
 pub fn replicated_type<T: ReplicatedType>(samples: &[&[u8]], operations: &[&[u8]]) -> Result<(), Broken> {
     let merge = |states: &[Vec<u8>]| T::merge(&key("law"), states).ok();
     let meaning =

@@ -1,4 +1,4 @@
-//! Write the rule by which conflicts are settled: implement one trait, name it in one macro line.
+//! The SDK for Merganser's conflict resolution plugins. Implement one trait and export it with one macro.
 //!
 //! ```
 //! use merganser_plugin_sdk::{KeyInfo, Resolver, Sibling, Verdict};
@@ -19,12 +19,12 @@
 //! merganser_plugin_sdk::export_resolver!(Longest);
 //! ```
 //!
-//! `cargo build --target wasm32-unknown-unknown --release` makes a module that can be uploaded as it is; `cargo test`
-//! runs the same code natively, with [`testing`] to make siblings and [`laws`] to check what the host will check.
+//! `cargo build --target wasm32-unknown-unknown --release` builds a module that is ready to upload.
+//! `cargo test` runs the same code natively: [`testing`] builds inputs, and [`laws`] runs the host's checks.
 //!
-//! Three traits for three worlds: [`Resolver`] for any deterministic function of the siblings, [`Lattice`] for states
-//! with a join, [`ReplicatedType`] for a lattice that clients change through operations. Deliberately absent: clocks,
-//! randomness, files and other keys. The same input must give the same bytes on every node, for ever.
+//! Implement [`Resolver`] for any deterministic function of the siblings, [`Lattice`] for states with a join,
+//! or [`ReplicatedType`] for a lattice that clients change through operations. A plugin has no access to
+//! clocks, randomness, files or other keys: the same input must always give the same bytes on every node.
 
 pub mod bindings;
 #[doc(hidden)]
@@ -39,52 +39,52 @@ pub use bindings::plugin::merganser::plugin::types::{
     Content, Description, Dot, Kept, KeyInfo, Rejection, RejectionKind, Sibling, Stamp, Verdict,
 };
 
-/// Any deterministic function of a sibling set.
+/// Computes one value from the siblings (concurrent versions) of a key. Must be deterministic.
 ///
-/// It sees all siblings at once, in the order of their dots, equal bytes once. It is asked when a client reads a key
-/// with several siblings, and by the one node that may write the answer back. Two such nodes in a partition agree
-/// if `resolve([resolve(S), resolve(T)])` equals `resolve(S ∪ T)`.
+/// The host passes all siblings at once, ordered by dot, with duplicate values removed. It calls the resolver
+/// when a client reads a key with several siblings, and for write-back. Write-backs on both sides of a
+/// network partition converge if `resolve([resolve(S), resolve(T)])` equals `resolve(S ∪ T)`.
 pub trait Resolver {
-    /// How many times the standard amount of fuel and memory a call may use, 1 to 200. `merganser plugin check` measures
-    /// what is needed; a keyspace may say otherwise.
+    /// The fuel and memory that a call may use, as a multiple of the standard amount, from 1 to 200.
+    /// `merganser plugin check` measures what the plugin needs. A keyspace can override this value.
     const BUDGET: u32 = 1;
 
-    /// The answer. [`Verdict::Unresolved`] is a normal one: the siblings stay, the client sees them.
+    /// Resolves the siblings. [`Verdict::Unresolved`] is not an error: the client then receives the siblings.
     fn resolve(key: &KeyInfo, siblings: &[Sibling]) -> Verdict;
 
-    /// May a client write this value? Asked before the write is accepted. Without an answer in time the value may be stored unvalidated.
+    /// Checks a value before a client's write is accepted. If the call times out, the value may be stored unvalidated.
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
         let _ = (key, value);
         Ok(())
     }
 
-    /// A valid value made from the seed, for the law checker.
+    /// Generates a valid value from the seed, for the law checker. The default generates none.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
     }
 }
 
-/// States with a join that is commutative, associative and idempotent. A put is a join, wherever it happens.
+/// States with a commutative, associative and idempotent join (a CRDT). Every put is joined with the state.
 pub trait Lattice {
-    /// As in [`Resolver::BUDGET`].
+    /// The fuel and memory that a call may use; see [`Resolver::BUDGET`].
     const BUDGET: u32 = 1;
 
-    /// The least upper bound of the states, of which there may be one or many.
+    /// Returns the join (least upper bound) of one or more states.
     fn merge(key: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection>;
 
-    /// What a state means, where equal meanings may have unequal bytes. None: the bytes are canonical.
+    /// Returns bytes that are equal for equivalent states, or `None` if the encoding is canonical.
     fn fingerprint(key: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
         let _ = (key, state);
         Ok(None)
     }
 
-    /// May a client write this state? It should be refused if `merge` could not work with it.
+    /// Checks a state that a client writes. Should reject any state that `merge` cannot handle.
     fn validate(key: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
         Self::merge(key, &[state.to_vec()]).map(|_| ())
     }
 
-    /// A valid state made from the seed, for the law checker.
+    /// Generates a valid state from the seed, for the law checker. The default generates none.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
@@ -93,44 +93,44 @@ pub trait Lattice {
 
 /// A lattice that clients change through operations and read through queries.
 pub trait ReplicatedType {
-    /// As in [`Resolver::BUDGET`].
+    /// The fuel and memory that a call may use; see [`Resolver::BUDGET`].
     const BUDGET: u32 = 1;
 
-    /// As in [`Lattice::merge`].
+    /// Returns the join (least upper bound) of one or more states.
     fn merge(key: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection>;
 
-    /// The state after the operation; no state means that the key does not exist yet. Must not lose anything:
-    /// `merge(s, apply(s, op)) = apply(s, op)`.
+    /// Returns the state after the operation. `state` is `None` if the key does not exist. The result must
+    /// include the previous state: `merge(s, apply(s, op)) = apply(s, op)`.
     fn apply(key: &KeyInfo, state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejection>;
 
-    /// The part of the state that the path names; the whole of it, readable, for the empty path.
+    /// Returns the part of the state that `path` selects; for the empty path, all of it in readable form.
     fn query(key: &KeyInfo, state: &[u8], path: &[u8]) -> Result<Vec<u8>, Rejection>;
 
-    /// The same state in fewer bytes: none of the actors writes ever again, and all replicas hold the same of what
-    /// they wrote. A type that keeps nothing by actor answers the state as it is.
+    /// Returns an equivalent, more compact state. The host guarantees that `actors` never write again and
+    /// that all replicas hold the same writes from them. The default returns the state unchanged.
     fn retire(key: &KeyInfo, state: &[u8], actors: &[u64]) -> Result<Vec<u8>, Rejection> {
         let _ = (key, actors);
         Ok(state.to_vec())
     }
 
-    /// As in [`Lattice::fingerprint`].
+    /// Returns bytes that are equal for equivalent states, or `None` if the encoding is canonical.
     fn fingerprint(key: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
         let _ = (key, state);
         Ok(None)
     }
 
-    /// As in [`Lattice::validate`].
+    /// Checks a state that a client writes. Should reject any state that `merge` cannot handle.
     fn validate(key: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
         Self::merge(key, &[state.to_vec()]).map(|_| ())
     }
 
-    /// As in [`Lattice::generate`].
+    /// Generates a valid state from the seed, for the law checker. The default generates none.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
     }
 
-    /// A valid operation made from the seed, for the law checker.
+    /// Generates a valid operation from the seed, for the law checker. The default generates none.
     fn generate_operation(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None

@@ -1,5 +1,5 @@
-//! The one thing a plugin may call. Lines are bounded in number and length by the host and never part of the answer;
-//! natively they go to standard error.
+//! Logging, the only host function that a plugin can call. The host limits the number and length of lines,
+//! and they are never part of a call's result. In native builds they go to standard error.
 
 #[cfg(target_arch = "wasm32")]
 use crate::bindings::plugin::merganser::plugin::log::{Level, write};
@@ -17,18 +17,18 @@ macro_rules! level {
 }
 
 level!(
-    /// For the author.
+    /// Logs a detail for the plugin's author.
     debug, Debug
 );
 level!(
-    /// For the operator, rarely.
+    /// Logs a message for the operator. Use it sparingly.
     info, Info
 );
 level!(
-    /// Something is odd, and the answer is good all the same.
+    /// Logs an unexpected condition that does not affect the result.
     warn, Warn
 );
 level!(
-    /// Something is wrong. The last such line is shown with the trap, if the call ends in one.
+    /// Logs an error. If the call then traps, the last error is reported with the trap.
     error, Error
 );

@@ -1,13 +1,13 @@
-//! Makes siblings and keys for an author's native tests, and reproducible choices for `generate`.
+//! Builds keys, siblings and operations for native tests, and provides seeded randomness for `generate`.
 
 use crate::{Content, Dot, KeyInfo, Operation, Sibling, Stamp};
 
-/// A key in a keyspace called `test`, with no configuration.
+/// Returns a key in a keyspace called `test`, with no plugin configuration.
 pub fn key(key: &str) -> KeyInfo {
     KeyInfo { keyspace: "test".into(), key: key.into(), config: Vec::new() }
 }
 
-/// A sibling written by this actor at this time.
+/// Returns a sibling that `actor` wrote at time `millis`.
 pub fn sibling(actor: u64, millis: u64, value: impl AsRef<[u8]>) -> Sibling {
     Sibling {
         dots: vec![Dot { actor, counter: 1 }],
@@ -17,17 +17,17 @@ pub fn sibling(actor: u64, millis: u64, value: impl AsRef<[u8]>) -> Sibling {
     }
 }
 
-/// A concurrent delete by this actor at this time.
+/// Returns a tombstone sibling: a concurrent delete by `actor` at time `millis`.
 pub fn tombstone(actor: u64, millis: u64) -> Sibling {
     Sibling { content: Content::Tombstone, ..sibling(actor, millis, "") }
 }
 
-/// One sibling for each value: actors and times count up from 1.
+/// Returns one sibling per value. Actors and timestamps count up from 1.
 pub fn siblings<V: AsRef<[u8]>>(values: &[V]) -> Vec<Sibling> {
     values.iter().zip(1..).map(|(value, n)| sibling(n, n, value)).collect()
 }
 
-/// An operation of this actor that follows its own one before, without an id, a millisecond after it.
+/// Returns the `counter`th operation of `actor`, from 1, at `counter` milliseconds, with no id or context.
 pub fn operation(body: impl AsRef<[u8]>, actor: u64, counter: u64) -> Operation {
     assert!(counter > 0, "counters begin at one");
     Operation {
@@ -40,12 +40,12 @@ pub fn operation(body: impl AsRef<[u8]>, actor: u64, counter: u64) -> Operation 
     }
 }
 
-/// Reproducible choices from a seed (SplitMix64), for `generate`: a plugin has no randomness of its own.
+/// A seeded pseudorandom generator (SplitMix64) for `generate`. Plugins have no other source of randomness.
 #[derive(Debug, Clone)]
 pub struct Choices(u64);
 
 impl Choices {
-    /// Choices that depend on every byte of the seed.
+    /// Creates a generator whose output depends on every byte of the seed.
     pub fn new(seed: &[u8]) -> Choices {
         let mut choices = Choices(seed.len() as u64);
         for &byte in seed {
@@ -55,7 +55,7 @@ impl Choices {
         choices
     }
 
-    /// Any number.
+    /// Returns the next pseudorandom number.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -65,13 +65,13 @@ impl Choices {
         z ^ (z >> 31)
     }
 
-    /// A number below the bound, which must not be zero.
+    /// Returns a number in `0..bound`. Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "nothing is below zero");
         self.next() % bound
     }
 
-    /// One of these, which must not be empty.
+    /// Returns a pseudorandom element of `from`. Panics if it is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len() as u64) as usize]
     }

@@ -1,4 +1,4 @@
-//! A larger stack in the module: documents are read by recursion, some 4 KiB for each object within another.
+//! Enlarges the module's stack: documents are read recursively, with about 4 KiB per level of nesting.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

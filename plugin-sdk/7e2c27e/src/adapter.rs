@@ -3,10 +3,10 @@
 use crate::{KeyInfo, Lattice, Operation, Rejection, ReplicatedType, Resolver, Sibling, Verdict};
 use std::marker::PhantomData;
 
-/// The least budget that gives each call the fuel that release 7e2c27e gave it.
+/// The smallest budget that gives each call as much fuel as release 7e2c27e did.
 const BUDGET: u32 = 10;
 
-/// The plugin `T`, as the current SDK sees it.
+/// Wraps the plugin `T` to implement the traits of the current SDK.
 pub struct Adapter<T>(PhantomData<T>);
 
 /// Forwards the functions that all three traits have.

@@ -31,11 +31,11 @@ pub enum Verdict {
 /// An operation on a replicated type.
 #[derive(Debug, Clone, Copy)]
 pub struct Operation<'a> {
-    /// What the client sent.
+    /// The bytes that the client sent.
     pub bytes: &'a [u8],
-    /// Unique to this operation.
+    /// The dot that uniquely identifies this operation.
     pub dot: Dot,
-    /// The client's own id, which a retry repeats. May be empty.
+    /// The client's operation id, which a retry repeats. May be empty.
     pub id: &'a [u8],
 }
 
@@ -103,7 +103,7 @@ pub mod laws {
     }
 }
 
-/// Makes the crate a plugin of world `resolver`.
+/// Exports the type as this crate's plugin, in the WIT world `resolver`.
 #[macro_export]
 macro_rules! export_resolver {
     ($ty:ty) => {
@@ -111,7 +111,7 @@ macro_rules! export_resolver {
     };
 }
 
-/// Makes the crate a plugin of world `lattice`.
+/// Exports the type as this crate's plugin, in the WIT world `lattice`.
 #[macro_export]
 macro_rules! export_lattice {
     ($ty:ty) => {
@@ -119,7 +119,7 @@ macro_rules! export_lattice {
     };
 }
 
-/// Makes the crate a plugin of world `replicated-type`.
+/// Exports the type as this crate's plugin, in the WIT world `replicated-type`.
 #[macro_export]
 macro_rules! export_replicated_type {
     ($ty:ty) => {

@@ -1,13 +1,13 @@
-//! A set of Automerge chunks, told apart by their bytes and put in order without being loaded.
+//! A set of Automerge chunks, deduplicated by their bytes and ordered without loading them.
 //!
 //! ```text
 //!   chunk:   85 6f 4a 83 │ checksum, 4 bytes │ type │ length, LEB128 │ contents
 //!   type:    0 document · 1 change · 2 deflated change · 3 bundle of changes
 //! ```
 //!
-//! The state of a key is such a set, written one chunk after the other: documents first, the largest first, then loose
-//! changes in an order in which most find what they depend on. Whatever `Automerge::load` accepts as a whole is such
-//! a set, and every set can be given to `Automerge::load`.
+//! The state of a key is such a set, concatenated: documents first, largest first, then *loose* changes (not
+//! in any document), ordered so that most follow their dependencies. Any input that `Automerge::load` accepts
+//! in full is such a set, and every set can be passed to `Automerge::load`.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -21,7 +21,7 @@ use crate::weight::{self, Weight};
 
 const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 
-/// Chunks that are whole by their headers; their contents were counted, and otherwise not looked at.
+/// Chunks with valid headers. Their contents have been measured, but not validated.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Chunks<'a> {
     /// Whole documents, the largest first.
@@ -30,7 +30,7 @@ pub(crate) struct Chunks<'a> {
     loose: BTreeMap<(u64, Cow<'a, [u8]>), Weight>,
 }
 
-/// A loose change.
+/// A change that is stored as its own chunk, outside any document.
 #[derive(Clone, Copy)]
 pub(crate) struct Loose<'a> {
     pub(crate) chunk: &'a [u8],
@@ -39,14 +39,14 @@ pub(crate) struct Loose<'a> {
 }
 
 impl<'a> Loose<'a> {
-    /// The beginning of its hash.
+    /// Returns the chunk's checksum, which is the first four bytes of the change's hash.
     pub(crate) fn checksum(&self) -> &'a [u8] {
         &self.chunk[4..8]
     }
 }
 
 impl<'a> Chunks<'a> {
-    /// Adds the chunks of a state, or of whatever else Automerge wrote.
+    /// Adds the chunks of a state, or of any other output of Automerge.
     pub(crate) fn add(&mut self, mut bytes: &'a [u8]) -> Result<(), Rejection> {
         while !bytes.is_empty() {
             let (kind, contents, length) = header(bytes)?;
@@ -54,7 +54,7 @@ impl<'a> Chunks<'a> {
             match kind {
                 0 => drop(self.documents.insert((Reverse(length), chunk), weight::of_chunk(kind, contents)?)),
                 1 => self.add_change(contents, Cow::Borrowed(chunk))?,
-                // Deflated and not, a change is the same one: it is kept as it is before it was deflated.
+                // Store changes inflated, so that both forms of a change are one element.
                 2 => {
                     let inflated = inflate(contents)?;
                     self.add_change(&inflated, plain(chunk, &inflated))?;
@@ -76,29 +76,29 @@ impl<'a> Chunks<'a> {
         Ok(())
     }
 
-    /// These and others.
+    /// Returns the union of both sets.
     pub(crate) fn with(mut self, others: &Chunks<'a>) -> Self {
         self.documents.extend(&others.documents);
         self.loose.extend(others.loose.iter().map(|(chunk, weight)| (chunk.clone(), *weight)));
         self
     }
 
-    /// All chunks, in order.
+    /// Returns all chunks, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> + '_ {
         self.documents.keys().map(|&(_, chunk)| chunk).chain(self.loose())
     }
 
-    /// The loose ones among them.
+    /// Returns the chunks that are not documents.
     pub(crate) fn loose(&self) -> impl Iterator<Item = &[u8]> + '_ {
         self.loose.keys().map(|(_, chunk)| &chunk[..])
     }
 
-    /// The documents, and the contents of each.
+    /// Returns each document's chunk and contents.
     pub(crate) fn documents(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + '_ {
         self.documents.keys().filter_map(|&(_, chunk)| Some((chunk, header(chunk).ok()?.1)))
     }
 
-    /// The loose changes, in order.
+    /// Returns the loose changes, in order.
     pub(crate) fn changes(&self) -> impl Iterator<Item = Loose<'_>> {
         self.loose().filter_map(|chunk| match header(chunk) {
             Ok((1, contents, _)) => Some(Loose { chunk, head: Head::read(&mut &*contents)?, contents }),
@@ -106,7 +106,7 @@ impl<'a> Chunks<'a> {
         })
     }
 
-    /// What all of them unpack to.
+    /// Returns the unpacked size of all chunks.
     pub(crate) fn weight(&self) -> Weight {
         let weights = self.documents.values().chain(self.loose.values());
         let weight = weights.fold(Weight::default(), |sum, weight| sum + *weight);
@@ -114,30 +114,30 @@ impl<'a> Chunks<'a> {
         Weight { actors: weight.actors + actors.len() as u64, ..weight }
     }
 
-    /// Whether it is one document and nothing else.
+    /// Returns whether the set is exactly one document.
     pub(crate) fn is_folded(&self) -> bool {
         self.documents.len() == 1 && self.loose.is_empty()
     }
 
-    /// The set as the bytes of a state.
+    /// Encodes the set as a state.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.length());
         self.iter().for_each(|chunk| bytes.extend_from_slice(chunk));
         bytes
     }
 
-    /// Bytes of the encoding.
+    /// Returns the size of the encoding, in bytes.
     pub(crate) fn length(&self) -> usize {
         self.iter().map(<[u8]>::len).sum()
     }
 
-    /// Bytes of the largest document.
+    /// Returns the size of the largest document, in bytes.
     pub(crate) fn largest_document(&self) -> usize {
         self.documents.first_key_value().map_or(0, |((Reverse(length), _), _)| *length)
     }
 }
 
-/// The change that a deflated chunk holds, as a chunk: the checksum is of what was deflated.
+/// Rebuilds a deflated change as a plain chunk. The checksum stays valid: it covers the inflated form.
 fn plain<'a>(chunk: &[u8], inflated: &[u8]) -> Cow<'a, [u8]> {
     let mut plain = [&chunk[..8], &[1]].concat();
     let mut length = inflated.len();
@@ -150,7 +150,7 @@ fn plain<'a>(chunk: &[u8], inflated: &[u8]) -> Cow<'a, [u8]> {
     Cow::Owned(plain)
 }
 
-/// Type, contents, and whole length of the chunk at the beginning.
+/// Returns the type, contents and total length of the first chunk.
 pub(crate) fn header(bytes: &[u8]) -> Result<(u8, &[u8], usize), Rejection> {
     let ends = || Rejection::malformed("ends within a chunk");
     let (magic, rest) = bytes.split_first_chunk::<4>().ok_or_else(ends)?;

@@ -1,12 +1,12 @@
-//! Tables of a chunk: what documents and changes are made of, column by column, row by row.
+//! Decodes the columnar tables that Automerge documents and changes consist of.
 //!
 //! ```text
-//!   table    how many columns │ of each: number, kind, deflated or not │ its bytes │ … their data, in this order
-//!   column   runs: so often this value, or so many different ones, or so often none
+//!   table    column count │ for each: id, kind, whether deflated │ length │ … the data, in the same order
+//!   column   runs: one value repeated, or a number of literal values, or a number of nulls
 //! ```
 //!
-//! In: bytes of a chunk. Out: numbers and texts. A column that ends, or is not there, goes on with none. Absent: what they
-//! mean (`operations`), and how many rows there may be (`weight`).
+//! A column that is missing or has ended yields nulls. This module only decodes numbers and strings:
+//! `operations` interprets them, and `weight` counts the rows so that they can be limited.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -14,14 +14,14 @@ use std::io::Read;
 use flate2::bufread::DeflateDecoder;
 use merganser_plugin_sdk::Rejection;
 
-/// No chunk may unpack to more bytes than this.
+/// The maximum unpacked size of a chunk.
 pub(crate) const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
 /// Kinds of columns.
 pub(crate) const GROUP: u8 = 0;
 pub(crate) const ACTOR: u8 = 1;
 pub(crate) const NUMBER: u8 = 2;
-/// Each value is said by what it is more than the one before.
+/// Each value is encoded as its difference from the previous one.
 pub(crate) const DIFFERENCE: u8 = 3;
 pub(crate) const BOOLEAN: u8 = 4;
 pub(crate) const TEXT: u8 = 5;
@@ -41,7 +41,7 @@ pub(crate) struct Column<'a> {
 pub(crate) struct Table<'a>(pub(crate) Vec<Column<'a>>);
 
 impl<'a> Table<'a> {
-    /// Takes what columns there are off the front.
+    /// Consumes the column metadata at the start of `bytes`.
     pub(crate) fn announced(bytes: &mut &[u8]) -> Option<Self> {
         let count = number(bytes)?;
         let column = |_| {
@@ -52,7 +52,7 @@ impl<'a> Table<'a> {
         (0..count).map(column).collect::<Option<_>>().map(Table)
     }
 
-    /// Takes their data off the front.
+    /// Consumes the columns' data at the start of `bytes`.
     pub(crate) fn fill(mut self, bytes: &mut &'a [u8]) -> Result<Self, Rejection> {
         let mut unpacked = 0;
         for column in &mut self.0 {
@@ -81,7 +81,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// Inflates, but no more than a chunk may have.
+/// Inflates data, and fails if it exceeds [`UNPACKED_BYTES_MAX`].
 pub(crate) fn inflate(deflated: &[u8]) -> Result<Vec<u8>, Rejection> {
     let mut inflated = Vec::new();
     DeflateDecoder::new(deflated)
@@ -98,18 +98,18 @@ fn too_large() -> Rejection {
     Rejection::too_large(format!("a chunk unpacks to more than {UNPACKED_BYTES_MAX} bytes"))
 }
 
-/// A place in a column.
+/// A position in a column.
 #[derive(Default)]
 pub(crate) struct Cursor<'t> {
     kind: u8,
     data: &'t [u8],
-    /// Different values that are still to come in this run.
+    /// The number of literal values that remain in this run.
     different: u64,
-    /// Rows for which `value` holds.
+    /// The number of remaining rows to which `value` applies.
     left: u64,
     value: Option<i64>,
     text: &'t [u8],
-    /// What a column of differences has come to.
+    /// The running total of a column of differences.
     sum: i64,
 }
 
@@ -118,7 +118,7 @@ impl<'t> Cursor<'t> {
         Cursor { kind, data, ..Cursor::default() }
     }
 
-    /// For how many rows the next value holds, or grows by the same: one or more.
+    /// Returns for how many rows, at least one, the next value repeats or grows by the same step.
     pub(crate) fn run(&mut self) -> u64 {
         while self.left == 0 {
             self.read_run();
@@ -135,7 +135,7 @@ impl<'t> Cursor<'t> {
             self.left = u64::MAX;
             self.value = None;
         } else if self.kind == BOOLEAN {
-            // The first run is of what does not hold, and may be empty.
+            // The first run is of false values, and may be empty.
             self.value = Some(i64::from(self.value == Some(0)));
             self.left = number(&mut self.data).unwrap_or_default();
         } else {
@@ -168,7 +168,7 @@ impl<'t> Cursor<'t> {
         value
     }
 
-    /// The value of the next row, if there is one.
+    /// Returns the value of the next row, or `None` for a null.
     pub(crate) fn next(&mut self) -> Option<i64> {
         self.run();
         self.left -= 1;
@@ -184,7 +184,7 @@ impl<'t> Cursor<'t> {
         self.next().map(|_| self.text)
     }
 
-    /// By how much values grow within the run.
+    /// Returns the difference between consecutive values in the run.
     pub(crate) fn step(&self) -> i64 {
         if self.kind == DIFFERENCE { self.value.unwrap_or_default() } else { 0 }
     }
@@ -198,7 +198,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// How many rows have such a value.
+    /// Counts the rows whose value satisfies the predicate.
     pub(crate) fn count(mut self, is_such: impl Fn(i64) -> bool) -> u64 {
         let mut count = 0;
         while !self.is_over() {
@@ -209,13 +209,13 @@ impl<'t> Cursor<'t> {
         count
     }
 
-    /// Whether there is no more row.
+    /// Returns whether the column has ended.
     pub(crate) fn is_over(&mut self) -> bool {
         self.run() > u64::MAX / 2
     }
 }
 
-/// Takes an LEB128 number off the front.
+/// Consumes an unsigned LEB128 number.
 pub(crate) fn number(bytes: &mut &[u8]) -> Option<u64> {
     // Most are small.
     if let Some((&byte @ ..0x80, rest)) = bytes.split_first() {
@@ -234,7 +234,7 @@ pub(crate) fn number(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// The same of a signed one.
+/// Consumes a signed LEB128 number.
 pub(crate) fn signed(bytes: &mut &[u8]) -> Option<i64> {
     let before = *bytes;
     let number = number(bytes)?;

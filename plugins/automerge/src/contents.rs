@@ -1,4 +1,4 @@
-//! What is where in a chunk.
+//! Splits the contents of a chunk into their parts.
 //!
 //! ```text
 //!   document   actors │ heads │ columns of changes │ columns of operations │ their data, in this order │ places of the heads
@@ -6,29 +6,29 @@
 //!   bundle     dependencies │ actors │ columns of changes, their data │ columns of operations, their data
 //! ```
 //!
-//! In: contents of a chunk; a deflated change is to be inflated first. Out: their parts, tables included. Absent: what the tables
-//! say (`operations`, `history`).
+//! A deflated change must be inflated first. The tables are only located here; `operations` and `history`
+//! interpret them.
 
 use merganser_plugin_sdk::Rejection;
 
 use crate::columns::{Table, number, signed, sized, take};
 
-/// Bytes of the hash of a change.
+/// The size of a change's hash, in bytes.
 pub(crate) const HASH: usize = 32;
 
-/// What the beginning of a change says of it.
+/// The leading fields of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Head<'a> {
-    /// Hashes of the changes that its author had, but for what those depend on.
+    /// The hashes of the change's direct dependencies.
     pub(crate) depends_on: &'a [u8],
     pub(crate) actor: &'a [u8],
     pub(crate) sequence: u64,
-    /// The number of its first operation, which is above those of all that it depends on.
+    /// The number of its first operation, which exceeds those of all its dependencies.
     pub(crate) first_operation: u64,
 }
 
 impl<'a> Head<'a> {
-    /// Takes the head of a change off the front.
+    /// Consumes the leading fields of a change.
     pub(crate) fn read(change: &mut &'a [u8]) -> Option<Self> {
         let depends_on = hashes(change)?;
         let actor = sized(change)?;
@@ -39,10 +39,10 @@ impl<'a> Head<'a> {
 
 pub(crate) struct Change<'a> {
     pub(crate) head: Head<'a>,
-    /// Whom its operations name, besides its own actor.
+    /// The other actors that its operations refer to.
     pub(crate) others: Vec<&'a [u8]>,
     pub(crate) operations: Table<'a>,
-    /// What comes after the tables: its author, if it names one.
+    /// The bytes after the tables, which may name the author.
     pub(crate) rest: &'a [u8],
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Document<'a> {
     pub(crate) heads: &'a [u8],
     pub(crate) changes: Table<'a>,
     pub(crate) operations: Table<'a>,
-    /// Which of the changes the heads are. Old releases do not say.
+    /// The indexes of the heads among the changes. Old Automerge releases omit them.
     pub(crate) places: &'a [u8],
 }
 
@@ -82,7 +82,7 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Changes and operations of a bundle, and how many actors it has.
+/// Returns a bundle's tables of changes and operations, and its number of actors.
 pub(crate) fn bundle(mut bytes: &[u8]) -> Result<(Table<'_>, Table<'_>, usize), Rejection> {
     let mut before = || {
         hashes(&mut bytes)?;

@@ -1,9 +1,9 @@
-//! The document that a set of chunks makes, also where some of its changes cannot be in it.
+//! Loads a set of chunks as a document, even if some of its changes cannot be applied.
 //!
-//! Two changes of one actor under one number are made where an actor is reused (a cloned device, two tabs). Automerge
-//! loads no document that has both. Of such two the one stays upon which more was built, or that has the lower hash; the
-//! other is set aside, and so is what nobody can have made (`rules`). What depends on one that is set aside waits. That
-//! follows from the set alone, so all replicas show the same.
+//! Reusing an actor (a cloned device, two tabs) produces two changes with the same actor and sequence number,
+//! and Automerge loads no document with both. The one with the longer chain of dependents is kept, or else
+//! the one with the lower hash. The other is quarantined, as are invalid changes (`rules`), and their
+//! dependents wait. The outcome depends only on the set, so all replicas show the same document.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,18 +20,18 @@ use crate::unloadable;
 
 type Changes = BTreeMap<ChangeHash, Change>;
 
-/// A document, and what is not in it.
+/// A document, and the changes that could not be applied to it.
 #[derive(Default)]
 pub(crate) struct Loaded {
     pub(crate) document: Automerge,
-    /// Changes that cannot be in it, by hash.
+    /// Quarantined changes, by hash.
     pub(crate) aside: BTreeMap<ChangeHash, (Change, Reason)>,
-    /// Changes that wait for others.
+    /// Changes whose dependencies are missing or quarantined.
     pub(crate) waiting: Changes,
 }
 
 impl Loaded {
-    /// The document as one chunk, and the changes that are not in it.
+    /// Returns the document as one chunk, and the changes that are not in it.
     pub(crate) fn save(&self) -> (Vec<u8>, Vec<u8>) {
         let aside = self.aside.values().map(|(change, _)| change);
         let others: Vec<&[u8]> = self.waiting.values().chain(aside).map(Change::raw_bytes).collect();
@@ -39,7 +39,7 @@ impl Loaded {
     }
 }
 
-/// Loads a set.
+/// Loads a set of chunks.
 pub(crate) fn load(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
     let mut changes = Changes::new();
     for chunk in chunks.loose() {
@@ -61,7 +61,7 @@ pub(crate) fn load(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
         Err(AutomergeError::DuplicateSeqNumber(..)) => {}
         Err(error) => return Err(unloadable(error)),
     }
-    // Which of two is set aside must not depend on what was folded.
+    // Start over from single changes: which duplicate is quarantined must not depend on what was folded.
     for document in documents {
         let document = Automerge::load(document).map_err(unloadable)?;
         changes.extend(document.get_changes(&[]).into_iter().map(|change| (change.hash(), change)));
@@ -69,7 +69,7 @@ pub(crate) fn load(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
     join(Automerge::new(), &[], &changes).map(Option::unwrap_or_default)
 }
 
-/// The changes of a loose chunk.
+/// Returns the changes in a loose chunk.
 fn loose(chunk: &[u8]) -> Result<Vec<Change>, Rejection> {
     let Ok(change) = Change::try_from(chunk) else {
         return Bundle::try_from(chunk).map_err(unloadable)?.to_changes().map_err(unloadable);
@@ -80,8 +80,8 @@ fn loose(chunk: &[u8]) -> Result<Vec<Change>, Rejection> {
     }
 }
 
-/// Adds changes to the document that chunks with these contents make. Answers nothing where one of them has the number of
-/// another, unless there is no document yet.
+/// Applies changes to `document`, which was loaded from the chunk contents `documents`. Returns `None` if a
+/// change duplicates an actor and sequence number, unless `documents` is empty.
 fn join(
     mut document: Automerge,
     documents: &[&[u8]],
@@ -106,7 +106,7 @@ fn join(
     }
     judge.look_up(waiting.values(), &documents).map_err(unreadable)?;
 
-    // Others first. So whoever makes a second change to an old one would have to outdo all that was built upon the first.
+    // Duplicates go last, longest chain first: to displace an old change, a forger must outgrow its dependents.
     let doubles = doubles(changes);
     let rank = |hash: ChangeHash| (doubles.get(&hash).map(|followers| Reverse(*followers)), hash);
     let mut dependents: BTreeMap<ChangeHash, Vec<ChangeHash>> = BTreeMap::new();
@@ -145,7 +145,7 @@ fn join(
     Ok(Some(Loaded { document, aside, waiting }))
 }
 
-/// Changes that share actor and number with another one, and how many follow one another after each.
+/// Returns the changes that share an actor and sequence number, each with its longest chain of dependents.
 fn doubles(changes: &Changes) -> BTreeMap<ChangeHash, u32> {
     let mut by_number: BTreeMap<(&ActorId, u64), Vec<ChangeHash>> = BTreeMap::new();
     for (hash, change) in changes {
@@ -155,7 +155,7 @@ fn doubles(changes: &Changes) -> BTreeMap<ChangeHash, u32> {
     if by_number.is_empty() {
         return BTreeMap::new();
     }
-    // From the last ones back, each after all that depend on it.
+    // Walk backwards from the heads, visiting each change after all its dependents.
     let mut dependents: BTreeMap<ChangeHash, usize> = BTreeMap::new();
     changes.values().flat_map(Change::deps).for_each(|dep| *dependents.entry(*dep).or_default() += 1);
     let mut last: Vec<ChangeHash> =

@@ -1,10 +1,10 @@
-//! Judges what an operation brings by what is at hand, so that its client hears what is wrong with it.
+//! Validates an operation's changes without loading the document, so that the client gets an error at once.
 //!
-//! To load the document for each operation would cost a thousand times as much as to take the operation. What a change names is
-//! found without that. Whether its author had seen it is not asked; and where the change depends on one within a document,
-//! whose hash only loading tells, nothing is. What slips through is set aside when the document is read.
+//! Loading would cost a thousand times as much as accepting the operation. The operations that a change
+//! refers to can be found without it, but not whether its author had seen them. A change that depends on one
+//! inside a document, whose hash only loading reveals, gets no such check.
 //!
-//! In: a state with what is new in it. Out: which change is refused, and why. Absent: what changes say of themselves (`rules`).
+//! Invalid changes that pass are quarantined when the document is read. The rules themselves are in `rules`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::operations::{self, Actors, Id, Operation, Unreadable};
 use crate::refused;
 use crate::rules::{self, DOUBLE, NOT_NEXT, Named, UNREADABLE};
 
-/// Refuses `new` changes that cannot be in the state, of which they are a part.
+/// Rejects invalid changes in `new`. `state` must already include `new`.
 pub(crate) fn check(state: &Chunks<'_>, new: &Chunks<'_>) -> Result<(), Rejection> {
     let documents =
         state.documents().map(|(_, contents)| Document::read(contents)).collect::<Result<Vec<_>, _>>()?;
@@ -31,14 +31,14 @@ pub(crate) fn check(state: &Chunks<'_>, new: &Chunks<'_>) -> Result<(), Rejectio
     }
 }
 
-/// What can be known of a state without loading it.
+/// An index of a state, built without loading it.
 struct Hand<'a> {
     documents: &'a [Document<'a>],
-    /// Heads of documents, and the number of the last operation that each had seen.
+    /// The heads of the documents, each with the number of the last operation that it had seen.
     heads: BTreeMap<&'a [u8], u64>,
-    /// Loose changes in order, by the checksum of each, with which its hash begins.
+    /// The loose changes by checksum, which is a prefix of the hash.
     loose: BTreeMap<&'a [u8], Loose<'a>>,
-    /// Those of each actor.
+    /// The loose changes of each actor, in order.
     by_actor: BTreeMap<&'a [u8], Vec<Loose<'a>>>,
 }
 
@@ -61,14 +61,14 @@ impl<'a> Hand<'a> {
         hand
     }
 
-    /// Whether another loose change has the actor and number of this one.
+    /// Returns whether another loose change has the same actor and sequence number.
     fn has_double(&self, change: &Loose<'_>) -> bool {
         let of_actor = self.by_actor.get(change.head.actor).into_iter().flatten();
         let mut same = of_actor.filter(|other| other.head.sequence == change.head.sequence);
         same.any(|other| other.contents != change.contents)
     }
 
-    /// Whether everything is here that these changes depend on.
+    /// Returns whether all dependencies of these changes are loose changes or heads of documents.
     fn is_whole(&self, changes: &Chunks<'_>) -> bool {
         let mut seen = BTreeSet::new();
         let mut to_see: Vec<&[u8]> = changes.changes().map(|change| change.head.depends_on).collect();
@@ -107,7 +107,7 @@ impl<'a> Hand<'a> {
         Ok(())
     }
 
-    /// Loose changes of which operations are named.
+    /// Returns the loose changes that contain the operations with these ids.
     fn owners(&self, names: &BTreeSet<Id>, actors: &mut Actors) -> Result<Vec<Change<'a>>, Rejection> {
         let by_actor: BTreeMap<u32, &Vec<Loose<'_>>> =
             self.by_actor.iter().map(|(actor, changes)| (actors.number(actor), changes)).collect();
@@ -120,7 +120,7 @@ impl<'a> Hand<'a> {
         owners.into_values().map(Change::read).collect()
     }
 
-    /// What the operations are that have these names.
+    /// Looks up the operations with these ids.
     fn find<'t>(
         &'t self,
         names: &BTreeSet<Id>,
@@ -144,15 +144,15 @@ impl<'a> Hand<'a> {
         Ok(named)
     }
 
-    /// The number of the last operation that the author of a change had seen. A checksum is not enough to say so of loose changes:
-    /// somebody could make another one that has it.
+    /// Returns the number of the last operation that a change's author had seen. For a loose dependency it
+    /// trusts the change, because a checksum does not identify a dependency: it can be forged.
     fn last(&self, change: &Change<'_>) -> u64 {
         let may_be = change.head.first_operation.saturating_sub(1);
         let heads = change.head.depends_on.chunks_exact(HASH);
         heads.map(|hash| self.heads.get(hash).copied().unwrap_or(may_be)).max().unwrap_or_default()
     }
 
-    /// Whether the change before this one of the same actor is here.
+    /// Returns whether the state has the actor's previous change.
     fn has_next(&self, change: &Change<'_>) -> bool {
         let (actor, before) = (change.head.actor, change.head.sequence.wrapping_sub(1));
         let is_loose = || {

@@ -1,7 +1,7 @@
-//! Who had seen what: changes, each after those that it depends on.
+//! The causal history of a document: its changes, each after its dependencies.
 //!
-//! In: changes one by one. Out: which change an operation is of, and how many changes of an actor another one had seen. What is
-//! asked of an actor is worked out once for all changes, so that a thousand actors in thousands of changes stay affordable.
+//! It finds the change that contains an operation, and how many of an actor's changes another change had
+//! seen. That count is cached per actor, which keeps a thousand actors and thousands of changes affordable.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::columns::{ACTOR, Cursor, DIFFERENCE, GROUP, RAW, SHAPE, take};
 use crate::contents::Document;
 use crate::operations::{Id, Unreadable};
 
-/// A change by its place in the history.
+/// The position of a change in the history.
 pub(crate) type Index = usize;
 
 pub(crate) struct Made {
@@ -45,7 +45,7 @@ impl<'t> Rows<'t> {
         }
     }
 
-    /// The next change, and what it says besides. Actors and dependencies are as in the document.
+    /// Reads the next change and its extra bytes. Actors and dependencies are indexes into the document.
     fn read(&mut self) -> Result<(Made, &'t [u8]), Unreadable> {
         let number =
             |number: Option<i64>| number.and_then(|number| u32::try_from(number).ok()).ok_or(Unreadable);
@@ -71,9 +71,9 @@ impl<'t> Iterator for Rows<'t> {
 #[derive(Default)]
 pub(crate) struct History {
     changes: Vec<Made>,
-    /// Changes of an actor, in their order.
+    /// The changes of each actor, in order.
     by_actor: BTreeMap<u32, Vec<Index>>,
-    /// For an actor somebody asked for: how many of its changes each change had seen, itself among them.
+    /// For each actor queried so far: how many of its changes each change had seen, including itself.
     seen: BTreeMap<u32, Vec<u32>>,
 }
 
@@ -89,23 +89,23 @@ impl History {
         self.changes.len()
     }
 
-    /// The highest number among the operations of these changes and of all that they had seen.
+    /// Returns the highest operation number in these changes and their dependencies.
     pub(crate) fn last(&self, changes: &[Index]) -> u64 {
         changes.iter().map(|&change| self.changes[change].last).max().unwrap_or_default()
     }
 
-    /// The change of an actor that has this number.
+    /// Returns the actor's change with this sequence number.
     pub(crate) fn find(&self, actor: u32, sequence: u64) -> Option<Index> {
         let place = usize::try_from(sequence).ok()?.checked_sub(1)?;
         self.by_actor.get(&actor)?.get(place).copied()
     }
 
-    /// How many changes of an actor there are.
+    /// Returns the number of the actor's changes.
     pub(crate) fn count(&self, actor: u32) -> u64 {
         self.by_actor.get(&actor).map_or(0, |changes| changes.len() as u64)
     }
 
-    /// How many changes of an actor somebody has seen who has these.
+    /// Returns how many of the actor's changes are among these changes and their dependencies.
     pub(crate) fn seen(&mut self, changes: &[Index], actor: u32) -> u64 {
         let Some(highest) = changes.iter().copied().max().filter(|_| self.by_actor.contains_key(&actor))
         else {
@@ -119,7 +119,7 @@ impl History {
         changes.iter().map(|&change| seen[change]).max().unwrap_or_default().into()
     }
 
-    /// The change that an operation is of, and its place among those of its actor, if there is one.
+    /// Returns the index and sequence number of the change that contains an operation.
     pub(crate) fn change_of(&self, id: Id) -> Option<(Index, u64)> {
         let of_actor = self.by_actor.get(&id.actor)?;
         let place = of_actor.partition_point(|&index| self.changes[index].last < id.number.into());

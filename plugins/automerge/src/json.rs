@@ -1,6 +1,6 @@
-//! A part of a document as JSON, written as it is read, and no more of it than somebody wants.
+//! Streams an object of a document as JSON, with limits on size and depth.
 //!
-//! In: a document, one of its objects. Out: JSON, or that it is too large or too deep. Absent: paths (`query`).
+//! Serialization stops as soon as a limit is exceeded. Paths are resolved in `query`.
 
 use std::io::{Error, Write};
 
@@ -8,15 +8,15 @@ use automerge::{Automerge, ObjId, ObjType, ROOT, ReadDoc, ScalarValueRef, ValueR
 use merganser_plugin_sdk::Rejection;
 use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
 
-/// An answer of the host has no more bytes.
+/// The largest result that the host accepts.
 pub(crate) const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// A document that is larger as JSON is not taken in. Between the two it is read by its parts: joins make larger
-/// documents than anybody put.
+/// The largest JSON size of a document that is accepted. Between the two limits a document must be read in
+/// parts; joins produce larger documents than any client put.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
-/// Objects within one another, each of which takes some of the guest's stack.
+/// The maximum nesting depth. Each level uses some of the guest's stack.
 const DEPTH_MAX: u32 = 200;
 
-/// The JSON of an object and all that is within it.
+/// Returns an object and its descendants as JSON.
 pub(crate) fn of(document: &Automerge, object: &ObjId, kind: ObjType) -> Result<Vec<u8>, Rejection> {
     let mut json = Bounded { written: Vec::new(), length: 0, length_max: ANSWER_BYTES_MAX, keep: true };
     match write(document, object, kind, &mut json) {
@@ -25,7 +25,7 @@ pub(crate) fn of(document: &Automerge, object: &ObjId, kind: ObjType) -> Result<
     }
 }
 
-/// Whether all of a document can be read, if need be by its parts.
+/// Checks that the whole document can be read, in parts if necessary.
 pub(crate) fn check(document: &Automerge) -> Result<(), Rejection> {
     let mut json = Bounded { written: Vec::new(), length: 0, length_max: DOCUMENT_BYTES_MAX, keep: false };
     write(document, &ROOT, ObjType::Map, &mut json).map_err(Rejection::too_large)
@@ -40,7 +40,7 @@ fn write(document: &Automerge, object: &ObjId, kind: ObjType, json: &mut Bounded
     })
 }
 
-/// Takes so many bytes and no more, and may forget them.
+/// A writer that fails beyond `length_max` bytes, and only counts them unless `keep` is set.
 struct Bounded {
     written: Vec<u8>,
     length: usize,
@@ -69,7 +69,7 @@ struct Object<'a> {
     document: &'a Automerge,
     object: &'a ObjId,
     kind: ObjType,
-    /// How many others it is within.
+    /// The nesting depth.
     depth: u32,
 }
 
@@ -117,7 +117,7 @@ impl Serialize for Inner<'_> {
     }
 }
 
-/// A text has no parts to be read by.
+/// Serializes a text, which must fit in one result because it cannot be read in parts.
 fn text<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     match text.len() <= ANSWER_BYTES_MAX {
         true => serializer.serialize_str(text),
@@ -139,7 +139,7 @@ fn scalar<S: Serializer>(value: &ScalarValueRef<'_>, serializer: S) -> Result<S:
         ScalarValueRef::F64(number) => serializer.serialize_f64(*number),
         ScalarValueRef::Boolean(truth) => serializer.serialize_bool(*truth),
         ScalarValueRef::Null => serializer.serialize_unit(),
-        // Of a release to come.
+        // A type from a future Automerge release.
         ScalarValueRef::Unknown { type_code, bytes } => {
             let mut map = serializer.serialize_map(Some(2))?;
             map.serialize_entry("type_code", type_code)?;

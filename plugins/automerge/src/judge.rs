@@ -1,7 +1,7 @@
-//! Judges changes where they come to a document: whether their authors can have made them of what they had.
+//! Validates changes while a document is loaded: could each have been made on top of its dependencies?
 //!
-//! In: a document, and changes one by one, each after those that it depends on. Out: why one cannot be, or that it was taken. Absent:
-//! the rules (`rules`), and what becomes of a change that was not taken (`document`).
+//! Callers pass changes one at a time, each after its dependencies. The rules are in `rules`, and `document`
+//! decides what happens to a rejected change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +12,28 @@ use crate::history::{self, History, Index, Made};
 use crate::operations::{self, Actors, Deeds, Id, Operation, Unreadable};
 use crate::rules::{self, DOUBLE, Named, Reason};
 
-/// A change that is to be judged.
+/// A decoded change that awaits validation.
 pub(crate) struct Body<'t> {
     pub(crate) change: &'t Change<'t>,
     pub(crate) deeds: Deeds<'t>,
-    /// Whom it names, itself first.
+    /// The actors that the change lists, its own first.
     pub(crate) actors: Vec<u32>,
 }
 
-/// What was taken so far.
+/// The validator, with the changes that it has accepted so far.
 #[derive(Default)]
 pub(crate) struct Judge<'t> {
     pub(crate) actors: Actors,
     history: History,
     by_hash: BTreeMap<ChangeHash, Index>,
-    /// What changes do that were taken loose.
+    /// The first operation number and the operations of each accepted loose change.
     deeds: BTreeMap<Index, (u64, Deeds<'t>)>,
-    /// Operations of documents that loose changes name.
+    /// The operations in documents that loose changes refer to.
     named: BTreeMap<Id, Operation<'t>>,
 }
 
 impl<'t> Judge<'t> {
-    /// Begins with the changes of documents, which have no two under one number.
+    /// Adds the changes of documents, in which no two may share an actor and sequence number.
     pub(crate) fn add_history(&mut self, documents: &[Document<'_>]) -> Result<(), Unreadable> {
         for document in documents {
             let actors: Vec<u32> = document.actors.iter().map(|actor| self.actors.number(actor)).collect();
@@ -50,7 +50,7 @@ impl<'t> Judge<'t> {
         Ok(())
     }
 
-    /// Finds what changes name in documents.
+    /// Looks up the operations in documents that these changes refer to.
     pub(crate) fn look_up<'b>(
         &mut self,
         changes: impl Iterator<Item = &'b Body<'t>>,
@@ -69,7 +69,7 @@ impl<'t> Judge<'t> {
         Ok(())
     }
 
-    /// Takes a change if it can have been made. Requires that all it depends on was taken, or is in the document.
+    /// Accepts a change if it is valid. All its dependencies must be accepted or in the document.
     pub(crate) fn take(
         &mut self,
         change: &automerge::Change,

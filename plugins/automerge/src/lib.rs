@@ -1,24 +1,24 @@
-//! Automerge documents as a lattice: concurrent edits of text, lists and maps are woven together.
+//! Automerge documents as a lattice: concurrent edits of text, lists and maps are merged.
 //!
 //! *State*: a set of Automerge chunks ([`chunks`]), which `Automerge::load` accepts as it is. A put is a join, so a client puts
 //! a whole document once, and then just the changes it made (`save_after`, `get_last_local_change`).
 //!
-//! *Merge* is the union of the sets, by header alone: no history is loaded. Loose changes are some ten times larger than
-//! in a document, so once they outgrow it an operation loads everything and *folds* it into one document; a merge folds only
-//! what is close to what can be loaded at all. Folding changes bytes and not meaning; equal meanings have equal *fingerprints*
-//! (heads, and changes that wait for others). See `docs/decisions/automerge-state.md`.
+//! *Merge* is set union and loads no history. Loose changes take about ten times as much space as in a
+//! document, so once they outgrow it, an operation loads everything and *folds* it into one document; a merge
+//! folds only near the size limits. Folding changes the bytes but not the meaning; equivalent states have
+//! equal *fingerprints* (heads, and unapplied changes). See `docs/decisions/automerge-state.md`.
 //!
-//! *Limits*: a few hundred bytes may hold a book. What a set unpacks to is counted first ([`weight`]), and nothing is loaded, or
-//! taken in, that would not end within the budget.
+//! *Limits*: a few hundred bytes can unpack to a book. A set's unpacked size is measured first ([`weight`]),
+//! and a set that could not be loaded within the budget is neither loaded nor accepted.
 //!
-//! *Operations*: chunks of changes, joined like a put. *Queries*: the empty path gives the document as JSON; `notes/0/title` an
-//! inner value, text as plain text; `?heads` the heads; `?since=HASH,HASH` the changes made since those heads, to be loaded
-//! by a client that has them; `?problems` what is not in the document: changes that are set aside, each with the reason, and
-//! changes that wait for others.
+//! *Operations*: chunks of changes, joined like a put. *Queries*: the empty path returns the document as
+//! JSON; `notes/0/title` an inner value, with text as plain text; `?heads` the heads; `?since=HASH,HASH` the
+//! changes since those heads, for a client that has them; `?problems` the changes that are not in the
+//! document: quarantined ones (`aside`), each with its reason, and those that wait for dependencies.
 //!
-//! *Changes that nobody can have made* ([`rules`]) would make Automerge panic. An operation that brings one is refused where what it
-//! depends on is at hand ([`glance`]); otherwise it is set aside when the document is loaded ([`judge`]), like one of two
-//! changes with the same actor and number ([`document`]).
+//! *Invalid changes* ([`rules`]) would make Automerge panic. An operation that contains one is rejected if
+//! its dependencies can be found without loading ([`glance`]). Otherwise the change is quarantined on load
+//! ([`judge`]), as is one of two changes with the same actor and sequence number ([`document`]).
 
 mod chunks;
 mod columns;
@@ -44,18 +44,18 @@ use document::{Loaded, load};
 use rules::{DOUBLE, Reason};
 use weight::Weight;
 
-/// No set is folded that is smaller than this.
+/// An operation does not fold a set because of its size until it exceeds this.
 const FOLD_BYTES_MIN: usize = 256 << 10;
-/// A set is folded when it outgrows its largest document this many times. Two replicas that have folded apart hold
-/// two documents between them; there must be room for both, and for changes.
+/// A set is folded when it is this many times its largest document. Two replicas that folded separately join
+/// to two documents, so the ratio must allow for both, and for further changes.
 const FOLD_RATIO: usize = 3;
-/// Always fold above this, because the host accepts no answer above 4 MiB.
+/// Larger sets are always folded, because the host accepts no result above 4 MiB.
 const FOLD_BYTES_MAX: usize = 3 << 20;
 
-/// What costs more than this (see [`Weight::cost`]) is not loaded: an operation that folds, or the reading of a set whose changes
-/// contradict one another, would not end within the budget.
+/// The highest [`Weight::cost`] that is loaded. Above it, folding or reading a set with conflicting changes
+/// would exceed the budget.
 const COST_MAX: u64 = 700_000;
-/// Two sides that grew apart are two documents until they are folded, so operations take a document so far and no further.
+/// The limit for operations. Diverged replicas join to two documents, which must be loadable together.
 const GROWN_COST_MAX: u64 = COST_MAX / 2;
 
 /// The plugin.
@@ -71,7 +71,7 @@ fn union<'a>(states: &[&'a [u8]]) -> Result<Chunks<'a>, Rejection> {
     Ok(chunks)
 }
 
-/// Nothing is loaded that would not end within the budget.
+/// Rejects a set that costs more than `cost_max` to load.
 fn within(weight: Weight, cost_max: u64) -> Result<(), Rejection> {
     match weight.cost() <= cost_max {
         true => Ok(()),
@@ -82,8 +82,8 @@ fn within(weight: Weight, cost_max: u64) -> Result<(), Rejection> {
     }
 }
 
-/// Looks at what a client sends, then loads and reads it: what Automerge would panic at, or cannot be read, must not come in.
-/// A change that only what it depends on shows to be wrong may be in it: joins make such states, and they are valid.
+/// Validates, loads and reads a client's input, to reject what is unreadable or would make Automerge panic. A
+/// change that is invalid only in view of its dependencies is allowed, because joins produce such states.
 fn check(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
     within(chunks.weight(), COST_MAX)?;
     for (_, contents) in chunks.documents() {
@@ -94,7 +94,7 @@ fn check(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
     for change in chunks.changes() {
         let refused = |reason| refused(change.head.actor, change.head.sequence, reason);
         rules::check_alone(&Change::read(change.contents)?).map_err(refused)?;
-        // Folded, a change is what its operations make of it: with other bytes it would have another hash.
+        // Folding re-encodes a change, so a non-canonical encoding would change its hash.
         let loaded = automerge::Change::try_from(change.chunk).map_err(unloadable)?;
         if automerge::Change::from(loaded.decode()).hash() != loaded.hash() {
             return Err(refused("its bytes are not those that Automerge writes"));
@@ -117,7 +117,7 @@ fn refused(actor: &[u8], sequence: u64, reason: Reason) -> Rejection {
     }
 }
 
-/// The set as one document, and beside it what is not in that. It stays as it is where Automerge could not load what it saves.
+/// Folds the set into one document plus unapplied changes. Leaves it unfolded if that document would not load.
 fn folded(chunks: &Chunks<'_>, loaded: Loaded, cost_max: u64) -> Result<Vec<u8>, Rejection> {
     let (document, others) = loaded.save();
     drop(loaded);
@@ -130,7 +130,7 @@ fn folded(chunks: &Chunks<'_>, loaded: Loaded, cost_max: u64) -> Result<Vec<u8>,
     Ok(chunks.encode())
 }
 
-/// Tells the operator of a document that has come half the way to a limit, by operations or by puts.
+/// Warns the operator of a document that operations or puts have grown halfway to a limit.
 fn warn_at_half(length: usize, cost: u64) {
     if cost > GROWN_COST_MAX / 2 || length > FOLD_BYTES_MAX / 2 {
         log::warn(&format!(
@@ -141,7 +141,7 @@ fn warn_at_half(length: usize, cost: u64) {
 }
 
 impl ReplicatedType for AutomergePlugin {
-    /// Documents are judged by what they unpack to, not by their bytes: the smallest input may need all there is.
+    /// The maximum, because cost depends on the unpacked size: even a tiny input may need the whole budget.
     const BUDGET: u32 = 200;
 
     fn merge(_: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection> {
@@ -174,13 +174,13 @@ impl ReplicatedType for AutomergePlugin {
         Ok(Some(parts))
     }
 
-    /// Counts what it unpacks to, then loads everything, checksums and columns included, into an empty document, and reads
-    /// it; changes that wait for others cannot be tried further.
+    /// Measures the unpacked size, then loads the state into an empty document, verifying checksums and
+    /// columns, and reads it. Changes with missing dependencies cannot be checked further.
     fn validate(_: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
         check(&union(&[state])?).map(|_| ())
     }
 
-    /// An operation is looked at as closely as a put: its chunks must load, and not contradict what is here.
+    /// Validates an operation as strictly as a put: its chunks must load and must not contradict the state.
     fn apply(_: &KeyInfo, state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejection> {
         if operation.body.is_empty() {
             return Err(Rejection::malformed("an operation is one or more Automerge chunks"));
@@ -189,7 +189,7 @@ impl ReplicatedType for AutomergePlugin {
         let (known, new) = (union(&[state])?, union(&[body])?);
         within(new.weight(), GROWN_COST_MAX)?;
         if known.is_folded() {
-            // Folding makes this no smaller.
+            // Folding cannot shrink this state any further.
             within(known.weight(), GROWN_COST_MAX)?;
         }
         let sent = check(&new)?;
@@ -211,7 +211,7 @@ impl ReplicatedType for AutomergePlugin {
         Ok(grown)
     }
 
-    /// What merges made too large to be shown at once is read by its parts.
+    /// Answers a query. A document that merges have made too large for one result must be read in parts.
     fn query(_: &KeyInfo, state: &[u8], path: &[u8]) -> Result<Vec<u8>, Rejection> {
         let loaded = load(&union(&[state])?)?;
         let path = std::str::from_utf8(path).map_err(|_| Rejection::malformed("path is not UTF-8"))?;
@@ -236,8 +236,8 @@ impl ReplicatedType for AutomergePlugin {
 
 export_replicated_type!(AutomergePlugin);
 
-/// Automerge draws a random actor when it loads a document, and no change is ever made under it here: a fixed one is
-/// as good, and the same on every node.
+/// Supplies zeros as randomness. Automerge draws a random actor when it loads a document, but this plugin
+/// never makes a change under it, so a fixed actor is safe, and the same on every node.
 #[cfg(target_arch = "wasm32")]
 #[unsafe(no_mangle)]
 unsafe extern "Rust" fn __getrandom_v03_custom(dest: *mut u8, len: usize) -> Result<(), getrandom::Error> {

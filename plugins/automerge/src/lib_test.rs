@@ -1,4 +1,4 @@
-//! The plugin natively, over real Automerge documents.
+//! Native tests of the plugin, with real Automerge documents.
 
 use automerge::transaction::Transactable;
 use automerge::{ActorId, Automerge, ObjType, ROOT, ReadDoc};
@@ -15,7 +15,7 @@ fn fingerprint(state: &[u8]) -> Vec<u8> {
     AutomergePlugin::fingerprint(&key("k"), state).unwrap().unwrap()
 }
 
-/// A note in a list, and its text.
+/// Returns a document with one note in a list, and the id of the note's text.
 fn note() -> (Automerge, automerge::ObjId) {
     let mut document = Automerge::new().with_actor(ActorId::from(b"first"));
     let mut transaction = document.transaction();
@@ -28,7 +28,7 @@ fn note() -> (Automerge, automerge::ObjId) {
     (document, text)
 }
 
-/// Types this at the end, one change for each character.
+/// Appends `typed` to the text, one change per character.
 fn type_in(document: &mut Automerge, text: &automerge::ObjId, typed: &str) {
     for letter in typed.chars() {
         let mut transaction = document.transaction();
@@ -39,7 +39,7 @@ fn type_in(document: &mut Automerge, text: &automerge::ObjId, typed: &str) {
 }
 
 #[test]
-fn changes_made_apart_are_woven_together_and_read_by_path() {
+fn concurrent_changes_are_merged_and_read_by_path() {
     let (mut left, text) = note();
     let mut right = left.fork().with_actor(ActorId::from(b"other"));
     let base = left.save();
@@ -104,7 +104,7 @@ fn a_set_that_outgrows_its_budget_is_folded_without_changing_its_meaning() {
 }
 
 #[test]
-fn what_is_not_automerge_is_rejected_at_the_door() {
+fn what_is_not_automerge_is_rejected_by_validate() {
     let (document, _) = note();
     let good = document.save();
     assert_eq!(AutomergePlugin::validate(&key("k"), &good), Ok(()));
@@ -123,7 +123,7 @@ fn apply(state: Option<&[u8]>, op: &[u8]) -> Result<Vec<u8>, Rejection> {
     AutomergePlugin::apply(&key("k"), state, &operation(op, 1, 1))
 }
 
-/// 1.4 and F2: each of these was acknowledged, and then nobody could read the document.
+/// Accepting any of these operations would make the document unreadable.
 #[test]
 fn an_operation_that_does_not_load_is_refused() {
     let (mut document, text) = note();
@@ -149,9 +149,9 @@ fn an_operation_that_does_not_load_is_refused() {
     assert_eq!(query(&apply(Some(&base), &good).unwrap(), "notes/0/text"), "ducks");
 }
 
-/// F19: both are change 1 of actor aa.
+/// Both documents contain a change 1 of actor `aa`.
 #[test]
-fn of_two_changes_under_one_number_one_is_set_aside_and_the_rest_stays_readable() {
+fn of_two_changes_under_one_number_one_is_quarantined_and_the_rest_stays_readable() {
     let made = |field: &str| {
         let mut document = Automerge::new().with_actor(ActorId::from(b"aa"));
         for n in 0..3 {
@@ -182,7 +182,7 @@ fn of_two_changes_under_one_number_one_is_set_aside_and_the_rest_stays_readable(
     assert_eq!(query(&other.save(), "?problems"), r#"{"aside":[],"waiting":[]}"#);
     let refused = apply(Some(&x.save_after(&[])), &y.save_after(&[])).unwrap_err();
     assert_eq!(refused.kind, merganser_plugin_sdk::RejectionKind::Forbidden);
-    // A whole state is taken as it is, so that what was read here can be put elsewhere.
+    // A put accepts the whole state, so that a state read from one key can be put elsewhere.
     let both = [x.save_after(&[]), y.save_after(&[])].concat();
     assert_eq!(AutomergePlugin::validate(&key("k"), &both), Ok(()));
     assert!(apply(None, &both).is_err());
@@ -201,7 +201,7 @@ fn a_change_deflated_and_not_is_one() {
     assert_eq!(merged, plain);
 }
 
-/// The counts are Automerge's own, of files that many releases wrote.
+/// Compares the counts with Automerge's own, for files written by many releases.
 #[test]
 fn what_a_document_unpacks_to_is_counted_without_loading_it() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");

@@ -1,23 +1,23 @@
-//! What operations say, in a change and in a document.
+//! Decodes the operations of changes and documents, without their values.
 //!
-//! In a change they stand in their order, and each names what it replaces. In a document they stand where they belong
-//! (by object, then by field or item), and each names those that replaced it; deletions are named there and nowhere else.
-//!
-//! In: tables of chunks. Out: operations, and those of a document that have given names. Absent: values.
+//! In a change, operations are in the order in which they were made, and each lists the operations that it
+//! replaces. In a document they are sorted by object, then by field or item, and each lists those that
+//! replaced it; deletions appear only in those lists. [`of_change`] decodes a whole change, and [`find`]
+//! looks up operations in a document by id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::columns::{ACTOR, BOOLEAN, Cursor, DIFFERENCE, GROUP, NUMBER, SHAPE, TEXT, Table};
 use crate::contents::{Change, Document};
 
-/// The name of an operation. Later ones have higher numbers; actors are numbers as well, see [`Actors`].
+/// The id of an operation. Later operations have higher numbers. Actors are numbered by [`Actors`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Id {
     pub(crate) number: u32,
     pub(crate) actor: u32,
 }
 
-/// Actors, numbered in the order in which they were met.
+/// Actors, numbered in order of first appearance.
 #[derive(Default)]
 pub(crate) struct Actors(BTreeMap<Vec<u8>, u32>);
 
@@ -31,7 +31,7 @@ impl Actors {
     }
 }
 
-/// What is changed within an object.
+/// The position within an object that an operation changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place<'t> {
     Field(&'t [u8]),
@@ -51,13 +51,13 @@ pub(crate) enum Action {
     Increment,
     BeginMark,
     EndMark,
-    /// Tables, which Automerge makes and cannot change.
+    /// Tables, which Automerge can create but not modify.
     Other,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation<'t> {
-    /// None is the document itself.
+    /// `None` is the document's root.
     pub(crate) object: Option<Id>,
     pub(crate) place: Place<'t>,
     pub(crate) inserts: bool,
@@ -65,21 +65,21 @@ pub(crate) struct Operation<'t> {
 }
 
 impl Operation<'_> {
-    /// All that an operation names which replaces these.
+    /// Returns all ids that the operation refers to: its object, its item, and `replaced`.
     pub(crate) fn names<'r>(&self, replaced: &'r [Id]) -> impl Iterator<Item = Id> + use<'r> {
         let item = if let Place::Item(item) = self.place { Some(item) } else { None };
         self.object.into_iter().chain(item).chain(replaced.iter().copied())
     }
 }
 
-/// Columns that hold names.
+/// A pair of columns that hold operation ids.
 #[derive(Default)]
 pub(crate) struct Ids<'t> {
     actor: Cursor<'t>,
     number: Cursor<'t>,
 }
 
-/// Something is named that cannot be: an actor that is not listed, a number without an actor.
+/// An invalid reference: an actor that is not listed, or a number without an actor.
 pub(crate) struct Unreadable;
 
 impl<'t> Ids<'t> {
@@ -105,7 +105,7 @@ impl<'t> Ids<'t> {
 const REPLACED: u64 = 7;
 pub(crate) const REPLACED_BY: u64 = 8;
 
-/// Operations row by row, with what they replace, or in a document: with what replaced them.
+/// Reads operations row by row, with those they replace or, in a document, those that replaced them.
 #[derive(Default)]
 pub(crate) struct Rows<'t> {
     objects: Ids<'t>,
@@ -120,7 +120,7 @@ pub(crate) struct Rows<'t> {
 }
 
 impl<'t> Rows<'t> {
-    /// `others` is the number of the columns that say these.
+    /// Creates a reader. `others` is the column id of the related operations: `REPLACED` or `REPLACED_BY`.
     pub(crate) fn of(operations: &'t Table<'_>, others: u64) -> Self {
         let mut rows = Rows::default();
         for column in &operations.0 {
@@ -168,7 +168,7 @@ impl<'t> Rows<'t> {
         Ok(Operation { object, place, inserts, action })
     }
 
-    /// What belongs to the same row besides. To be asked for every row, or for none.
+    /// Returns the ids of the row's related operations. Call it for every row, or for none.
     pub(crate) fn next_others(&mut self, actors: &[u32]) -> Result<Vec<Id>, Unreadable> {
         let count = self.counts.next().unwrap_or_default();
         (0..count).map(|_| self.others.next(actors)?.ok_or(Unreadable)).collect()
@@ -187,10 +187,10 @@ impl<'t> Rows<'t> {
     }
 }
 
-/// What a change does: its operations, each with those that it replaces.
+/// The operations of a change, each with those that it replaces.
 pub(crate) type Deeds<'t> = Vec<(Operation<'t>, Vec<Id>)>;
 
-/// The operations of a change, and the actors that it names, itself first.
+/// Returns the operations of a change, and the actors that it lists, its own first.
 pub(crate) fn of_change<'t>(
     change: &'t Change<'_>,
     all: &mut Actors,
@@ -204,7 +204,7 @@ pub(crate) fn of_change<'t>(
     Ok((deeds, actors))
 }
 
-/// Those of the operations with these names that the document has.
+/// Returns the document's operations that have these ids.
 pub(crate) fn find<'t>(
     names: &BTreeSet<Id>,
     document: &'t Document<'_>,
@@ -217,7 +217,7 @@ pub(crate) fn find<'t>(
     while !ids.actor.is_over() {
         let run = ids.actor.run().min(ids.number.run());
         let Some(first) = ids.next(&actors)? else { return Err(Unreadable) };
-        // Typed letters follow one another by ones; all other runs are read one by one.
+        // Typed characters have consecutive ids. All other runs are read row by row.
         let run = if ids.number.step() == 1 { run } else { 1 };
         ids.actor.skip(run - 1);
         ids.number.skip(run - 1);

@@ -1,14 +1,14 @@
-//! Whether a document says what Automerge would make of its changes.
+//! Checks that a document chunk is what Automerge would produce from its changes.
 //!
-//! Automerge loads a document without looking whether its operations fit one another, and panics when the same changes come to
-//! another document. So what a client puts whole is read through once: each operation must stand where it belongs, beside
-//! what it replaces, and all of them together must be what the changes announce.
+//! Automerge loads a document without checking that its operations are consistent, and panics when the same
+//! changes are applied to another document. So a document that a client puts is scanned once: each operation
+//! must be in its place, next to what it replaces, and together they must match the changes.
 //!
 //! ```text
-//!   objects by ids │ fields by names, or items after those they were inserted after, latest first │ operations on one by ids
+//!   objects by id │ fields by name, or items after their predecessor, latest first │ operations by id
 //! ```
 //!
-//! In: a document. Out: why Automerge cannot have written it. Absent: changes that come loose (`rules`).
+//! Loose changes are checked in `rules`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,10 +29,10 @@ pub(crate) fn check(document: &Document<'_>) -> Result<(), Reason> {
     }
 }
 
-/// Numbers of operations of one actor: actor, first, last.
+/// A range of one actor's operation numbers: actor, first, last.
 type Span = (u32, u64, u64);
 
-/// What numbers the operations of each change may have, in order.
+/// Returns the sorted ranges of operation numbers that the changes may use.
 fn changes(document: &Document<'_>) -> Result<Vec<Span>, Reason> {
     let (mut history, mut spans) = (History::default(), Vec::new());
     for change in history::Rows::of(document) {
@@ -61,7 +61,7 @@ fn changes(document: &Document<'_>) -> Result<Vec<Span>, Reason> {
     Ok(spans)
 }
 
-/// Numbers of operations that were met.
+/// The operation numbers seen so far.
 #[derive(Default)]
 struct Met(Vec<Span>);
 
@@ -75,7 +75,7 @@ impl Met {
         }
     }
 
-    /// Whether each is there once, and every change has all of its own, from its first one on.
+    /// Returns whether each number occurs once, and each change has all its operations without gaps.
     fn fill(mut self, changes: Vec<Span>) -> bool {
         self.0.sort_unstable();
         let mut joined: Vec<Span> = Vec::new();
@@ -106,22 +106,22 @@ impl Met {
 struct Register<'t> {
     place: Place<'t>,
     last: Id,
-    /// What replaces them and was not met: all that is never met was a deletion.
+    /// Replacing operations that have not appeared yet. Those that never appear are deletions.
     to_come: BTreeSet<Id>,
 }
 
 /// An item, and the one that was last inserted after it.
 type Inserted = (Option<Id>, Option<Id>);
 
-/// Where the reading of a document is.
+/// The state of a scan through a document's operations.
 #[derive(Default)]
 struct Walk<'t> {
     met: Met,
-    /// Objects that were made, and what they are; the same of those that were changed.
+    /// The objects created so far, with their types; `changed` has the same for objects modified.
     made: BTreeMap<Option<Id>, Action>,
     changed: Vec<(Option<Id>, Action)>,
     register: Option<Register<'t>>,
-    /// What the next item may be inserted after: the last one, and those after which that was inserted.
+    /// The items that the next one may be inserted after: the last item and its chain of predecessors.
     items: Vec<Inserted>,
 }
 
@@ -149,7 +149,7 @@ fn operations(document: &Document<'_>) -> Result<Met, Reason> {
 }
 
 impl<'t> Walk<'t> {
-    /// Goes on to the next operation; whether it belongs there.
+    /// Advances to the next operation, and returns whether it is correctly placed.
     fn step(&mut self, id: Id, operation: &Operation<'t>, replaced_by: Vec<Id>) -> bool {
         let kind = if let Place::Field(_) = operation.place { Action::Map } else { Action::Sequence };
         let before = self.changed.last().copied();
@@ -192,7 +192,7 @@ impl<'t> Walk<'t> {
         deletions.for_each(|id| self.met.add(id));
     }
 
-    /// Inserts an item; whether it may stand here.
+    /// Inserts an item, and returns whether it is correctly placed.
     fn insert(&mut self, id: Id, place: Place<'t>) -> bool {
         let after = if let Place::Item(item) = place { Some(item) } else { None };
         while self.items.last().is_some_and(|(item, _)| *item != after) {

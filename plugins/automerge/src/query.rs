@@ -1,4 +1,4 @@
-//! What can be read of a document without fetching it.
+//! Queries, which read a part of a document without fetching all of it.
 
 use automerge::{Automerge, ChangeHash, ObjType, ROOT, ReadDoc, Value};
 use merganser_plugin_sdk::Rejection;
@@ -6,7 +6,7 @@ use merganser_plugin_sdk::Rejection;
 use crate::document::Loaded;
 use crate::{json, unloadable};
 
-/// Answers a path, see the head of the crate.
+/// Answers a query. The crate documentation lists the paths.
 pub(crate) fn answer(loaded: &Loaded, path: &str) -> Result<Vec<u8>, Rejection> {
     let document = &loaded.document;
     match (path, path.strip_prefix("?since=")) {

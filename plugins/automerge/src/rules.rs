@@ -1,11 +1,11 @@
-//! Whether a change can have been made by somebody who had what it depends on.
+//! The rules that decide whether a change is valid: whether it could have been made on its dependencies.
 //!
-//! Automerge takes that for granted once a change parses: one that edits an object that is not there makes it panic, and one that
-//! deletes what is not there makes a document that cannot be loaded again. So each change is judged before Automerge is
-//! given it, by nothing but itself and what it depends on. Those are the same wherever it comes, so the verdict is as well.
+//! Automerge assumes this once a change parses. A change that edits a missing object makes it panic, and one
+//! that deletes something missing yields a document that cannot be loaded again. So each change is validated
+//! first, using only itself and its dependencies, which gives the same verdict on every replica.
 //!
-//! In: what a change does, and what is known of what it names. Out: why it cannot be. Absent: who knows that (`judge` where a
-//! document is loaded, `glance` where an operation comes), and whole documents (`order`).
+//! The callers look up the operations that a change refers to: `judge` when a document is loaded, and
+//! `glance` when an operation arrives. Whole documents are checked in `order`.
 
 use std::collections::BTreeSet;
 
@@ -14,26 +14,26 @@ use crate::columns::{number, sized};
 use crate::contents::Change;
 use crate::operations::{self, Action, Actors, Deeds, Id, Operation, Place, Unreadable};
 
-/// Why a change cannot be.
+/// Why a change is invalid.
 pub(crate) type Reason = &'static str;
 
-/// This one could be in a document without the other.
+/// A duplicate, which would be valid without the other change.
 pub(crate) const DOUBLE: Reason = "another change has its actor and number";
 pub(crate) const UNREADABLE: Reason = "it refers to an actor that it does not list";
 pub(crate) const NOT_AFTER: Reason = "its numbers do not follow those of what it depends on";
 pub(crate) const NOT_NEXT: Reason = "it does not depend on the change before it";
 
-/// What is known of an operation that a change names.
+/// The result of looking up an operation that a change refers to.
 #[derive(Clone, Copy)]
 pub(crate) enum Named<'o> {
     Known(Operation<'o>),
-    /// It is not among those that the author of the change had.
+    /// The operation is not among those that the change's author had seen.
     Missing,
-    /// Nobody can tell yet.
+    /// The dependencies are not available, so the operation cannot be looked up.
     Unknown,
 }
 
-/// Judges what a change says without what it depends on.
+/// Validates a change without its dependencies.
 pub(crate) fn check_alone(change: &Change<'_>) -> Result<(), Reason> {
     let (deeds, listed) =
         operations::of_change(change, &mut Actors::default()).map_err(|Unreadable| UNREADABLE)?;
@@ -46,9 +46,9 @@ pub(crate) fn check_alone(change: &Change<'_>) -> Result<(), Reason> {
     check_deeds(change, &deeds, &listed, |_| if is_first { Named::Missing } else { Named::Unknown })
 }
 
-/// The numbers of a change begin above all that its author had. Somebody who edits an old version leaves out those that came
-/// after it, which are no more than the operations of a document that can be loaded. Whoever leaves out more takes them
-/// from all others: numbers end at 2³².
+/// Checks that a change's operation numbers begin above all that its author had seen. Editing an old version
+/// skips numbers, but no more than a loadable document has operations. Larger gaps are rejected because they
+/// would exhaust the numbers, which end at 2³², for all actors.
 pub(crate) fn check_numbers(change: &Change<'_>, deeds: &Deeds<'_>, before: u64) -> Result<(), Reason> {
     let first = change.head.first_operation;
     let is_after = first > before && first - before <= COST_MAX;
@@ -58,8 +58,8 @@ pub(crate) fn check_numbers(change: &Change<'_>, deeds: &Deeds<'_>, before: u64)
     }
 }
 
-/// Judges what a change does. `listed` are the actors that it lists, its own first; `find` says what an operation of another
-/// change is.
+/// Validates a change's operations. `listed` holds the actors that it lists, its own first, and `find` looks
+/// up operations of other changes.
 pub(crate) fn check_deeds<'o>(
     change: &Change<'_>,
     deeds: &Deeds<'o>,
@@ -100,12 +100,12 @@ pub(crate) fn check_deeds<'o>(
     Ok(())
 }
 
-/// Whether what comes after the tables of a change is an author.
+/// Returns whether the bytes after a change's tables name an author.
 pub(crate) fn names_author(mut rest: &[u8]) -> bool {
     number(&mut rest) == Some(1) && sized(&mut rest).is_some()
 }
 
-/// Whether an operation fits the object that it changes.
+/// Checks that an operation fits the object that it changes.
 fn check_place<'o>(operation: &Operation<'o>, find: impl Fn(Id) -> Named<'o>) -> Result<(), Reason> {
     let object = match operation.object.map(&find) {
         None => Some(Action::Map),
@@ -113,7 +113,7 @@ fn check_place<'o>(operation: &Operation<'o>, find: impl Fn(Id) -> Named<'o>) ->
         Some(Named::Known(Operation { action: action @ (Action::Map | Action::Sequence), .. })) => {
             Some(action)
         }
-        // Automerge makes tables, and reads none.
+        // Automerge can create tables but not read them.
         Some(_) => return Err("it changes an object that is not there"),
     };
     let fits = match operation.place {
@@ -132,7 +132,7 @@ fn check_place<'o>(operation: &Operation<'o>, find: impl Fn(Id) -> Named<'o>) ->
     }
 }
 
-/// Whether an operation fits what it replaces.
+/// Checks that an operation fits the operations that it replaces.
 fn check_replaced<'o>(
     operation: &Operation<'o>,
     replaced: &[Id],

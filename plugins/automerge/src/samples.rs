@@ -1,10 +1,10 @@
-//! Small documents for the law checker: one common beginning, then edits by an actor of the seed's own.
+//! Small documents for the law checker: a common base, then edits by an actor derived from the seed.
 
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, AutomergeError, ObjId, ObjType, ROOT, ReadDoc};
 use merganser_plugin_sdk::testing::Choices;
 
-/// Always the same bytes, so that all samples are versions of one document.
+/// Returns the base, which is always the same, so that all samples are versions of one document.
 fn beginning() -> Result<(Automerge, ObjId), AutomergeError> {
     let mut document = Automerge::new().with_actor(ActorId::from([0u8; 16]));
     let mut transaction = document.transaction();
@@ -36,7 +36,7 @@ fn edited(seed: &[u8]) -> Result<(Automerge, Vec<automerge::ChangeHash>), Autome
     Ok((document, before))
 }
 
-/// A document, or the common beginning and changes.
+/// Returns a sample as a document chunk, or as loose changes that include the base.
 pub(crate) fn document(seed: &[u8]) -> Option<Vec<u8>> {
     let (document, _) = edited(seed).ok()?;
     Some(if seed.first().is_some_and(|byte| byte % 2 == 1) {
@@ -46,7 +46,7 @@ pub(crate) fn document(seed: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// Only changes: they wait where the common beginning is not there.
+/// Returns only a sample's edits, which wait in a state that lacks the base.
 pub(crate) fn changes(seed: &[u8]) -> Option<Vec<u8>> {
     let (document, before) = edited(seed).ok()?;
     Some(document.save_after(&before))

@@ -1,9 +1,9 @@
-//! What a chunk unpacks to, counted before anything of it is loaded.
+//! Measures the unpacked size of a chunk before it is loaded.
 //!
-//! A column says a value once and how often it comes, and may be deflated as well: 222 bytes hold 40,000 letters, and
-//! 5,055 bytes five million. So a document's bytes say nothing of what it costs to load; its rows do.
+//! Columns are run-length encoded and may also be deflated: 222 bytes can hold 40,000 characters, and 5,055
+//! bytes five million. The cost of loading a document therefore depends on its rows, not on its size.
 //!
-//! In: a chunk's contents. Out: rows and bytes, or that it unpacks to too much. Absent: what the rows say.
+//! Rows are only counted, not interpreted. A chunk that unpacks to too many bytes is rejected.
 
 use std::ops::Add;
 
@@ -12,13 +12,13 @@ use merganser_plugin_sdk::Rejection;
 use crate::columns::{BOOLEAN, GROUP, RAW, TEXT, Table, number, signed, sized};
 use crate::contents::{self, Change, Document};
 
-/// What costs as much to load as one operation among many (some 8,000 units of fuel): a quarter of a change, a change for
-/// each so many actors that the document has, so many bytes.
+/// Load costs, in units of one operation (about 8,000 units of fuel). A change costs 4 units, plus one for
+/// every 50 actors in the document, and 64 unpacked bytes cost one.
 const OPERATIONS_PER_CHANGE: u64 = 4;
 const ACTORS_PER_OPERATION: u64 = 50;
 const BYTES_PER_OPERATION: u64 = 64;
 
-/// What chunks come to once they are unpacked.
+/// The unpacked size of chunks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Weight {
     pub(crate) changes: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Weight {
 }
 
 impl Weight {
-    /// What it costs to load and to read, in operations of one large change.
+    /// Returns the cost of loading and reading, in operations of one large change.
     pub(crate) fn cost(&self) -> u64 {
         let of_change = OPERATIONS_PER_CHANGE.saturating_add(self.actors / ACTORS_PER_OPERATION);
         let changes = self.changes.saturating_mul(of_change);
@@ -44,13 +44,13 @@ impl Add for Weight {
             changes: self.changes.saturating_add(other.changes),
             operations: self.operations.saturating_add(other.operations),
             bytes: self.bytes.saturating_add(other.bytes),
-            // Documents of one key have most of theirs in common.
+            // Documents of one key share most of their actors.
             actors: self.actors.max(other.actors),
         }
     }
 }
 
-/// Of a chunk of this type. A deflated change is to be inflated first.
+/// Measures a chunk of type `kind`. A deflated change must be inflated first.
 pub(crate) fn of_chunk(kind: u8, contents: &[u8]) -> Result<Weight, Rejection> {
     let (changes, operations, actors) = match kind {
         0 => {
@@ -68,11 +68,11 @@ pub(crate) fn of_chunk(kind: u8, contents: &[u8]) -> Result<Weight, Rejection> {
     Ok(Weight { changes: rows(&changes)?, operations: rows(&operations)?, bytes, actors: actors as u64 })
 }
 
-/// Groups have no more items a row in any document that people made.
+/// The most items per row that grouped columns have in real documents.
 const ITEMS_PER_ROW: u64 = 8;
 
-/// A table has as many rows as its longest column, but for columns of groups (what a change depends on, what an operation
-/// replaces), where each row has some.
+/// Returns the number of rows: the length of the longest column. Grouped columns (a change's dependencies,
+/// the operations that one replaces) have several items per row, and are scaled down.
 fn rows(table: &Table<'_>) -> Result<u64, Rejection> {
     let mut rows = 0;
     let mut group = None;
@@ -88,7 +88,7 @@ fn rows(table: &Table<'_>) -> Result<u64, Rejection> {
     Ok(rows)
 }
 
-/// Values of a column: runs of one, of different ones, and of none.
+/// Counts the values of a column, over its repeated, literal and null runs.
 fn values(kind: u8, mut data: &[u8]) -> Option<u64> {
     let mut rows = 0u64;
     while !data.is_empty() && kind != RAW {

@@ -1,6 +1,6 @@
-//! Changes that parse, whose hashes are right, and that nobody can have made: Automerge would panic at them, or write a document
-//! that it cannot load. Where what they depend on is at hand an operation that brings one is refused. Where one comes in by
-//! a join it is set aside, and everything else is read and written as before, whatever came first.
+//! Tests changes that parse and have correct hashes but are invalid: Automerge would panic, or save a document
+//! that it cannot load. An operation with such a change is rejected if its dependencies are available. One
+//! that arrives by a join is quarantined, in any order, and the rest stays readable and writable.
 
 use std::num::NonZeroU64;
 
@@ -41,7 +41,7 @@ fn by(document: &Automerge, actor: &str, edit: impl FnOnce(&mut Transaction<'_>)
     document.get_last_local_change().unwrap()
 }
 
-/// One change of `aa`; the numbers are those of its operations.
+/// Returns a document with one change by `aa`. The comments give its operation numbers.
 fn base() -> Automerge {
     let mut document = Automerge::new();
     let change = by(&document, "aa", |edit| {
@@ -82,7 +82,7 @@ fn set() -> OpType {
     OpType::Put(1.into())
 }
 
-/// Of this object (none is the document itself), at this place, with what it replaces.
+/// Builds an operation on `object` (`None` is the root) at `key`.
 fn op(object: Option<OpId>, key: Key, action: OpType, replaces: &[OpId]) -> Op {
     let obj = object.map_or(ObjectId::Root, ObjectId::Id);
     Op { action, obj, key, pred: replaces.to_vec().into(), insert: false }
@@ -92,7 +92,7 @@ fn insert(object: Option<OpId>, key: Key, action: OpType) -> Op {
     Op { insert: true, ..op(object, key, action, &[]) }
 }
 
-/// The first change of `bb`, upon the document.
+/// Builds the first change of `bb`, on top of the base document.
 fn change(operations: Vec<Op>) -> ExpandedChange {
     ExpandedChange {
         operations,
@@ -108,7 +108,7 @@ fn change(operations: Vec<Op>) -> ExpandedChange {
     }
 }
 
-/// Whether a change shows by itself that nobody can have made it, or only beside what it depends on.
+/// Whether a change is invalid by itself, or only in view of its dependencies.
 #[derive(Clone, Copy, PartialEq)]
 enum Seen {
     Alone,
@@ -186,9 +186,9 @@ fn assert_refused(refused: Result<(), Rejection>, reason: &str, name: &str) {
     assert!(refused.message.contains(reason), "{name}: {refused:?}");
 }
 
-/// What was refused and what was set aside are the same everywhere: applied, put, or joined in any order and grouping.
+/// The verdict on a change is the same whether it is applied, put, or joined in any order and grouping.
 #[test]
-fn a_forged_change_is_refused_where_it_is_sent_and_set_aside_where_it_came_by_a_join() {
+fn a_forged_change_is_refused_where_it_is_sent_and_quarantined_where_it_came_by_a_join() {
     let document = base().save();
     let beside = by(&base(), "cc", |edit| drop(edit.put_object(ROOT, "other", ObjType::Map).unwrap()));
     let later = by(&base(), "dd", |edit| edit.put(ROOT, "title", "Duck").unwrap());
@@ -209,7 +209,7 @@ fn a_forged_change_is_refused_where_it_is_sent_and_set_aside_where_it_came_by_a_
         for value in [forged.raw_bytes(), &both] {
             match seen {
                 Seen::Alone => assert_refused(put(value), reason, &name),
-                // Joins make such values of ones that were taken, so they have to stay valid.
+                // Joins of accepted values produce such states, so they must stay valid.
                 Seen::Beside => assert_eq!(put(value), Ok(()), "{name}"),
             }
         }
@@ -239,7 +239,7 @@ fn a_forged_change_is_refused_where_it_is_sent_and_set_aside_where_it_came_by_a_
     }
 }
 
-/// Types this at the end of the text, one change for each letter.
+/// Types `typed` into the text, one change per character.
 fn type_in(document: &mut Automerge, typed: &str) -> Vec<u8> {
     let (heads, text) = (document.get_heads(), automerge::ObjId::Id(1, ActorId::from(b"aa"), 0));
     for letter in typed.chars() {
@@ -251,7 +251,7 @@ fn type_in(document: &mut Automerge, typed: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_document_with_a_forged_change_beside_it_is_folded_and_the_change_stays_beside_it() {
+fn folding_a_document_keeps_a_forged_change_quarantined() {
     let mut document = base().with_actor(ActorId::from(b"ff"));
     let (_, _, forged) = forged().swap_remove(0);
     let forged = Change::from(forged);
@@ -267,7 +267,7 @@ fn a_document_with_a_forged_change_beside_it_is_folded_and_the_change_stays_besi
     assert_eq!(query(&folded, "?heads"), format!("[\"{}\"]", document.get_heads()[0]));
 }
 
-/// Of two changes under one number the lower hash would win, and whoever forges one can have any.
+/// By hash alone a forger could displace any change, because a lower hash is easy to find.
 #[test]
 fn a_second_first_change_hides_nothing_that_was_built_upon_the_first() {
     let mut document = base().with_actor(ActorId::from(b"ff"));

@@ -1,5 +1,5 @@
-//! Whatever is taken harms nobody: bytes of changes and documents are changed at random, and made whole again as a forger would.
-//! What a put still accepts is joined with others, read, written and joined again, and nothing may panic.
+//! Checks that accepted input is harmless. Changes and documents are mutated at random and given valid
+//! checksums. Whatever a put still accepts is joined, read, written and joined again, and nothing may panic.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use merganser_plugin_sdk::ReplicatedType;
 use merganser_plugin_sdk::testing::{Choices, key, operation};
 use sha2::{Digest, Sha256};
 
-/// A chunk with these contents and the checksum that belongs to them.
+/// Builds a chunk with these contents and a valid checksum.
 fn chunk(kind: u8, contents: &[u8]) -> Vec<u8> {
     let mut chunk = vec![kind];
     let mut length = contents.len();
@@ -31,7 +31,7 @@ fn contents(chunk: &[u8]) -> &[u8] {
     &chunk[9 + length..]
 }
 
-/// Edits at random, by three actors who join now and then.
+/// Returns a document that three actors edited at random, merging occasionally.
 fn edited(choices: &mut Choices, steps: u32) -> Automerge {
     let mut document = Automerge::new().with_actor(ActorId::from(b"aa"));
     let mut transaction = document.transaction();
@@ -88,8 +88,8 @@ fn changed(bytes: &[u8], choices: &mut Choices) -> Vec<u8> {
     bytes
 }
 
-/// A panic at the door ends the call, and the value is joined with nothing.
-fn is_taken(value: &[u8]) -> bool {
+/// Returns whether a put is accepted. A panic in `validate` fails only that call, like a rejection.
+fn is_accepted(value: &[u8]) -> bool {
     catch_unwind(|| AutomergePlugin::validate(&key("k"), value).is_ok()).unwrap_or(false)
 }
 
@@ -102,8 +102,8 @@ fn query(state: &[u8], path: &str) -> Vec<u8> {
     AutomergePlugin::query(&key("k"), state, path.as_bytes()).unwrap()
 }
 
-/// Joined with an honest document a forged value neither panics nor keeps anybody from writing, and what is shown does not depend on
-/// how the document was folded.
+/// Asserts that a forged value, joined with a valid document, causes no panic and blocks no write, and that
+/// reads do not depend on how the document was folded.
 fn assert_harmless(forged: &[u8], mut document: Automerge, seed: u64) {
     let before = document.save();
     let heads = document.get_heads();
@@ -116,17 +116,17 @@ fn assert_harmless(forged: &[u8], mut document: Automerge, seed: u64) {
     let all = merge(&[&later, forged, &before]);
     assert_eq!(query(&written, ""), query(&all, ""), "seed {seed}");
     assert_eq!(query(&all, "later"), seed.to_string().into_bytes(), "seed {seed}");
-    // As a client has it that gets all changes.
+    // A client that fetches all changes sees the same document.
     let anew = Automerge::load(&query(&all, "?since=")).unwrap().save();
     assert_eq!(query(&anew, ""), query(&all, ""), "seed {seed}");
-    // As it is when it was folded, which so many bytes bring about: nothing else is left but what is set aside.
+    // The padding forces a fold, after which only a quarantined change can remain loose.
     let folded = AutomergePlugin::apply(&key("k"), Some(&all), &operation(&*PADDING, 1, 1)).unwrap();
     assert!(loose(&folded) <= 1, "seed {seed}");
-    assert!(is_taken(&folded), "seed {seed}");
+    assert!(is_accepted(&folded), "seed {seed}");
     assert_eq!(query(&folded, "later"), seed.to_string().into_bytes(), "seed {seed}");
 }
 
-/// A change of another actor that is larger than all else.
+/// A change by another actor, large enough to force a fold.
 static PADDING: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut choices = Choices::new(b"padding");
     let mut document = Automerge::new().with_actor(ActorId::from(b"ee"));
@@ -137,7 +137,7 @@ static PADDING: LazyLock<Vec<u8>> = LazyLock::new(|| {
     document.save_after(&[])
 });
 
-/// How many chunks of a state are no documents.
+/// Counts the chunks of a state that are not documents.
 fn loose(mut state: &[u8]) -> usize {
     let mut loose = 0;
     while !state.is_empty() {
@@ -153,7 +153,7 @@ fn loose(mut state: &[u8]) -> usize {
     loose
 }
 
-/// The document as it was before this change, which nothing depends on.
+/// Returns the document without the change `last`, which must have no dependents.
 fn without(document: &Automerge, last: &Change) -> Automerge {
     let mut without = Automerge::new().with_actor(ActorId::from(b"dd"));
     let changes = document.get_changes(&[]).into_iter();
@@ -168,7 +168,7 @@ fn seeds() -> u64 {
 }
 
 #[test]
-fn changes_that_are_taken_harm_nobody() {
+fn accepted_changes_are_harmless() {
     let mut taken = 0;
     for seed in 0..seeds() {
         let mut choices = Choices::new(&seed.to_le_bytes());
@@ -176,7 +176,7 @@ fn changes_that_are_taken_harm_nobody() {
         let changes = document.get_changes(&[]);
         let last = changes.last().unwrap();
         let forged = chunk(1, &changed(contents(last.raw_bytes()), &mut choices));
-        if is_taken(&forged) {
+        if is_accepted(&forged) {
             taken += 1;
             assert_harmless(&forged, without(&document, last), seed);
         }
@@ -186,18 +186,18 @@ fn changes_that_are_taken_harm_nobody() {
 }
 
 #[test]
-fn documents_that_are_taken_harm_nobody() {
+fn accepted_documents_are_harmless() {
     let mut taken = 0;
     for seed in 0..seeds() {
         let mut choices = Choices::new(&seed.to_le_bytes());
         let document = edited(&mut choices, 6);
         let forged = chunk(0, &changed(contents(&document.save_nocompress()), &mut choices));
-        // Loaded without a look at its heads, and saved, it has the right ones.
+        // Loading without verifying the heads, then saving, makes the heads correct.
         let forged = catch_unwind(AssertUnwindSafe(|| {
             Automerge::load_unverified_heads(&forged).map(|forged| forged.save())
         }));
         let Ok(Ok(forged)) = forged else { continue };
-        if is_taken(&forged) {
+        if is_accepted(&forged) {
             taken += 1;
             assert_harmless(&forged, without(&document, document.get_changes(&[]).last().unwrap()), seed);
         }
@@ -206,9 +206,9 @@ fn documents_that_are_taken_harm_nobody() {
     assert!(taken > 0);
 }
 
-/// Nothing that Automerge writes is taken for forged.
+/// Nothing that Automerge writes is mistaken for a forgery.
 #[test]
-fn what_people_write_is_taken() {
+fn valid_documents_and_changes_are_accepted() {
     for seed in 0..seeds() {
         let mut choices = Choices::new(&seed.to_le_bytes());
         let document = edited(&mut choices, 20);

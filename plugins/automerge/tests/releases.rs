@@ -1,4 +1,4 @@
-//! Documents and changes that other releases of Automerge wrote are taken, read, changed and joined: see `data/README.md`.
+//! Tests documents and changes that other Automerge releases wrote; see `data/README.md`.
 
 use automerge_plugin::AutomergePlugin;
 use merganser_plugin_sdk::ReplicatedType;
@@ -21,7 +21,7 @@ fn apply(state: Option<&[u8]>, op: &[u8]) -> Vec<u8> {
     AutomergePlugin::apply(&key("k"), state, &operation(op, 1, 1)).unwrap()
 }
 
-/// What the edits of the README make.
+/// Asserts that the state is the result of the edits in the README.
 fn assert_edited(state: &[u8]) {
     let whole: Value = serde_json::from_str(&query(state, "")).unwrap();
     let expected = serde_json::json!({
@@ -66,7 +66,7 @@ fn loose_changes_of_every_release_join_a_document() {
         let early = apply(None, &changes);
         assert_eq!(AutomergePlugin::merge(&key("k"), &[early, base.clone()]).unwrap(), joined, "{name}");
     }
-    // Whether a change was deflated on its way does not count, and neither does the release that did so.
+    // The state does not depend on whether a change was deflated, or by which release.
     let (plain, deflated) = (file("js-2.0.0-changes.automerge"), file("rust-0.3.0-changes.automerge"));
     assert_ne!(plain, deflated);
     assert_eq!(apply(Some(&base), &plain), apply(Some(&base), &deflated));
@@ -83,7 +83,7 @@ fn what_other_releases_show_of_a_document_is_shown_here() {
             serde_json::from_str(&query(&document, "?heads")).unwrap(),
         );
         assert_eq!((&value, &heads), (&shown["value"], &shown["heads"]), "{name}");
-        // Written anew by this release (all changes, loose), the document is the same one.
+        // Re-encoded by this release as loose changes, the document is the same.
         let anew = AutomergePlugin::query(&key("k"), &document, b"?since=").unwrap();
         assert_eq!(fingerprint(&anew), fingerprint(&document), "{name}");
     }
@@ -94,7 +94,7 @@ fn text_with_marks_is_text() {
     assert_eq!(query(&file("marks.automerge"), "text"), "the quick brown duck");
 }
 
-/// Two releases encode one edit in two ways, with two hashes: where both come, one is set aside and all else stays readable.
+/// Two releases encode one edit with different hashes. If both arrive, one is quarantined and the rest is readable.
 #[test]
 fn one_edit_encoded_by_two_releases_is_seen_as_two_changes_under_one_number() {
     let states = ["js-2.0.0.automerge", "js-3.5.0.automerge"].map(file);

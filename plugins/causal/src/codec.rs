@@ -1,23 +1,23 @@
-//! Bytes of a state: four bytes of magic (three letters and a version), then numbers as LEB128 and byte strings with
-//! their length before them.
+//! The binary encoding of states: a four-byte magic (three letters and a version), followed by LEB128 numbers
+//! and length-prefixed byte strings.
 //!
-//! Exactly one encoding of each state is accepted: numbers in their shortest form, collections strictly ascending (the
-//! types check that), nothing behind the end. So equal states have equal bytes (law L6). Lengths are checked against
-//! what is there before anything is allocated.
+//! Each state has exactly one accepted encoding, so equal states have equal bytes (law L6): numbers are in
+//! their shortest form, collections are strictly ascending (the types check that), and there are no trailing
+//! bytes. Lengths are checked against the remaining input before anything is allocated.
 
 use merganser_plugin_sdk::Rejection;
 
-/// More room than for so many is made only once as many were read: their number may be a lie.
+/// The most items to preallocate for, because an encoded count may be forged.
 pub(crate) const COUNT_TRUSTED: usize = 256;
 
-/// Most states fit. Room costs nothing, but in Wasm each byte that is moved costs as much as an instruction.
+/// Initial buffer size; most states fit. In Wasm capacity is free, but each byte moved costs an instruction.
 const STATE_BYTES_USUAL: usize = 8192;
 
-/// What has bytes of its own within a state.
+/// A value that can be encoded as part of a state.
 pub trait Encoded: Sized {
-    /// To bytes.
+    /// Encodes the value.
     fn write(&self, writer: &mut Writer);
-    /// From bytes.
+    /// Decodes a value.
     fn read(reader: &mut Reader<'_>) -> Result<Self, Rejection>;
 }
 
@@ -40,7 +40,7 @@ impl Encoded for i64 {
     }
 }
 
-/// The sign as the lowest bit, so that numbers around zero are small.
+/// Moves the sign to the lowest bit, so that numbers near zero have short encodings.
 #[inline]
 pub(crate) fn zigzag(number: i64) -> u64 {
     (number << 1 ^ number >> 63) as u64
@@ -55,19 +55,19 @@ pub(crate) fn unzigzag(number: u64) -> i64 {
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Begins with the magic.
+    /// Starts an encoding with the magic.
     pub fn new(magic: &[u8; 4]) -> Writer {
         let mut writer = Writer::part(STATE_BYTES_USUAL);
         writer.0.extend_from_slice(magic);
         writer
     }
 
-    /// For bytes within a state.
+    /// Creates a writer without a magic, for a part of a state.
     pub(crate) fn part(capacity: usize) -> Writer {
         Writer(Vec::with_capacity(capacity))
     }
 
-    /// A number.
+    /// Writes a number as LEB128.
     #[inline]
     pub fn number(&mut self, number: u128) {
         match u64::try_from(number) {
@@ -76,7 +76,7 @@ impl Writer {
         }
     }
 
-    /// A 64-bit number, which Wasm reckons with much faster.
+    /// Writes a 64-bit number, which is much faster in Wasm than a 128-bit one.
     #[inline]
     pub fn number64(&mut self, mut number: u64) {
         while number >= 0x80 {
@@ -95,34 +95,34 @@ impl Writer {
         self.0.push(number as u8);
     }
 
-    /// Eight bytes: for numbers of which all bits are random.
+    /// Writes eight bytes, for numbers whose bits are all random.
     pub(crate) fn fixed64(&mut self, number: u64) {
         self.0.extend_from_slice(&number.to_le_bytes());
     }
 
-    /// How far it is from one number to another, in either direction and around the end.
+    /// Writes the signed, wrapping difference `to - from`.
     #[inline]
     pub(crate) fn distance(&mut self, from: u64, to: u64) {
         (to.wrapping_sub(from) as i64).write(self);
     }
 
-    /// A byte string.
+    /// Writes a length-prefixed byte string.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number64(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
     }
 
-    /// The finished encoding.
+    /// Returns the finished encoding.
     pub fn finish(self) -> Vec<u8> {
         self.0
     }
 }
 
-/// Takes an encoding apart.
+/// Decodes a state.
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Checks the magic: another version of the same letters is [`Rejection::unsupported_version`].
+    /// Checks the magic. The same letters with another version give [`Rejection::unsupported_version`].
     pub fn new(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, Rejection> {
         match bytes.split_first_chunk::<4>() {
             Some((head, rest)) if head == magic => Ok(Reader(rest)),
@@ -133,12 +133,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// For bytes within a state.
+    /// Creates a reader without a magic, for a part of a state.
     pub(crate) fn part(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 
-    /// Reads with another reader, so that this one can be in registers where `read` is rarely called or all of it is inlined.
+    /// Calls `read` on a copy of this reader, so that this one can stay in registers.
     #[inline(always)]
     pub(crate) fn separately<T>(
         &mut self,
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(read)
     }
 
-    /// A number up to `max`.
+    /// Reads a number that is at most `max`.
     #[inline(always)]
     pub fn number(&mut self, max: u128) -> Result<u128, Rejection> {
         let (number, rest) = match self.0 {
@@ -164,10 +164,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A 64-bit number, which Wasm reckons with much faster.
+    /// Reads a 64-bit number, which is much faster in Wasm than a 128-bit one.
     #[inline(always)]
     pub fn number64(&mut self) -> Result<u64, Rejection> {
-        // Most are small. What is rare is behind a call that does not see `self`, which can so be in registers.
+        // Most numbers are small. The slow path does not take `self`, which can thus stay in registers.
         match self.0 {
             [byte @ ..0x80, rest @ ..] => {
                 self.0 = rest;
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Eight bytes.
+    /// Reads an eight-byte number.
     #[inline(always)]
     pub(crate) fn fixed64(&mut self) -> Result<u64, Rejection> {
         match self.0.split_first_chunk() {
@@ -197,7 +197,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// So many times eight bytes.
+    /// Reads `count` eight-byte numbers.
     pub(crate) fn all_fixed64(&mut self, count: usize) -> Result<&'a [[u8; 8]], Rejection> {
         match count.checked_mul(8).and_then(|length| self.0.split_at_checked(length)) {
             Some((bytes, rest)) => {
@@ -208,13 +208,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number by its distance from another.
+    /// Reads a number that is encoded as its difference from `from`.
     #[inline(always)]
     pub(crate) fn from(&mut self, from: u64) -> Result<u64, Rejection> {
         Ok(from.wrapping_add(i64::read(self)? as u64))
     }
 
-    /// How many items follow, each of which takes at least one byte.
+    /// Reads the number of items that follow, each of which takes at least one byte.
     #[inline(always)]
     pub fn count(&mut self) -> Result<usize, Rejection> {
         match usize::try_from(self.number64()?) {
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A byte string.
+    /// Reads a length-prefixed byte string.
     pub fn bytes(&mut self) -> Result<&'a [u8], Rejection> {
         let length = self.number64()?;
         match usize::try_from(length).ok().and_then(|length| self.0.split_at_checked(length)) {
@@ -235,12 +235,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A byte string that is text.
+    /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self) -> Result<&'a str, Rejection> {
         std::str::from_utf8(self.bytes()?).map_err(|_| Rejection::malformed("text is not UTF-8"))
     }
 
-    /// Nothing may follow.
+    /// Fails if any bytes remain.
     pub fn finish(self) -> Result<(), Rejection> {
         match self.0.is_empty() {
             true => Ok(()),
@@ -249,7 +249,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A number of any length, in its shortest form, and what follows it.
+/// Decodes a number of any length, which must be in its shortest form. Also returns the remaining bytes.
 #[inline(never)]
 fn long(bytes: &[u8]) -> Result<(u128, &[u8]), Rejection> {
     // Nine bytes are 63 bits.

@@ -1,7 +1,7 @@
-//! A set of numbers that may say yes where it should say no, and never the other way round: whoever must know asks further.
+//! An approximate set of numbers, with false positives but no false negatives. Callers verify a positive.
 
-/// Places that are looked at for one number. At most half are taken, so hardly any search is as long; whoever makes up ids for long
-/// searches gets a yes.
+/// The most slots probed for one number. The table is at most half full, so probes are rarely this long; ids
+/// crafted to cause longer ones get a positive answer.
 const SEARCH_MAX: usize = 32;
 
 pub(crate) struct Digests {
@@ -15,10 +15,10 @@ impl Digests {
         Digests { places: vec![0; places], shift: 64 - places.ilog2() }
     }
 
-    /// Where it is or can be, and what stands for it.
+    /// Returns the slot that holds or can hold the number, and the number's digest.
     #[inline]
     fn find(&self, number: u64) -> (Option<usize>, u32) {
-        // Each bit of the number changes the highest ones of the product. An empty place is zero.
+        // Every bit of the number affects the high bits of the product. An empty slot is zero.
         let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let (mut at, digest) = ((mixed >> self.shift) as usize, (mixed >> 16) as u32 | 1);
         for _ in 0..SEARCH_MAX {
@@ -31,14 +31,14 @@ impl Digests {
         (None, digest)
     }
 
-    /// Adds a number. Whether it may have been there.
+    /// Adds a number. Returns whether it may already have been present.
     #[inline]
     pub(crate) fn insert(&mut self, number: u64) -> bool {
         let (at, digest) = self.find(number);
         at.is_none_or(|at| std::mem::replace(&mut self.places[at], digest) != 0)
     }
 
-    /// Whether it may be there.
+    /// Returns whether the number may be present.
     #[inline]
     pub(crate) fn contains(&self, number: u64) -> bool {
         self.find(number).0.is_none_or(|at| self.places[at] != 0)

@@ -1,17 +1,17 @@
-//! A [`History`] as bytes.
+//! The binary encoding of a [`History`].
 //!
 //! ```text
-//!   history   number of actors, then of each its id and its spans; the same for what was taken off
-//!   spans     their number, then of each: head, distance from the end of the one before if it is apart, what is said
-//!   head      length of the span << 3 | whether it is apart << 2 | kind
-//!   said      0 one operation without an id: its worth
-//!             1 one with an id: id, worth
-//!             2 one with the next id of the same client, in the same minute: worth
+//!   history   number of actors, then the id and spans of each; then the same for cleared spans
+//!   spans     count, then for each: head, distance from the previous end if there is a gap, payload
+//!   head      length of the span << 3 | whether there is a gap << 2 | kind
+//!   payload   0 one operation without an id: amount
+//!             1 one with an id: id, amount
+//!             2 one with the next id of the same client, in the same minute: amount
 //!             3 many: sum, ids (`packed.rs`)
 //! ```
 //!
-//! An operation kept one by one takes two or three bytes if one client writes the key through one node, else some five, and eight
-//! more if its client was not seen lately.
+//! An unfolded operation takes two or three bytes if one client writes the key through one node, otherwise
+//! about five, and eight more if its client was not seen recently.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +23,11 @@ use crate::ids::Names;
 use crate::packed::Packed;
 use crate::spans::Spans;
 
-/// In a head: the span does not begin where the one before ends.
+/// Flag in a span's head: the span does not begin where the previous one ends.
 const APART: u64 = 4;
 
 impl<T: Tally> History<T> {
-    /// To bytes.
+    /// Encodes the history.
     pub fn write(&self, writer: &mut Writer) {
         let mut names = Names::new();
         write_actors(writer, &self.actors, |writer, head, said| match said {
@@ -57,7 +57,7 @@ impl<T: Tally> History<T> {
         });
     }
 
-    /// From bytes. What only [`History::check`] would refuse does no harm.
+    /// Decodes a history. Defects that only [`History::check`] detects are harmless to the other methods.
     pub fn read(reader: &mut Reader<'_>) -> Result<History<T>, Rejection> {
         let mut names = Names::new();
         let actors = read_actors(reader, |reader, kind| {
@@ -98,7 +98,7 @@ impl<T: Tally> History<T> {
     }
 }
 
-/// Where a span is, and where the one before it ends.
+/// The bounds of a span, and the end of the previous one.
 struct Head {
     after: u64,
     upto: u64,
@@ -160,7 +160,7 @@ fn read_spans<P: Ord>(
     mut read: impl FnMut(&mut Reader<'_>, u64) -> Result<P, Rejection>,
 ) -> Result<Spans<P>, Rejection> {
     let count = reader.count()?;
-    // One more is what most calls add.
+    // Most calls add one span.
     let mut spans = Spans::with_capacity(count.min(COUNT_TRUSTED) + 1);
     let mut last = 0;
     for _ in 0..count {

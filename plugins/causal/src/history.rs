@@ -1,21 +1,21 @@
-//! Which operations a state contains, and what they add up to.
+//! Tracks which operations a state contains, and their sum.
 //!
-//! An operation has a dot `(actor, counter)` and a span `(previous, counter]` from the host, and an id from the client. For
-//! each actor the latest operations are kept one by one, older ones are folded:
+//! An operation has a dot `(actor, counter)` and a span `(previous, counter]` from the host, and an id from
+//! the client. Each actor's latest operations are kept individually; older ones are folded into one span:
 //!
 //! ```text
 //!   actor A:   (0, 40] sum 71, ids 7/1-9 │ (40, 41] id +1 │ (80, 81] id +1 │ …
 //! ```
 //!
-//! Only the actor that applies an operation folds, only its own spans, and only those that follow one another without a
-//! gap; so a span contains everything that its actor did in it, and a join can keep the larger of two of which one lies
-//! within the other. An actor that has forgotten its earlier operations (a stand-in whose hints went home) goes on with
-//! spans that lie apart from them, and nothing swallows anything.
+//! Only the actor that applies an operation folds, and only its own contiguous spans. A span therefore
+//! contains everything that its actor did in that range, and of two nested spans a join can keep the larger.
+//! An actor that has lost its earlier operations (a fallback replica after hint replay) continues with spans
+//! that are disjoint from them, so neither absorbs the other.
 //!
-//! *Retries.* An operation whose id is in the state changes nothing. If a retry was applied on both sides of a partition, both
-//! copies are kept and counted once: the lowest dot, unless one was folded as counted. Ids are kept for
-//! [`RETENTION_MS`](crate::RETENTION_MS), and up to [`IDS_MAX`] runs of them: see [`ids::horizon`]. What cannot hold is said
-//! in `docs/decisions/operations-once.md`.
+//! *Retries.* An operation whose id is in the state changes nothing. If a retry was applied on both sides of
+//! a network partition, both copies are kept but only one counts: the lowest dot, unless one was already
+//! folded into a sum. Ids are kept for [`RETENTION_MS`](crate::RETENTION_MS), up to [`IDS_MAX`] runs: see
+//! [`ids::horizon`]. For the limits of this guarantee, see `docs/decisions/operations-once.md`.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -29,20 +29,20 @@ use crate::ids::{self, OpId, Run, minute_of};
 use crate::packed::Packed;
 use crate::spans::Spans;
 
-/// Runs of ids kept of an actor's folded operations.
+/// The most runs of ids that are kept for an actor's folded operations.
 pub const IDS_MAX: usize = 4096;
-/// More than are kept one by one are let grow before they are folded, so that not each operation folds one.
+/// How far unfolded operations may exceed their limit, so that folding happens in batches.
 const SLACK: usize = 32;
-/// Counters that no actor reaches; a state that claims more was not made by operations.
+/// A bound that no actor's counter reaches. A state that exceeds it was not produced by operations.
 pub(crate) const COUNTER_MAX: u64 = 1 << 53;
 
-/// What operations add up to. Sets and maps, which keep no sum, use `()`.
+/// The sum of operations. Sets and maps, which keep no sum, use `()`.
 pub trait Tally: Encoded + Clone + Default + Ord + Debug + From<Self::One> {
-    /// What one operation is worth, in little room.
+    /// The amount of a single operation, in compact form.
     type One: Encoded + Clone + Ord + Debug;
-    /// Operations with an id that are kept one by one for each actor while they are younger than the retention.
+    /// How many operations with an id are kept unfolded per actor, within the retention period.
     const ONE_BY_ONE_MAX: usize;
-    /// The sum of both.
+    /// Adds `other` to this sum.
     fn add(&mut self, other: &Self);
 }
 
@@ -52,41 +52,41 @@ impl Tally for () {
     fn add(&mut self, (): &()) {}
 }
 
-/// What recording an operation came to.
+/// The result of recording an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is new: its effect is to be added.
+    /// The operation is new: the caller must apply its effect.
     New,
-    /// It was known: nothing may change.
+    /// The operation is a retry: the caller must change nothing.
     Known,
 }
 
-/// See the head of this file.
+/// The operations that a state contains, as spans of dots per actor.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct History<T: Tally> {
     pub(crate) actors: BTreeMap<u64, Spans<Said<T>>>,
-    /// What was taken off: spans as somebody saw them, with what they were worth then.
+    /// The spans that [`History::clear`] saw, with their sums at that time, which are subtracted.
     pub(crate) cleared: BTreeMap<u64, Spans<T>>,
 }
 
-/// What is said of a span. A folded one comes after a single one in order: of two equal spans it says more.
+/// The payload of a span. `Many` sorts after `One`, so that of two equal spans the folded one wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Said<T: Tally> {
     /// One operation, with its id and minute if it has an id.
     One(Option<(OpId, u64)>, T::One),
-    /// Everything that the actor did in it. In a box, so that the many single ones are small.
+    /// All of the actor's operations in the span, folded. Boxed to keep the common variant small.
     Many(Box<Folded<T>>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Folded<T> {
     pub(crate) sum: T,
-    /// Of operations that the sum counts.
+    /// The ids of operations that the sum includes.
     pub(crate) ids: Packed,
 }
 
 impl<T: Tally> Said<T> {
-    /// The id and the minute of one that is kept by itself.
+    /// Returns the id and minute of an unfolded operation.
     fn named(&self) -> Option<(OpId, u64)> {
         match self {
             Said::One(named, _) => *named,
@@ -94,7 +94,7 @@ impl<T: Tally> Said<T> {
         }
     }
 
-    /// In which something was done whose id is kept.
+    /// Returns the minutes of the operations whose ids are kept.
     fn minutes(&self) -> impl Iterator<Item = u64> {
         let folded = match self {
             Said::One(..) => None,
@@ -105,12 +105,12 @@ impl<T: Tally> Said<T> {
 }
 
 impl<T: Tally> History<T> {
-    /// Whether the operation with this dot is in it.
+    /// Returns whether the history contains the operation with this dot.
     pub fn contains(&self, (actor, counter): (u64, u64)) -> bool {
         self.actors.get(&actor).is_some_and(|spans| spans.contains(counter))
     }
 
-    /// Adds an operation that is worth so much, unless it is known.
+    /// Records an operation with the amount `worth`, unless its id is already known.
     pub fn record(&mut self, operation: &Operation, worth: T::One) -> Result<Outcome, Rejection> {
         let id = OpId::of(&operation.op_id);
         if id.is_some_and(|id| self.knows(id)) {
@@ -127,7 +127,7 @@ impl<T: Tally> History<T> {
                 "somebody put a state here that claims later operations of this node: delete the key, or restart the node",
             ));
         }
-        // Beyond what the host knows of lies only what came with a state that a client put; it must not be swallowed.
+        // A span beyond `previous` can only come from a state that a client put. Do not absorb it.
         let after = operation.previous.max(spans.upto());
         let minute = minute_of(operation.at.millis).max(newest);
         spans.insert(after, counter, Said::One(id.map(|id| (id, minute)), worth));
@@ -135,7 +135,7 @@ impl<T: Tally> History<T> {
         Ok(Outcome::New)
     }
 
-    /// Nothing that this actor does may look older than what it has seen, whatever its clock says.
+    /// Returns the latest minute seen. An actor's new operations must not look older, whatever its clock.
     fn newest_minute(&self, actor: u64) -> u64 {
         let own = self.actors.get(&actor).and_then(|spans| spans.iter().next_back());
         let ones = self.actors.values().flat_map(Spans::iter).filter_map(|(_, _, said)| said.named());
@@ -155,8 +155,8 @@ impl<T: Tally> History<T> {
         })
     }
 
-    /// Operations kept one by one that do not count, because one with the same id does: the lowest, or a folded one. In
-    /// order, and mostly none.
+    /// Returns the sorted dots of unfolded operations that do not count, because an operation with the same
+    /// id does: the one with the lowest dot, or a folded one. Usually empty.
     fn copies(&self) -> Vec<(u64, u64)> {
         let mut ones = Vec::with_capacity(self.actors.values().map(Spans::len).sum());
         let mut folded = Vec::new();
@@ -169,7 +169,7 @@ impl<T: Tally> History<T> {
                 }
             }
         }
-        // What sorts and searches is done only where there may be one.
+        // Sort and search only if the digests show that a duplicate is possible.
         let mut sessions = Digests::for_up_to(ones.len());
         let (mut last, mut is_again) = (None, false);
         for (id, _) in &ones {
@@ -187,7 +187,7 @@ impl<T: Tally> History<T> {
             }
         }
         if is_twice {
-            // Stable: of those with the same id the lowest dot stays first.
+            // The sort is stable, so among equal ids the lowest dot stays first.
             ones.sort_by_key(|(id, _)| *id);
             copies.extend(ones.windows(2).filter(|two| two[0].0 == two[1].0).map(|two| two[1].1));
         }
@@ -195,7 +195,7 @@ impl<T: Tally> History<T> {
         copies
     }
 
-    /// Folds what its actor did long ago, or more than is kept one by one.
+    /// Folds the actor's operations that are too old or too many to keep individually.
     fn fold(&mut self, of: u64) {
         let Some(spans) = self.actors.get(&of) else { return };
         let ones = spans.iter().filter_map(|(_, _, said)| said.named()).map(|(_, minute)| minute);
@@ -216,7 +216,7 @@ impl<T: Tally> History<T> {
                 ranked <= too_many || *minute < horizon
             }
         };
-        // What is due and follows one another is a group; its span, and how many are in it.
+        // Contiguous spans that are due form a group: its range, and its number of spans.
         let mut groups: Vec<((u64, u64), usize)> = Vec::new();
         let mut is_open = false;
         for (after, upto, said) in spans.iter() {
@@ -239,12 +239,12 @@ impl<T: Tally> History<T> {
         }
     }
 
-    /// Makes one span of all that lie within each of these.
+    /// Replaces the spans within each group by one folded span.
     fn fold_groups(&mut self, of: u64, horizon: u64, groups: &[(u64, u64)]) {
         let copies = self.copies();
         let Some(spans) = self.actors.get(&of) else { return };
         let within = |after: u64, upto: u64| groups.iter().any(|group| group.0 <= after && upto <= group.1);
-        // Copies that stay one by one: their ids must be known for as long. Asked only of what would go.
+        // The ids of copies that stay unfolded must be kept too. Computed only if an id would be dropped.
         let left = LazyCell::new(|| {
             let mut left: Vec<OpId> = Vec::new();
             for (&actor, spans) in self.actors.iter().filter(|_| T::ONE_BY_ONE_MAX > 0) {
@@ -284,14 +284,14 @@ impl<T: Tally> History<T> {
         larger.into_iter().for_each(|(after, upto, said)| spans.insert(after, upto, said));
     }
 
-    /// Folds all that these actors did. They never write again, and all replicas hold the same of them.
+    /// Folds all operations of these actors, which never write again and on which all replicas agree.
     pub fn retire(&mut self, actors: &[u64]) {
         let horizon =
             ids::horizon(self.actors.values().flat_map(Spans::iter).flat_map(|(_, _, said)| said.minutes()));
         for of in actors {
             let Some(spans) = self.actors.get(of) else { continue };
             let after = spans.iter().next().map_or(0, |(after, _, _)| after);
-            // Nothing will ever lie in the gaps between them.
+            // No operation can ever fill the gaps between these spans.
             if spans.len() > 1 {
                 self.fold_groups(*of, horizon, &[(after, spans.upto())]);
             }
@@ -305,7 +305,7 @@ impl<T: Tally> History<T> {
         }
     }
 
-    /// Each span of each actor with what it counts for.
+    /// Calls `of_each` with every span of every actor, and the amount that it contributes.
     fn worth(&self, mut of_each: impl FnMut(u64, (u64, u64), T)) {
         let copies = self.copies();
         for (&actor, spans) in &self.actors {
@@ -322,12 +322,12 @@ impl<T: Tally> History<T> {
         }
     }
 
-    /// What was taken off for exactly this span. A copy that counts no more is worth just that, so that both come to nothing.
+    /// Returns the amount cleared for exactly this span. A duplicate contributes just that, so the two cancel.
     fn cleared_of(&self, actor: u64, after: u64, upto: u64) -> Option<&T> {
         self.cleared.get(&actor)?.get(after, upto)
     }
 
-    /// All that counts now counts no more. What comes later, or was done elsewhere meanwhile, does.
+    /// Cancels all operations that the history contains. Later and concurrent operations still count.
     pub fn clear(&mut self) {
         let mut all = Vec::new();
         self.worth(|actor, span, sum| all.push((actor, span, sum)));
@@ -336,7 +336,7 @@ impl<T: Tally> History<T> {
         }
     }
 
-    /// What all operations add up to, copies counted once; and what is to be taken off it.
+    /// Returns the sum of all operations, counting duplicates once, and the cleared sum to subtract from it.
     pub fn totals(&self) -> (T, T) {
         let (mut total, mut off) = (T::default(), T::default());
         self.worth(|_, _, worth| total.add(&worth));
@@ -344,7 +344,7 @@ impl<T: Tally> History<T> {
         (total, off)
     }
 
-    /// Whether it is what operations make, as far as reading it did not tell: to be asked of what a client puts.
+    /// Checks the invariants that decoding does not. Call it on states that a client puts.
     pub fn check(&self) -> Result<(), Rejection> {
         for spans in self.actors.values() {
             for (_, _, said) in spans.iter() {
@@ -356,7 +356,7 @@ impl<T: Tally> History<T> {
         Ok(())
     }
 
-    /// Becomes the least upper bound of both.
+    /// Joins `other` into this history, which becomes their least upper bound.
     pub fn join(&mut self, other: &History<T>) {
         for (&actor, spans) in &other.actors {
             self.actors.entry(actor).or_default().join(spans);

@@ -1,4 +1,4 @@
-//! The history against what a list of operations would say.
+//! Compares the history with a plain list of operations.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use merganser_plugin_sdk::{Rejection, Stamp};
 use super::*;
 use crate::{RETENTION_MS, Reader, Writer};
 
-/// A plain sum, of which few operations are kept one by one.
+/// A plain sum with a low limit on unfolded operations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Sum(u64);
 
@@ -54,11 +54,11 @@ fn joined(a: &State, b: &State) -> State {
     joined
 }
 
-/// A node: its actor counts on, also where its state was forgotten.
+/// A node whose counter keeps increasing even after it drops its state.
 struct Node {
     actor: u64,
     counter: u64,
-    /// What `previous_as_stand_in` remembers.
+    /// The counter of the last operation that this node recorded.
     last: u64,
     state: State,
 }
@@ -82,7 +82,7 @@ impl Node {
         outcome
     }
 
-    /// Its hints have gone home.
+    /// Drops and returns the state, as a fallback replica does after hint replay.
     fn forget(&mut self) -> State {
         std::mem::take(&mut self.state)
     }
@@ -92,40 +92,40 @@ fn id(session: u64, sequence: u64) -> Vec<u8> {
     [session.to_be_bytes(), sequence.to_be_bytes()].concat()
 }
 
-/// Fault 1.3: of 80 acknowledged additions 40 were counted.
+/// A fallback replica that starts again from an empty state must not absorb its earlier additions.
 #[test]
-fn a_stand_in_that_begins_from_nothing_loses_nothing() {
+fn a_fallback_replica_that_begins_from_nothing_loses_nothing() {
     for rounds in [[40, 40], [80, 1], [1, 80], [1, 1]] {
-        let mut stand_in = Node::new(7);
-        let mut home = State::default();
+        let mut fallback = Node::new(7);
+        let mut primary = State::default();
         let mut others = Vec::new();
         for (round, adds) in (1..).zip(rounds) {
-            (0..adds).for_each(|n| _ = stand_in.add(&id(round, n), 0, 1));
-            others.push(stand_in.forget());
+            (0..adds).for_each(|n| _ = fallback.add(&id(round, n), 0, 1));
+            others.push(fallback.forget());
         }
-        others.iter().for_each(|hint| home.join(hint));
-        assert_eq!(home.value(), rounds.iter().sum::<u64>(), "{rounds:?}");
+        others.iter().for_each(|hint| primary.join(hint));
+        assert_eq!(primary.value(), rounds.iter().sum::<u64>(), "{rounds:?}");
         others.reverse();
         let mut backwards = State::default();
         others.iter().for_each(|hint| backwards.join(hint));
-        assert_eq!(backwards, home);
+        assert_eq!(backwards, primary);
     }
 }
 
-/// N=1, and a stand-in that restarts twice: each boot is an actor of its own, and forgets what the one before kept.
+/// With N=1, a fallback replica restarts twice. Each boot is a new actor and starts from an empty state.
 #[test]
-fn restarts_of_a_stand_in_lose_nothing() {
-    let mut home = Node::new(1);
+fn restarts_of_a_fallback_replica_lose_nothing() {
+    let mut primary = Node::new(1);
     for boot in 0..3 {
-        let mut stand_in = Node::new(100 + boot);
-        (0..40).for_each(|n| _ = stand_in.add(&id(boot, n), 0, 1));
-        home.state.join(&stand_in.forget());
-        (0..40).for_each(|n| _ = home.add(&id(50 + boot, n), 0, 1));
+        let mut fallback = Node::new(100 + boot);
+        (0..40).for_each(|n| _ = fallback.add(&id(boot, n), 0, 1));
+        primary.state.join(&fallback.forget());
+        (0..40).for_each(|n| _ = primary.add(&id(50 + boot, n), 0, 1));
     }
-    assert_eq!(home.state.value(), 240);
+    assert_eq!(primary.state.value(), 240);
 }
 
-/// Fault 1.7: +100, 38 others, the first again at another node: 238 instead of 138.
+/// Adds 100, then 38 times 1, then retries the first at another node. The sum must be 138, not 238.
 #[test]
 fn a_retry_at_another_node_is_known_whatever_came_between() {
     let mut first = Node::new(1);
@@ -135,7 +135,7 @@ fn a_retry_at_another_node_is_known_whatever_came_between() {
     other.state.join(&first.state);
     assert_eq!(other.add(&id(9, 1), 3_000, 100), Outcome::Known);
     assert_eq!(other.state.value(), 138);
-    // Also where the first has folded it.
+    // The same holds after the first node has folded the operation.
     (38..1000).for_each(|n| _ = first.add(&id(8, n), 0, 1));
     assert!(first.state.kept() < 200);
     other.state.join(&first.state);
@@ -151,7 +151,7 @@ fn ids_in_sequence_take_a_few_bytes_and_go_by_age() {
     let bytes = node.state.bytes().len();
     assert!(bytes < 2_000, "{bytes} bytes");
     assert!(node.state.knows(OpId { session: 77, sequence: 3 }));
-    // Within the retention all are known; after it none but those kept one by one.
+    // Within the retention period all ids are known; after it, only those of unfolded operations.
     let minutes = RETENTION_MS / 60_000;
     (0..50 * minutes).for_each(|n| _ = node.add(&id(78, n), (2 + n / 50) * 60_000, 1));
     assert!(node.state.knows(OpId { session: 77, sequence: 3 }));
@@ -160,7 +160,7 @@ fn ids_in_sequence_take_a_few_bytes_and_go_by_age() {
     assert_eq!(node.state.value(), 6_000);
 }
 
-/// C15: a node took one operation while its clock stood in 1970. Beside the next ones that was old, and a retry of it counted again.
+/// C15: an operation recorded while the clock showed 1970 must not expire early, or its retry counts twice.
 #[test]
 fn what_was_just_done_is_known_whatever_the_clock_said() {
     const YEAR_MS: u64 = 365 * 24 * 3_600_000;
@@ -168,13 +168,13 @@ fn what_was_just_done_is_known_whatever_the_clock_said() {
     {
         for before in [0, 40, 600] {
             let (mut node, mut next) = (Node::new(1), Node::new(3));
-            // Sixty minutes, so that much has gone by age.
+            // Sixty minutes, so that many ids have expired.
             (0..before).for_each(|n| _ = node.add(&id(7, n), years[0] * YEAR_MS + n * 6_000, 1));
             for (at, year) in (0..).zip(years) {
                 node.add(&id(8 + at, 0), year * YEAR_MS + 3_600_000, 100);
                 (1..300).for_each(|n| _ = node.add(&id(8 + at, n), year * YEAR_MS + 3_600_000, 1));
             }
-            // It starts again, with the same clock.
+            // The node restarts with the same clock.
             next.state = node.state;
             next.add(&id(11, 0), years[1] * YEAR_MS, 100);
             next.state.retire(&[1]);
@@ -204,7 +204,7 @@ fn a_copy_of_an_actor_that_is_gone_counts_once_for_ever() {
         let before = node.state.clone();
         node.state.join(&gone.state);
         assert_eq!(node.state, before);
-        // Once it is known that it is gone, nothing of this is kept.
+        // Retiring the actor discards the copy.
         let mut retired = before.clone();
         retired.retire(&[9]);
         assert_eq!(retired.value(), before.value());
@@ -215,13 +215,13 @@ fn a_copy_of_an_actor_that_is_gone_counts_once_for_ever() {
 #[test]
 fn what_dead_actors_did_folds_to_one_span() {
     let mut dead = Node::new(3);
-    let mut home = State::default();
+    let mut primary = State::default();
     for round in 0..20 {
         (0..3).for_each(|n| _ = dead.add(&id(round, n), 0, 1));
-        home.join(&dead.forget());
+        primary.join(&dead.forget());
     }
     let mut alive = Node::new(4);
-    alive.state = home.clone();
+    alive.state = primary.clone();
     (1..=12).for_each(|n| _ = alive.add(&id(99, n), n * RETENTION_MS, 1));
     let before = alive.state.clone();
     alive.state.retire(&[3, 55]);
@@ -238,7 +238,7 @@ fn a_forged_claim_is_refused_or_harmless() {
     let mut node = Node::new(1);
     node.add(b"a", 0, 1);
     node.state.join(&forged.state);
-    // The operation is refused with words, not swallowed; other actors go on.
+    // The operation fails with an explanation instead of being lost. Other actors are unaffected.
     let refused = node.state.clone().record(&operation("", 1, 2), Sum(1)).unwrap_err();
     assert!(refused.message.contains("claims later operations"), "{refused:?}");
     let mut other = Node::new(2);
@@ -252,7 +252,7 @@ fn a_forged_claim_is_refused_or_harmless() {
     assert!(State::read(&mut Reader::new(&bytes, b"TST1").unwrap()).is_err());
 }
 
-/// Review 3.1.3: the concurrent operation keeps the whole value, whatever came after the delete.
+/// An operation concurrent with a delete keeps the whole value, whatever follows the delete.
 #[test]
 fn a_delete_against_a_concurrent_operation_has_one_outcome() {
     for after_delete in [0, 1, 10, 40, 400] {
@@ -290,14 +290,14 @@ fn a_reset_takes_off_what_it_saw_once() {
     assert_eq!(left.state.value(), 0);
 }
 
-/// Several actors, partitions, stand-ins that forget, retries on both sides, folds, joins in any order: each operation that
-/// was acknowledged counts exactly once. A copy and what it copies meet before either is folded for its number.
+/// Each acknowledged operation counts exactly once, across network partitions, hint replay, retries, folds and
+/// joins in any order. A retry and its original always meet before either is folded for exceeding the limit.
 #[test]
 fn every_acknowledged_operation_counts_exactly_once() {
     for seed in 0..80u64 {
         let mut choices = Choices::new(&seed.to_le_bytes());
         let mut nodes: Vec<Node> = (1..=4).map(Node::new).collect();
-        // Hints on their way home, and what any state ever was.
+        // Hints that await replay, and snapshots of earlier states.
         let (mut hints, mut states): (Vec<State>, Vec<State>) = Default::default();
         let mut worth: BTreeMap<Vec<u8>, u64> = BTreeMap::new();
         let mut millis = 0;
@@ -310,7 +310,7 @@ fn every_acknowledged_operation_counts_exactly_once() {
                         let from = nodes[choices.below(4) as usize].state.clone();
                         nodes[at].state.join(&from);
                     }
-                    // The last is a stand-in.
+                    // The last node is a fallback replica.
                     1 => hints.push(nodes[3].forget()),
                     2 if !hints.is_empty() => {
                         let hint = hints.swap_remove(choices.below(hints.len() as u64) as usize);
@@ -353,7 +353,7 @@ fn every_acknowledged_operation_counts_exactly_once() {
     }
 }
 
-/// One encoding for each state; and what `check` would have refused is asked, folded and joined without a panic.
+/// Each state has one encoding, and states that `check` rejects can be summed and folded without a panic.
 #[test]
 fn whatever_is_accepted_is_written_as_it_was_read() {
     let mut choices = Choices::new(b"encodings");

@@ -1,8 +1,8 @@
-//! The ids by which clients say that an operation is a retry, and what is kept of those whose operations were folded.
+//! Operation ids, which identify retries, and their retention after operations are folded.
 //!
-//! An id of 16 bytes is a client's session and the number of the operation in it, both big-endian; any other
-//! is hashed into a session of its own. Of folded operations a state keeps *runs*: numbers in sequence of one session,
-//! with the minute of their stamps, so that they can be let go by age.
+//! A 16-byte id is a client's session and a sequence number, both big-endian; any other id is hashed into a
+//! session of its own. For folded operations a state keeps *runs*: consecutive sequence numbers of one
+//! session, with the minute of their timestamps, so that they can expire.
 
 use std::ops::Deref;
 
@@ -10,24 +10,24 @@ use merganser_plugin_sdk::Rejection;
 
 use crate::codec::{Reader, Writer};
 
-/// Ids are kept for at least so long after their operation.
+/// The minimum time for which an operation's id is kept.
 pub const RETENTION_MS: u64 = 10 * 60 * 1000;
 
 const MINUTE_MS: u64 = 60 * 1000;
-/// Minutes within which something less old than the retention may lie, the first and the last included.
+/// How many distinct minutes the retention period can touch, including the first and the last.
 const RETENTION_MINUTES: usize = (RETENTION_MS / MINUTE_MS) as usize + 2;
-/// Minutes that a state may name: the year 10889 is far enough.
+/// The latest minute that a state may contain, in the year 10889.
 pub(crate) const MINUTE_MAX: u64 = (1 << 48) / MINUTE_MS;
 
-/// The minute of a stamp.
+/// Returns the minute of a timestamp.
 pub(crate) fn minute_of(millis: u64) -> u64 {
     (millis / MINUTE_MS).min(MINUTE_MAX)
 }
 
-/// What was done before this minute is older than the retention: so many minutes were seen since in which something was done.
+/// Returns the minute before which ids have expired, because enough later minutes contain operations.
 ///
-/// No distance is taken between two stamps. So a clock that leaps makes nothing older by more than one minute; and where little is done,
-/// ids stay for longer.
+/// Only distinct minutes are counted; timestamps are never subtracted. A clock jump therefore ages an id by
+/// at most one minute, and ids of rarely written keys are kept longer.
 pub(crate) fn horizon(of: impl Iterator<Item = u64>) -> u64 {
     let mut minutes: Vec<u64> = Vec::new();
     for minute in of {
@@ -47,14 +47,14 @@ pub(crate) fn horizon(of: impl Iterator<Item = u64>) -> u64 {
 /// An operation's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId {
-    /// The client's.
+    /// The client's session.
     pub session: u64,
-    /// Its operations, by number.
+    /// The operation's number within the session.
     pub sequence: u64,
 }
 
 impl OpId {
-    /// None for the empty id, which never marks a retry.
+    /// Parses an id. Returns `None` for the empty id, which never marks a retry.
     pub fn of(bytes: &[u8]) -> Option<OpId> {
         let half = |bytes: &[u8]| bytes.try_into().map(u64::from_be_bytes);
         match bytes.len() {
@@ -73,7 +73,7 @@ fn step(hash: u64, &byte: &u8) -> u64 {
     (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
 }
 
-/// Ids in sequence, of one minute.
+/// Consecutive ids of one session, from the same minute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Run {
     pub(crate) first: OpId,
@@ -87,10 +87,10 @@ impl Run {
     }
 }
 
-/// Makes runs of these: in order, none overlapping, what follows one another in a minute as one. Where two name the same id, the
-/// first in order counts.
+/// Normalizes runs: sorts them, removes overlaps, and merges adjacent runs of the same minute. If two runs
+/// contain the same id, the first in sort order keeps it.
 pub(crate) fn joined(mut runs: Vec<Run>) -> Vec<Run> {
-    // Stable, because that is fast where parts are in order, and these are.
+    // The stable sort is fast on partly sorted input such as this.
     runs.sort();
     let mut ordered: Vec<Run> = Vec::with_capacity(runs.len());
     for mut run in runs {
@@ -111,13 +111,13 @@ pub(crate) fn joined(mut runs: Vec<Run>) -> Vec<Run> {
     ordered
 }
 
-/// Requires: the runs are as [`joined`] leaves them.
+/// Returns whether a run contains `id`. The runs must be normalized by [`joined`].
 pub(crate) fn contains(runs: &[Run], id: OpId) -> bool {
     let at = runs.partition_point(|run| run.end() < id);
     runs.get(at).is_some_and(|run| run.first <= id)
 }
 
-/// Leaves out those from before the [`horizon`] of which no copy is left, and the oldest of those that are too many. The copies are in order.
+/// Drops runs before the [`horizon`], and the oldest beyond `most`, unless they contain one of the sorted `copies`.
 pub(crate) fn retain(
     runs: &mut Vec<Run>,
     horizon: u64,
@@ -133,27 +133,27 @@ pub(crate) fn retain(
         let mut minutes: Vec<u64> = runs.iter().map(|run| run.minute).collect();
         minutes.sort_unstable();
         let oldest = minutes[runs.len() - most];
-        // Those of the oldest minute that fits in part go as a whole: which of them stay must not depend on their names.
+        // Drop the boundary minute entirely, so that which ids stay does not depend on their values.
         runs.retain(|run| run.minute > oldest || has_copy(run));
     }
 }
 
-/// Sessions that are remembered while ids become bytes or are made of them.
+/// The size of the session cache that is used to encode and decode ids.
 const PLACES: usize = 63;
 
-/// Ids as bytes, one after another:
+/// Encodes and decodes a sequence of ids:
 ///
 /// ```text
-///   place of the session << 1 | whether the minute is another one     place 0: not remembered, it follows in eight bytes
-///   distance from the session's last number     distance from the minute before, if it is another one
+///   cache slot << 1 | whether the minute changed     slot 0: not cached, the session follows in eight bytes
+///   difference from the session's last number     difference from the previous minute, if it changed
 /// ```
 ///
-/// The place of a session follows from its bits, and whichever was there last is remembered. So neither side searches or sorts, and
-/// there is one way to write an id.
+/// A session's slot is a hash of its bits, and each slot caches the last session that used it. Neither side
+/// searches or sorts, and each id has exactly one encoding.
 pub(crate) struct Names {
-    /// Session, and its last number. An empty place is session 0, whose place is the first.
+    /// Each slot's session and its last number. An empty slot holds session 0, which hashes to the first.
     places: [(u64, u64); PLACES],
-    /// The place of the last id.
+    /// The slot of the last id.
     last: usize,
     minute: u64,
 }
@@ -163,21 +163,21 @@ impl Names {
         Names { places: [(0, 0); PLACES], last: 0, minute: 0 }
     }
 
-    /// Each bit of the session changes the highest ones of the product.
+    /// Returns the session's slot. Every bit of the session affects the high bits of the product.
     #[inline]
     fn place(session: u64) -> usize {
         let mixed = session.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         ((mixed * PLACES as u64) >> 32) as usize
     }
 
-    /// The next id of the client that wrote last, in the same minute.
+    /// Returns the predicted id: the next one of the client that wrote last, in the same minute.
     #[inline]
     pub(crate) fn next(&self) -> (OpId, u64) {
         let (session, sequence) = self.places[self.last];
         (OpId { session, sequence: sequence.wrapping_add(1) }, self.minute)
     }
 
-    /// The next id was taken.
+    /// Consumes the predicted id.
     #[inline]
     pub(crate) fn advance(&mut self) {
         let (_, sequence) = &mut self.places[self.last];
@@ -212,7 +212,7 @@ impl Names {
         };
         let place = Names::place(session);
         let (held, last) = &mut self.places[place];
-        // Whichever is remembered is written by its place, and by no other.
+        // A cached session must be encoded by its own slot, and in no other way.
         if known == 0 && *held != session {
             (*held, *last) = (session, 0);
         } else if known != place as u64 + 1 {

@@ -1,7 +1,7 @@
-//! What the replicated types share: which operations a state contains ([`History`]), and a strict, canonical encoding
-//! ([`Writer`], [`Reader`]).
+//! Code that the replicated types share: the operations that a state contains ([`History`]), and a strict,
+//! canonical encoding ([`Writer`], [`Reader`]).
 //!
-//! Deliberately absent: anything about counters, sets or maps. Those are in the crates of these names.
+//! Counters, sets and maps are in the crates `pn-counter`, `or-set` and `lww-map`.
 
 mod codec;
 mod digests;

@@ -1,9 +1,9 @@
-//! The ids of folded operations, as bytes that are searched in place: most calls ask for one id or none, and there may be thousands.
+//! The ids of folded operations, searched in encoded form: there may be thousands, and most calls look up one or none.
 //!
 //! ```text
-//!   sessions   their number, then each in eight bytes, in order
-//!   runs       of each session in turn: distance from the end of its run before, length, distance from the minute of the run
-//!              before << 1 | whether the session has another run
+//!   sessions   count, then eight bytes for each, sorted
+//!   runs       for each session in turn: distance from the end of its previous run, length,
+//!              difference from the previous run's minute << 1 | whether the session has another run
 //! ```
 
 use std::cmp::Ordering;
@@ -13,11 +13,11 @@ use merganser_plugin_sdk::Rejection;
 use crate::codec::{Reader, Writer, unzigzag, zigzag};
 use crate::ids::{MINUTE_MAX, OpId, Run};
 
-/// Runs in order, none of which overlap. Of bytes that [`Packed::check`] would refuse it holds what can be read.
+/// Sorted, disjoint runs. For bytes that [`Packed::check`] rejects, it contains the runs that decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Packed(Vec<u8>);
 
-/// Any order will do. Wasm compares eight bytes as fast as one.
+/// Any total order will do. Wasm compares eight bytes as fast as one.
 impl Ord for Packed {
     fn cmp(&self, other: &Packed) -> Ordering {
         let ((ours, our_rest), (theirs, their_rest)) = (self.0.as_chunks(), other.0.as_chunks());
@@ -33,7 +33,7 @@ impl PartialOrd for Packed {
 }
 
 impl Packed {
-    /// Requires: they are as [`crate::ids::joined`] leaves them.
+    /// Packs runs, which must be normalized by [`crate::ids::joined`].
     pub(crate) fn of(runs: &[Run]) -> Packed {
         if runs.is_empty() {
             return Packed(Vec::new());
@@ -54,7 +54,7 @@ impl Packed {
         Packed(writer.finish())
     }
 
-    /// What is read need not be checked to be asked.
+    /// Reads the bytes without validating them; lookups are safe on invalid data.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Packed, Rejection> {
         Ok(Packed(reader.bytes()?.to_vec()))
     }
@@ -63,7 +63,7 @@ impl Packed {
         writer.bytes(&self.0);
     }
 
-    /// Sessions, and what is said of their runs.
+    /// Returns the sessions, and a reader for their runs.
     fn parts(&self) -> Result<(&[[u8; 8]], Reader<'_>), Rejection> {
         let mut reader = Reader::part(&self.0);
         let count = if self.0.is_empty() { 0 } else { reader.count()? };
@@ -75,7 +75,7 @@ impl Packed {
         std::iter::from_fn(move || cursor.as_mut()?.next().ok()?)
     }
 
-    /// In order.
+    /// Returns the sessions in ascending order.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = u64> {
         let sessions = self.parts().map_or(&[][..], |(sessions, _)| sessions);
         sessions.iter().map(|session| u64::from_le_bytes(*session))
@@ -87,7 +87,7 @@ impl Packed {
             && self.iter().find(|run| id <= run.end()).is_some_and(|run| run.first <= id)
     }
 
-    /// Whether they are as [`Packed::of`] makes them.
+    /// Checks that the bytes are an encoding that [`Packed::of`] produces.
     pub(crate) fn check(&self) -> Result<(), Rejection> {
         let (sessions, reader) = self.parts()?;
         let is_sorted = sessions.is_sorted_by(|a, b| u64::from_le_bytes(*a) < u64::from_le_bytes(*b));
@@ -100,11 +100,11 @@ impl Packed {
     }
 }
 
-/// Where one is in the runs.
+/// A position in the encoded runs.
 struct Cursor<'a> {
     sessions: &'a [[u8; 8]],
     reader: Reader<'a>,
-    /// The last number of the session's run before, if it has one.
+    /// The last number of the session's previous run, if it has one.
     end: Option<u64>,
     minute: u64,
 }
@@ -119,7 +119,7 @@ impl<'a> Cursor<'a> {
         let Some((session, rest)) = self.sessions.split_first() else { return Ok(None) };
         let (distance, length, head) =
             (self.reader.number64()?, self.reader.number64()?, self.reader.number64()?);
-        // Two runs that follow one another in the same minute would be one.
+        // Adjacent runs of the same minute would have been merged.
         let is_apart = self.end.is_none() || distance > u64::from(head >> 1 == 0);
         let sequence = self.end.unwrap_or(0).checked_add(distance);
         let last = sequence.and_then(|sequence| sequence.checked_add(length));

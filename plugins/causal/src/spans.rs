@@ -1,15 +1,15 @@
-//! What is kept of one actor: spans of its dots, each with what is said of it, none within another.
+//! The spans of one actor's dots, each with a payload. No span lies within another.
 //!
 //! ```text
-//!   one actor:   (0, 40] sum 71    (80, 81] id, +1    (81, 82] id, -3        join: what is within a larger span goes
+//!   one actor:   (0, 40] sum 71    (80, 81] id, +1    (81, 82] id, -3        a join drops nested spans
 //! ```
 
-/// Spans `(after, upto]`. Of two of which one lies within the other only the larger is kept; of two equal ones the one
-/// of which more is said, by its order. So the join is a lattice on any spans, also on forged ones that overlap.
+/// Spans `(after, upto]`. Of two nested spans only the larger is kept, and of two equal spans the one with
+/// the greater payload. The join is therefore a lattice on any spans, even forged ones that overlap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Spans<P>(Vec<Span<P>>);
 
-/// As none lies within another, they are in order by either end.
+/// One span. Because spans do not nest, sorting by either end gives the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Span<P> {
     after: u64,
@@ -34,31 +34,31 @@ impl<P: Ord> Spans<P> {
         Spans(Vec::with_capacity(spans))
     }
 
-    /// The place of the first that reaches as far.
+    /// Returns the index of the first span that ends at or after `counter`.
     fn reaching(&self, counter: u64) -> usize {
-        // Most questions are about the latest.
+        // Most lookups are for the latest counter.
         match self.0.last() {
             Some(last) if last.upto < counter => self.0.len(),
             _ => self.0.partition_point(|span| span.upto < counter),
         }
     }
 
-    /// Whether a dot of the actor is in one of them.
+    /// Returns whether a span contains the counter.
     pub(crate) fn contains(&self, counter: u64) -> bool {
         self.0.get(self.reaching(counter)).is_some_and(|span| span.after < counter)
     }
 
-    /// The highest dot.
+    /// Returns the highest counter.
     pub(crate) fn upto(&self) -> u64 {
         self.0.last().map_or(0, |span| span.upto)
     }
 
-    /// In order: `(after, upto, what is said)`.
+    /// Iterates over `(after, upto, payload)` in order.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, u64, &P)> + Clone {
         self.0.iter().map(|span| (span.after, span.upto, &span.said))
     }
 
-    /// What is said of exactly this span.
+    /// Returns the payload of exactly this span.
     pub(crate) fn get(&self, after: u64, upto: u64) -> Option<&P> {
         let span = self.0.get(self.reaching(upto))?;
         ((span.after, span.upto) == (after, upto)).then_some(&span.said)
@@ -72,7 +72,7 @@ impl<P: Ord> Spans<P> {
         self.0.is_empty()
     }
 
-    /// Adds a span behind the last, if neither lies within the other.
+    /// Appends a span. Returns false if it is empty, out of order, or nested with the last one.
     pub(crate) fn push(&mut self, after: u64, upto: u64, said: P) -> bool {
         let is_next = after < upto && self.0.last().is_none_or(|last| last.after < after && last.upto < upto);
         if is_next {
@@ -81,7 +81,7 @@ impl<P: Ord> Spans<P> {
         is_next
     }
 
-    /// Adds a span, unless it lies within another; those within it go.
+    /// Adds a span, unless it lies within another, and removes the spans within it.
     pub(crate) fn insert(&mut self, after: u64, upto: u64, said: P) {
         let (at, new) = (self.reaching(upto), Span { after, upto, said });
         let mut end = at;
@@ -102,7 +102,7 @@ impl<P: Ord> Spans<P> {
     where
         P: Clone,
     {
-        // Replicas mostly have the same beginning.
+        // Replicas usually share a prefix.
         let mut same = 0;
         for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
             if (ours.after, ours.upto) != (theirs.after, theirs.upto) {
@@ -123,7 +123,7 @@ impl<P: Ord> Spans<P> {
         }
     }
 
-    /// Whichever begins first is next, unless the other contains it.
+    /// Merges two sorted lists: the span that begins first comes next, unless the other contains it.
     fn join_rest(&mut self, ours: Vec<Span<P>>, theirs: &[Span<P>])
     where
         P: Clone,
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
     use merganser_plugin_sdk::testing::Choices;
 
-    /// Any spans, overlapping ones among them.
+    /// Returns arbitrary spans, which may overlap.
     fn forged(choices: &mut Choices) -> Spans<u64> {
         let mut spans = Spans::default();
         for _ in 0..choices.below(8) {

@@ -1,17 +1,17 @@
-//! JSON as text in one form for each value: names in order, no spaces, numbers as they were written.
+//! Converts JSON text to a canonical form: sorted field names, no whitespace, numbers as written.
 //!
-//! In: text. Out: that form, or what is wrong with it. Numbers are never taken for floats, so none is rounded; a
-//! name that is there twice is refused, because whichever value stayed the other would be lost. Absent: a tree of values,
-//! which nothing here needs.
+//! Numbers are never parsed as floats, so none is rounded. A duplicate field name is rejected, because
+//! keeping either value would lose the other. The parser writes the canonical text directly and builds no
+//! tree of values, which the map does not need.
 
 use std::collections::BTreeMap;
 
 use merganser_plugin_sdk::Rejection;
 
-/// Lists and objects within one another.
+/// The maximum nesting depth of arrays and objects.
 const DEPTH_MAX: usize = 122;
 
-/// Reads JSON from the front of a text.
+/// A parser that consumes JSON from the start of a string.
 pub(crate) struct Json<'a> {
     text: &'a str,
     at: usize,
@@ -22,21 +22,21 @@ impl<'a> Json<'a> {
         Json { text, at: 0 }
     }
 
-    /// The next byte that is no space.
+    /// Skips whitespace and returns the next byte.
     pub(crate) fn peek(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.at..];
         self.at += rest.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
         self.text.as_bytes().get(self.at).copied()
     }
 
-    /// Takes this byte, if it is the next.
+    /// Consumes `byte` if it is next, and returns whether it was.
     pub(crate) fn takes(&mut self, byte: u8) -> bool {
         let is_next = self.peek() == Some(byte);
         self.at += usize::from(is_next);
         is_next
     }
 
-    /// Nothing may follow.
+    /// Fails unless only whitespace remains.
     pub(crate) fn end(&mut self) -> Result<(), Rejection> {
         match self.peek() {
             None => Ok(()),
@@ -48,7 +48,7 @@ impl<'a> Json<'a> {
         Rejection::malformed(format!("not JSON at byte {}", self.at))
     }
 
-    /// A value, written to `out`.
+    /// Parses a value and appends its canonical form to `out`.
     pub(crate) fn value(&mut self, out: &mut String, depth: usize) -> Result<(), Rejection> {
         if depth > DEPTH_MAX {
             return Err(Rejection::malformed(format!("nested deeper than {DEPTH_MAX} lists and objects")));
@@ -91,7 +91,7 @@ impl<'a> Json<'a> {
         Ok(())
     }
 
-    /// An object's fields, each value in its one form.
+    /// Parses an object into its fields, with each value in canonical form.
     pub(crate) fn fields(&mut self, depth: usize) -> Result<BTreeMap<String, String>, Rejection> {
         if !self.takes(b'{') {
             return Err(self.unexpected());
@@ -117,13 +117,13 @@ impl<'a> Json<'a> {
 
     pub(crate) fn comma(&mut self) -> Result<(), Rejection> {
         match self.takes(b',') {
-            // A comma before the end is none between two.
+            // Trailing commas are not allowed.
             true if !matches!(self.peek(), Some(b']' | b'}') | None) => Ok(()),
             _ => Err(self.unexpected()),
         }
     }
 
-    /// A text in quotes, its escapes resolved.
+    /// Parses a quoted string and resolves its escapes.
     pub(crate) fn string(&mut self) -> Result<String, Rejection> {
         if self.peek() != Some(b'"') {
             return Err(self.unexpected());
@@ -171,12 +171,12 @@ impl<'a> Json<'a> {
     }
 }
 
-/// A text with quotes and escapes.
+/// Appends `text` as a quoted, escaped JSON string.
 pub(crate) fn write_text(out: &mut String, text: &str) {
     out.push_str(&serde_json::Value::from(text).to_string());
 }
 
-/// The one form of a value.
+/// Returns the canonical form of a JSON value.
 pub(crate) fn canonical(text: &str) -> Result<String, Rejection> {
     let (mut json, mut out) = (Json::new(text), String::with_capacity(text.len()));
     json.value(&mut out, 1)?;

@@ -1,16 +1,16 @@
-//! A map of JSON values whose fields are settled one by one: the latest write of a field wins.
+//! A map of JSON values that resolves conflicts per field: the latest write of each field wins.
 //!
 //! *Operations* are JSON: `{"set":{"name":"Ada","age":36}}`, `{"remove":"age"}`, `{"remove":["name","age"]}`, `{"clear":true}`.
 //! *Queries*: the empty path gives the map as JSON, any other path the value of the field of that name (`null` if there
 //! is none). Numbers are kept as they are written; none is rounded.
 //!
-//! A write replaces what its client had seen of the field, or, where the client sent no context, what its replica has.
-//! Of writes that are truly concurrent the one with the latest stamp is shown, and a removal takes away only what it has
-//! seen, so a write elsewhere at the same time stays.
+//! A write replaces the writes of the field that its client had seen or, without a context, those that its
+//! replica holds. Among concurrent writes, reads return the one with the latest timestamp. A removal affects
+//! only the writes that it has seen, so a concurrent write survives.
 //!
-//! *State*: `MLM3`, the history of operations (`merganser-causal`), then each field with the writes that nobody has replaced: dot,
-//! stamp, JSON text. Removed names cost nothing: a dot that the history contains and the field lacks was replaced or removed.
-//! A map over 1 MiB takes only what makes it smaller.
+//! *State*: `MLM3`, the operation history (`merganser-causal`), then each field with its live writes: dot,
+//! timestamp, JSON text. Removed fields need no tombstone: a dot that is in the history but not in the field
+//! was replaced or removed. A map over 1 MiB rejects operations that make it larger.
 
 use std::collections::BTreeMap;
 
@@ -25,13 +25,13 @@ use json::{Json, canonical, write_text};
 const MAGIC: &[u8; 4] = b"MLM3";
 const NAME_BYTES_MAX: usize = 256;
 const STATE_BYTES_MAX: usize = 1 << 20;
-/// The year 10889; a stamp beyond is none that a clock gave.
+/// The latest valid timestamp, in the year 10889.
 const MILLIS_MAX: u128 = 1 << 48;
 
 /// The plugin.
 pub struct LwwMap;
 
-/// Compares as it wins, its dot behind it. The text is part of the order only so that any two states have a join.
+/// One write of a field. The text is part of the order only so that any two states have a join.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Write {
     millis: u64,
@@ -40,7 +40,7 @@ struct Write {
     text: String,
 }
 
-/// Writes of a field by their dots.
+/// The live writes of a field, by dot.
 type Field = BTreeMap<(u64, u64), Write>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -51,7 +51,7 @@ struct State {
 }
 
 impl State {
-    /// `checks`: whether each text is JSON in its one form. What was accepted once need not be asked again.
+    /// Decodes a state. `checks` also verifies that each text is canonical JSON, which is needed only once.
     fn decode(bytes: &[u8], checks: bool) -> Result<State, Rejection> {
         let mut reader = Reader::new(bytes, MAGIC)?;
         let mut state = State { history: History::read(&mut reader)?, fields: BTreeMap::new() };
@@ -101,7 +101,7 @@ impl State {
         writer.finish()
     }
 
-    /// A write stays if both sides have it, or if one has it and the other has never heard of it.
+    /// Keeps a write if both sides have it, or if one has it and the other's history does not contain it.
     fn join(&mut self, other: State) {
         for (name, field) in &mut self.fields {
             let theirs = other.fields.get(name);
@@ -160,19 +160,19 @@ impl State {
         Ok(())
     }
 
-    /// What its fields take, as far as it is theirs: a smaller value or a removal makes it smaller.
+    /// Estimates the size of the fields without the history, so that smaller values and removals reduce it.
     fn content_bytes(&self) -> usize {
         let of_field = |field: &Field| field.values().map(|write| write.text.len() + 32).sum::<usize>();
         self.fields.iter().map(|(name, field)| name.len() + of_field(field)).sum()
     }
 
-    /// Fields with the text that is shown of each.
+    /// Returns each field's name with the text of its winning write.
     fn shown(&self) -> impl Iterator<Item = (&String, &String)> {
         self.fields.iter().filter_map(|(name, field)| Some((name, text(field)?)))
     }
 }
 
-/// Of several writes the latest.
+/// Returns the text of the field's latest write.
 fn text(field: &Field) -> Option<&String> {
     let latest = field.iter().max_by_key(|(dot, write)| (write.millis, write.logical, **dot));
     latest.map(|(_, write)| &write.text)
@@ -201,7 +201,7 @@ fn parse(op: &[u8]) -> Result<Change, Rejection> {
     Ok(change)
 }
 
-/// An object of one field.
+/// Parses an operation, which is an object with one field.
 fn verb(json: &mut Json<'_>) -> Result<Change, Rejection> {
     if !json.takes(b'{') {
         return Err(json.unexpected());

@@ -1,4 +1,4 @@
-//! The map natively.
+//! Native tests of the map.
 
 use merganser_plugin_sdk::{RejectionKind, Span, Stamp, laws, testing::key};
 
@@ -42,7 +42,7 @@ fn of_concurrent_writes_the_latest_is_shown_however_many_came_before() {
     let late = at(Some(&base), r#"{"set":{"age":"late"}}"#, (2, 1), 500);
     let merged = merge(&[busy, late]);
     assert_eq!(query(&merged, "age"), r#""late""#);
-    // Who has seen it replaces it, whatever its own clock says.
+    // A write replaces the writes that it has seen, whatever its own timestamp.
     assert_eq!(query(&at(Some(&merged), r#"{"set":{"age":7}}"#, (3, 1), 1), "age"), "7");
 }
 
@@ -63,7 +63,7 @@ fn a_removal_takes_what_it_has_seen_and_no_more() {
     assert_eq!(query(&apply(Some(&both), r#"{"clear":true}"#, 4, 1), ""), "{}");
 }
 
-/// F12: 267 bytes stayed for each removed name.
+/// The state must not grow with the number of removed fields.
 #[test]
 fn removed_names_cost_nothing() {
     let mut state = apply(None, r#"{"set":{"stays":1}}"#, 1, 1);
@@ -75,7 +75,7 @@ fn removed_names_cost_nothing() {
     assert_eq!(query(&state, ""), r#"{"stays":1}"#);
 }
 
-/// F11: two sides below the limit join to a map above it.
+/// Two maps below the limit can join to a map above it.
 #[test]
 fn a_map_over_the_limit_takes_only_what_makes_it_smaller() {
     let big = "x".repeat(50_000);
@@ -98,7 +98,7 @@ fn a_map_over_the_limit_takes_only_what_makes_it_smaller() {
     assert_eq!(query(&apply(Some(&over), r#"{"clear":true}"#, 1, 99), ""), "{}");
 }
 
-/// F36: each of these was rounded or dropped without a word.
+/// No number may be rounded, and no field dropped silently.
 #[test]
 fn numbers_are_exact_and_doubled_fields_refused() {
     for number in
@@ -115,7 +115,7 @@ fn numbers_are_exact_and_doubled_fields_refused() {
     assert!(parse(deep.as_bytes()).err().unwrap().message.contains("nested deeper"));
 }
 
-/// F20: a put that claims the end of time made every later `set` an acknowledged nothing.
+/// A put with a timestamp far in the future must not hide later, acknowledged `set` operations.
 #[test]
 fn a_forged_stamp_or_dot_is_refused_or_replaced() {
     let forge = |millis: u128, dot: u64| {

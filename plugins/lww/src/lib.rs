@@ -1,9 +1,9 @@
-//! Last writer wins, for causal siblings: the highest (stamp, dot) is kept, a tombstone included.
+//! A last-writer-wins resolver: keeps the sibling with the highest (timestamp, dot), even a tombstone.
 //!
-//! Any bytes are valid. It is the rule of the native policy `lww`, applied to siblings: only writes that are truly
-//! concurrent are compared by stamp, and the losers stay in the conflict log. Note that its answer, written back, gets
-//! a stamp of its own: two nodes that settle different parts of a conflict in a partition may keep another value
-//! than one that saw all (the law checker warns: L4). Where that matters, serve views without write-back.
+//! Any bytes are valid. This is the rule of the native policy `lww`, applied to siblings: only concurrent
+//! writes are compared, and the losers stay in the conflict log. A write-back gets a new timestamp, so two
+//! nodes that resolve different parts of a conflict during a network partition may keep a different value
+//! than a node that saw all siblings (the law checker warns: L4). Where that matters, disable write-back.
 
 use merganser_plugin_sdk::{Kept, KeyInfo, Resolver, Sibling, Verdict, export_resolver, testing::Choices};
 

@@ -1,14 +1,14 @@
-//! Keeps every distinct value in one answer, for applications that settle conflicts themselves but want one value to read.
+//! A resolver that combines all distinct values into one, for applications that resolve conflicts themselves.
 //!
-//! One value alone is kept as it is. Several become JSON, the values in order of their bytes:
+//! A single value is kept unchanged. Several become JSON, sorted by their bytes:
 //!
 //! ```text
 //! {"values":["milk","tea",{"base64":"/w=="}]}        text as text, anything else as base64
 //! ```
 //!
-//! The answer is recognised when it meets other values: its parts are taken out and joined with them, so that
-//! resolving in parts or at once gives the same bytes (law L4). A client's own value that happens to be exactly such an
-//! answer is treated as one. A concurrent delete loses against any value (update wins).
+//! When a combined value conflicts with other values, it is unpacked and combined with them, so that
+//! resolving in parts or at once gives the same bytes (law L4). A client's value that has exactly this form
+//! is treated as a combined value. A concurrent delete loses to any value (update wins).
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub struct MvRegister;
 
 type Values = BTreeSet<Vec<u8>>;
 
-/// Requires: two values or more, none of which is an answer itself.
+/// Combines two or more values, none of which may be a combined value itself.
 fn encode(values: &Values) -> Vec<u8> {
     let value = |value: &Vec<u8>| match std::str::from_utf8(value) {
         Ok(text) => Value::from(text),
@@ -31,7 +31,7 @@ fn encode(values: &Values) -> Vec<u8> {
     Value::from(Map::from_iter([("values".into(), values.into())])).to_string().into()
 }
 
-/// The values within an answer; none if it is not exactly what [`encode`] makes.
+/// Unpacks a combined value. Returns `None` unless the bytes are exactly what [`encode`] produces.
 fn decode(bytes: &[u8]) -> Option<Values> {
     if !bytes.starts_with(br#"{"values":["#) {
         return None;
@@ -43,7 +43,7 @@ fn decode(bytes: &[u8]) -> Option<Values> {
         _ => None,
     };
     let values: Values = whole.get("values")?.as_array()?.iter().map(value).collect::<Option<_>>()?;
-    // An answer within an answer is none of ours: we take them apart before we put them together.
+    // This plugin never nests combined values, because it unpacks them first.
     let nested = values.iter().any(|value| decode(value).is_some());
     (values.len() >= 2 && !nested && encode(&values) == bytes).then_some(values)
 }

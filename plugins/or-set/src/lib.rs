@@ -1,12 +1,12 @@
-//! A set of texts in which an addition survives a concurrent removal: the shopping cart that forgets nothing.
+//! An observed-remove set of strings: an addition survives a concurrent removal.
 //!
-//! *Operations* are JSON: `{"add":"milk"}`, `{"remove":"milk"}`, or with several: `{"add":["milk","tea"]}`; `{"clear":true}` removes
-//! all. A removal takes away what its client had seen, or, where the client sent no context, what its replica has; so an
-//! addition elsewhere at the same time stays. A set over 1 MiB takes no additions; removals always pass. *Queries*: the empty path gives the
-//! elements in order (`["milk","tea"]`), `count` their number, `has/milk` whether one is there.
+//! *Operations* are JSON: `{"add":"milk"}`, `{"remove":"milk"}`, `{"add":["milk","tea"]}`, `{"clear":true}`. A
+//! removal affects only the additions that its client had seen or, without a context, those that its replica
+//! holds. A set over 1 MiB rejects additions but accepts removals. *Queries*: the empty path returns the
+//! sorted elements (`["milk","tea"]`), `count` their number, and `has/milk` whether that element is present.
 //!
-//! *State*: `MOS3`, the history of operations (`merganser-causal`), then each element with the dots of the additions that
-//! hold it there. No tombstones: a dot that the history contains and the element lacks was removed.
+//! *State*: `MOS3`, the operation history (`merganser-causal`), then each element with the dots of its live
+//! additions. There are no tombstones: a dot that is in the history but not in the element was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +71,7 @@ impl State {
         writer.finish()
     }
 
-    /// A dot stays if both sides have it, or if one has it and the other has never heard of it.
+    /// Keeps a dot if both sides have it, or if one has it and the other's history does not contain it.
     fn join(&mut self, other: State) {
         for (element, dots) in &mut self.elements {
             let theirs = other.elements.get(element);
@@ -121,7 +121,7 @@ impl State {
         Ok(())
     }
 
-    /// What its elements take, as far as it is theirs: a removal makes it smaller.
+    /// Estimates the size of the elements without the history, so that a removal reduces it.
     fn content_bytes(&self) -> usize {
         self.elements.iter().map(|(element, dots)| element.len() + 3 + 16 * dots.len()).sum()
     }
@@ -169,7 +169,7 @@ fn parse(op: &[u8]) -> Result<Change, Rejection> {
             r#"an operation is {"add":"x"} or {"remove":"x"}, or with a list of texts, or {"clear":true}"#,
         )
     };
-    // By hand and not as a map: a map would drop all but the last of doubled verbs.
+    // Not parsed as a map, which would silently keep only the last of duplicate verbs.
     let Ok(Only { verb, operand }) = serde_json::from_slice(op) else { return Err(usage()) };
     if verb == "clear" {
         return if operand == Value::Bool(true) { Ok(Change::Clear) } else { Err(usage()) };
@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(elements(&apply(Some(&both), r#"{"clear":true}"#, 4, 1)), "[]");
     }
 
-    /// F11: two sides below the limit join to a set above it.
+    /// Two sets below the limit can join to a set above it.
     #[test]
     fn a_set_over_the_limit_takes_removals_and_no_additions() {
         let side = |actor: u64| {
@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(elements(&apply(Some(&removed), r#"{"clear":true}"#, 1, 101)), "[]");
     }
 
-    /// Fault 1.7: a removed element does not come back by a retry elsewhere.
+    /// Retrying an addition at another node must not resurrect a removed element.
     #[test]
     fn a_retry_of_an_addition_after_its_removal_changes_nothing() {
         let add = Operation { op_id: vec![7; 16], ..operation(r#"{"add":"milk"}"#, 1, 1) };

@@ -1,16 +1,16 @@
 //! A counter: concurrent increments and decrements add up, none is lost and none counts twice.
 //!
-//! *Operations* are text: `+5`, `-3`, `7`, and `reset`, which takes off what its replica has counted; what was added elsewhere
-//! meanwhile stays, and two resets of the same take it off once. *Queries*: the empty path gives the value (`42`), `detail` gives
-//! `{"value":42,"plus":45,"minus":3}`. *State*: `MPN3`, the history of operations per actor with their sums
-//! (`merganser-causal`, which recognises retries by their id), then what resets have taken off.
+//! *Operations* are text: `+5`, `-3`, `7`, and `reset`, which subtracts what its replica has counted. Concurrent
+//! additions survive a reset, and concurrent resets subtract once. *Queries*: the empty path returns the value
+//! (`42`), `detail` returns `{"value":42,"plus":45,"minus":3}`. *State*: `MPN3`, each actor's operation history
+//! with its sums (`merganser-causal`, which detects retries by id), then the amounts that were reset.
 
 use merganser_causal::{Encoded, History, Outcome, Reader, Tally, Writer};
 use merganser_plugin_sdk::testing::{Choices, operation};
 use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type};
 
 const MAGIC: &[u8; 4] = b"MPN3";
-/// Larger sums are no result of counting: sums of all actors still fit.
+/// A bound that counting cannot reach, low enough that the sums of all actors do not overflow.
 const SUM_MAX: u128 = 1 << 100;
 
 /// The plugin.
@@ -27,7 +27,7 @@ impl Tally for Sums {
     const ONE_BY_ONE_MAX: usize = 128;
 
     fn add(&mut self, other: &Sums) {
-        // Neither is larger, so nothing overflows.
+        // Neither term exceeds `SUM_MAX`, so the addition cannot overflow.
         self.plus = (self.plus + other.plus).min(SUM_MAX);
         self.minus = (self.minus + other.minus).min(SUM_MAX);
     }
@@ -76,7 +76,7 @@ fn change(state: &mut State, operation: &Operation) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// What counts: all operations, without what was taken off.
+/// Returns the sums of all operations, minus what was reset.
 fn total(state: &State) -> Sums {
     let (total, off) = state.totals();
     Sums { plus: total.plus.saturating_sub(off.plus), minus: total.minus.saturating_sub(off.minus) }

@@ -1,13 +1,13 @@
-//! Makes `artifacts/*.wasm` again from their sources, or checks that they still are what the sources make.
+//! Rebuilds `artifacts/*.wasm` from source, or checks that the committed files match the sources.
 //!
 //! ```text
 //!   cargo run -p rebuild               compile, write artifacts/*.wasm and artifacts/HASHES
 //!   cargo run -p rebuild -- --check    compile, compare with what is committed; writes nothing
 //! ```
 //!
-//! The bytes depend on the exact compiler, which `HASHES` names; where another one is installed, or the target
-//! `wasm32-unknown-unknown` is not, the check says so and succeeds, because there is nothing it could compare. They do not
-//! depend on where the checkout or the registry are: those paths are mapped away.
+//! The bytes depend on the exact compiler version, which `HASHES` records. With another compiler, or without
+//! the target `wasm32-unknown-unknown`, the check prints that it was skipped and succeeds. The bytes do not
+//! depend on the location of the checkout or the registry, because those paths are remapped.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// Artifact, and the crate it is made of as the compiler writes it.
+/// Each artifact's name, and the name of the library that the compiler writes for it.
 const ARTIFACTS: [(&str, &str); 7] = [
     ("automerge", "automerge_plugin"),
     ("lww", "lww"),
@@ -43,13 +43,13 @@ fn main() -> Result<ExitCode> {
             .find_map(|line| line.strip_prefix("# compiler: "))
             .context("no compiler in HASHES")?;
         if needed != compiler {
-            println!("not compared: the artifacts were made by {needed}, here is {compiler}");
+            println!("skipped: the artifacts were built by {needed}, but this is {compiler}");
             return Ok(ExitCode::SUCCESS);
         }
         let libraries =
             PathBuf::from(output("rustc", &["--print", "sysroot"])?).join("lib/rustlib").join(TARGET);
         if !libraries.exists() {
-            println!("not compared: no {TARGET} here (rustup target add {TARGET})");
+            println!("skipped: the target {TARGET} is not installed (rustup target add {TARGET})");
             return Ok(ExitCode::SUCCESS);
         }
     }
@@ -81,12 +81,12 @@ fn main() -> Result<ExitCode> {
     }
     match differ.is_empty() {
         true => print!("{hashes}"),
-        false => println!("not what the sources make, run `cargo run -p rebuild`: {}", differ.join(", ")),
+        false => println!("artifacts are out of date; run `cargo run -p rebuild`: {}", differ.join(", ")),
     }
     Ok(if differ.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Compiles all plugins, and says where they are.
+/// Compiles all plugins and returns the output directory.
 fn build(plugins: &Path) -> Result<PathBuf> {
     let repository = plugins.parent().context("plugins/ has no parent")?;
     let cargo_home = match std::env::var_os("CARGO_HOME") {
@@ -109,7 +109,7 @@ fn build(plugins: &Path) -> Result<PathBuf> {
         .arg("--target-dir")
         .arg(&target_dir)
         .args(["--config", &format!("target.{TARGET}.rustflags = [{}]", flags.join(", "))])
-        // These would take the place of the flags above and in .cargo/config.toml.
+        // These would override the flags above and those in .cargo/config.toml.
         .env_remove("RUSTFLAGS")
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .status()?;

@@ -1,7 +1,7 @@
-//! A set of tags, one per line, that only grows: the smallest lattice there is.
+//! A grow-only set of tags, one per line: a minimal lattice.
 //!
-//! A put is a join: writing `red` to a key that holds `blue` leaves both, on every node, in whatever order the writes
-//! arrive. For sets that shrink, counters and maps see the plugins that Merganser ships.
+//! Every put is joined with the stored state: writing `red` to a key that holds `blue` leaves both, on every
+//! node, in any order of arrival. For sets with removal, counters and maps, see the built-in plugins.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use merganser_plugin_sdk::{KeyInfo, Lattice, Rejection, export_lattice};
 /// The plugin.
 pub struct Tags;
 
-/// Lines in order, each once, each ended: equal sets are equal bytes, and no other bytes are accepted.
+/// Accepts only the canonical encoding (sorted, unique, terminated lines), so equal sets have equal bytes.
 fn parse(state: &[u8]) -> Result<BTreeSet<&str>, Rejection> {
     let text = std::str::from_utf8(state).map_err(|_| Rejection::malformed("tags are text"))?;
     let tags: BTreeSet<&str> = text.split_terminator('\n').collect();
@@ -33,7 +33,7 @@ impl Lattice for Tags {
         Ok(encode(&all))
     }
 
-    /// For `merganser plugin check`: states to try the laws on.
+    /// Generates states on which `merganser plugin check` tests the laws.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let names = ["red", "green", "blue", "black"];
         let some = names.into_iter().zip(seed).filter(|(_, bit)| *bit % 2 == 1).map(|(name, _)| name);

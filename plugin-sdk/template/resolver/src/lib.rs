@@ -1,7 +1,7 @@
-//! A shopping cart that loses nothing: one JSON document per cart, `{"milk":2,"tea":1}`, item to quantity.
+//! A shopping cart that loses no item. A cart is a JSON map from item to quantity: `{"milk":2,"tea":1}`.
 //!
-//! Two people change the cart at the same time; the store keeps both versions as siblings and asks this plugin. The cart
-//! it answers with has every item of every version, in the highest quantity anyone asked for.
+//! When two clients change a cart concurrently, the store keeps both versions as siblings and calls this
+//! plugin. The resolved cart has every item of every version, each with its highest quantity.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use merganser_plugin_sdk::{KeyInfo, Rejection, Resolver, Sibling, Verdict, expor
 /// The plugin.
 pub struct Cart;
 
-/// Ordered, so that equal carts are equal bytes.
+/// An ordered map, so that equal carts serialize to equal bytes.
 type Items = BTreeMap<String, u32>;
 
 fn parse(value: &[u8]) -> Result<Items, Rejection> {
@@ -21,7 +21,7 @@ impl Resolver for Cart {
     fn resolve(_: &KeyInfo, siblings: &[Sibling]) -> Verdict {
         let values: Vec<&[u8]> = siblings.iter().filter_map(Sibling::value).collect();
         match values[..] {
-            // Everybody deleted the cart. Where somebody else changed it meanwhile, the change wins.
+            // Every sibling is a delete. Otherwise deletes are ignored: a concurrent change wins.
             [] => return Verdict::Delete,
             [only] => return Verdict::keep(only),
             _ => {}
@@ -35,7 +35,7 @@ impl Resolver for Cart {
                         *most = quantity.max(*most);
                     }
                 }
-                // `validate` lets no such value in. Should one be there all the same, nothing is thrown away.
+                // `validate` rejects such values. If one was stored anyway, keep all siblings.
                 Err(rejection) => return Verdict::Unresolved(rejection.message),
             }
         }
@@ -46,7 +46,7 @@ impl Resolver for Cart {
         parse(value).map(|_| ())
     }
 
-    /// For `merganser plugin check`: carts to try the laws on.
+    /// Generates carts on which `merganser plugin check` tests the laws.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let names = ["milk", "tea", "eggs", "bread"];
         let items: Items = names.iter().zip(seed).map(|(name, &n)| (name.to_string(), n.into())).collect();
