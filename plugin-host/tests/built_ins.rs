@@ -1,12 +1,11 @@
 //! Tests that the built-in plugins match their listed hashes and behave correctly through the host.
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
 use merganser_plugin_host::{
-    Answer, Call, Host, KeyInfo, Limits, Operation, PluginHash, RejectionKind, Sibling, TEMPLATE_CART,
-    built_in,
+    Answer, Call, Host, KeyInfo, Limits, Operation, PluginHash, RejectionKind, Sibling, built_in,
 };
 
 /// The host shared by these tests. Plugins are compiled on first use, because Automerge takes seconds.
@@ -65,29 +64,17 @@ fn value(answer: Answer) -> Bytes {
 
 #[test]
 fn artifacts_are_what_the_list_of_hashes_says() {
-    let listed =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/artifacts/HASHES")).unwrap();
-    let listed: BTreeMap<&str, (&str, &str)> = listed
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .map(|line| {
-            let columns: Vec<&str> = line.split_whitespace().collect();
-            (columns[2], (columns[0], columns[1]))
-        })
-        .collect();
-    let shipped =
-        built_in().iter().map(|plugin| (plugin.name, plugin.wasm)).chain([("template-cart", TEMPLATE_CART)]);
-    let mut names = Vec::new();
-    for (name, wasm) in shipped {
-        let (hash, bytes) = listed[format!("{name}.wasm").as_str()];
-        assert_eq!(
-            (PluginHash::of(wasm).to_string().as_str(), wasm.len().to_string().as_str()),
-            (hash, bytes),
-            "{name}"
-        );
-        names.push(name);
+    let artifacts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../plugins/artifacts");
+    let list = std::fs::read_to_string(artifacts.join("HASHES")).unwrap();
+    for line in list.lines().filter(|line| !line.starts_with('#')) {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let wasm = std::fs::read(artifacts.join(columns[2])).unwrap();
+        assert_eq!([PluginHash::of(&wasm).to_string(), wasm.len().to_string()], columns[..2], "{line}");
     }
-    assert_eq!(listed.len(), names.len());
+    for plugin in built_in() {
+        let line = format!("{}  {:>8}  {}.wasm\n", plugin.hash, plugin.wasm.len(), plugin.name);
+        assert!(list.contains(&line), "{line}");
+    }
 }
 
 #[test]

@@ -68,3 +68,19 @@ pub mod operations {
         generate_all,
     });
 }
+
+/// Interface `merge` of `wit-three-way/three-way.wit`.
+#[cfg(feature = "three-way")]
+pub mod three_way {
+    wit_bindgen::generate!({
+        path: ["wit", "wit-three-way"],
+        inline: "package merganser:sdk; world three-way-part { export merganser:three-way/merge@1.0.0; }",
+        world: "merganser:sdk/three-way-part",
+        pub_export_macro: true,
+        export_macro_name: "__export_three_way",
+        default_bindings_module: "merganser_plugin_sdk::bindings::three_way",
+        with: { "merganser:plugin/types@1.0.0": super::plugin::merganser::plugin::types },
+        additional_derives: [PartialEq, Eq],
+        generate_all,
+    });
+}

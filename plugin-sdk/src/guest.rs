@@ -141,3 +141,30 @@ macro_rules! export_replicated_type {
         };
     };
 }
+
+/// Exports a [`ThreeWay`](crate::ThreeWay) as the plugin. Name, version and summary come from `Cargo.toml`.
+#[cfg(feature = "three-way")]
+#[macro_export]
+macro_rules! export_three_way {
+    ($ty:ty) => {
+        const _: () = {
+            struct Exported;
+            $crate::__implement_plugin!(Exported, $ty, ThreeWay);
+
+            impl $crate::bindings::three_way::exports::merganser::three_way::merge::Guest for Exported {
+                fn merge(
+                    key: $crate::KeyInfo,
+                    base: $crate::Base,
+                    left: $crate::Sibling,
+                    right: $crate::Sibling,
+                ) -> $crate::Verdict {
+                    $crate::guest::report_panics();
+                    <$ty as $crate::ThreeWay>::merge(&key, &base, &left, &right)
+                }
+            }
+
+            #[cfg(target_arch = "wasm32")]
+            $crate::bindings::three_way::__export_three_way!(Exported with_types_in $crate::bindings::three_way);
+        };
+    };
+}

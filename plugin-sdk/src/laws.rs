@@ -48,6 +48,50 @@ pub fn resolver<R: Resolver>(samples: &[&[u8]]) -> Result<(), Broken> {
     Ok(())
 }
 
+/// Checks a three-way merge with every sample as the base and as either side, and with no base and a lost one.
+///
+/// The answer must be deterministic, valid, and the same with the sides swapped. A change that one side made, or
+/// that both made alike, must be kept. The merge may respell a value `x`, as long as it is what `merge(x, x, x)`
+/// returns. The samples must be valid values.
+#[cfg(feature = "three-way")]
+pub fn three_way<T: crate::ThreeWay>(samples: &[&[u8]]) -> Result<(), Broken> {
+    use crate::Base;
+    use crate::testing::{base as base_of, sibling};
+
+    let key = key("law");
+    let merge = |base: &Base, x: &[u8], y: &[u8]| T::merge(&key, base, &sibling(1, 1, x), &sibling(2, 2, y));
+    let holds_for = |base: &Base, x: &[u8], y: &[u8]| {
+        let shown: &[u8] = match base {
+            Base::Value(kept) => &kept.value,
+            Base::None => b"(none)",
+            Base::Lost => b"(lost)",
+        };
+        let (input, answer) = ([shown, x, y], merge(base, x, y));
+        same("the same answer twice", &input, &answer, &merge(base, x, y))?;
+        let swapped = T::merge(&key, base, &sibling(2, 2, y), &sibling(1, 1, x));
+        same("merge(b, x, y) = merge(b, y, x)", &input, &answer, &swapped)?;
+        let answer = kept(answer);
+        let validity = answer.as_ref().map_or(Ok(()), |value| T::validate(&key, value));
+        same("the answer is valid", &input, validity, Ok(()))?;
+        let (law, expected) = match base.value() {
+            Some(b) if b == x => ("merge(b, b, x) = x", y),
+            Some(b) if b == y => ("merge(b, x, b) = x", x),
+            Some(_) if x == y => ("merge(b, x, x) = x", x),
+            _ => return Ok(()),
+        };
+        let respelled = kept(merge(&base_of(expected), expected, expected));
+        let answer = if answer.is_some() && answer == respelled { Some(expected.to_vec()) } else { answer };
+        let text = |value: &[u8]| value.escape_ascii().to_string();
+        same(law, &input, answer.as_deref().map(text), Some(text(expected)))
+    };
+    for base in samples.iter().map(base_of).chain([Base::None, Base::Lost]) {
+        for &x in samples {
+            samples.iter().try_for_each(|y| holds_for(&base, x, y))?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the value of a [`Verdict::Keep`].
 fn kept(verdict: Verdict) -> Option<Vec<u8>> {
     match verdict {

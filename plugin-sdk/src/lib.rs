@@ -22,9 +22,11 @@
 //! `cargo build --target wasm32-unknown-unknown --release` builds a module that is ready to upload.
 //! `cargo test` runs the same code natively: [`testing`] builds inputs, and [`laws`] runs the host's checks.
 //!
-//! Implement [`Resolver`] for any deterministic function of the siblings, [`Lattice`] for states with a join,
-//! or [`ReplicatedType`] for a lattice that clients change through operations. A plugin has no access to
-//! clocks, randomness, files or other keys: the same input must always give the same bytes on every node.
+//! Implement [`ThreeWay`] to merge two versions with their common ancestor, [`Resolver`] for any deterministic
+//! function of the siblings, [`Lattice`] for states with a join, or [`ReplicatedType`] for a lattice that
+//! clients change through operations; the crate `merganser-causal` in `causal/` recognizes their retries.
+//! A plugin has no access to clocks, randomness, files or other keys: the same input must always give the
+//! same bytes on every node.
 
 pub mod bindings;
 #[doc(hidden)]
@@ -32,12 +34,16 @@ pub mod guest;
 pub mod laws;
 pub mod log;
 pub mod testing;
+#[cfg(feature = "three-way")]
+mod three_way;
 mod values;
 
 pub use bindings::operations::exports::merganser::plugin::operations::{Operation, Span};
 pub use bindings::plugin::merganser::plugin::types::{
     Content, Description, Dot, Kept, KeyInfo, Rejection, RejectionKind, Sibling, Stamp, Verdict,
 };
+#[cfg(feature = "three-way")]
+pub use three_way::{Base, ThreeWay};
 
 /// Computes one value from the siblings (concurrent versions) of a key. Must be deterministic.
 ///

@@ -76,3 +76,9 @@ impl Choices {
         &from[self.below(from.len() as u64) as usize]
     }
 }
+
+/// Returns a known common ancestor with this value, for a three-way merge.
+#[cfg(feature = "three-way")]
+pub fn base(value: impl AsRef<[u8]>) -> crate::Base {
+    crate::Base::Value(crate::Kept { value: value.as_ref().to_vec(), content_type: None })
+}

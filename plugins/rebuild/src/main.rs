@@ -7,7 +7,8 @@
 //!
 //! The bytes depend on the exact compiler version, which `HASHES` records. With another compiler, or without
 //! the target `wasm32-unknown-unknown`, the check prints that it was skipped and succeeds. The bytes do not
-//! depend on the location of the checkout or the registry, because those paths are remapped.
+//! depend on the location of the checkout or the registry, or on whether the standard library's source is
+//! installed, because those paths are remapped.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -18,15 +19,22 @@ use anyhow::{Context, Result, bail, ensure};
 const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Each artifact's name, and the name of the library that the compiler writes for it.
-const ARTIFACTS: [(&str, &str); 7] = [
+const ARTIFACTS: [(&str, &str); 10] = [
     ("automerge", "automerge_plugin"),
+    ("json-merge", "json_merge"),
     ("lww", "lww"),
     ("lww-map", "lww_map"),
     ("mv-register", "mv_register"),
     ("or-set", "or_set"),
     ("pn-counter", "pn_counter"),
     ("template-cart", "template_cart"),
+    ("text-merge", "text_merge"),
+    ("three-way-cart", "three_way_cart"),
 ];
+
+/// The packages that are built in a run of their own. Cargo unifies the features of all packages in a run, and
+/// those that these enable would change the bytes of the others.
+const THREE_WAY: [&str; 3] = ["json-merge", "text-merge", "three-way-cart"];
 
 fn main() -> Result<ExitCode> {
     let check = match std::env::args().skip(1).collect::<Vec<_>>().as_slice() {
@@ -97,23 +105,35 @@ fn build(plugins: &Path) -> Result<PathBuf> {
     let registries = std::fs::read_dir(cargo_home.join("registry/src"))?;
     let registries: Vec<PathBuf> =
         registries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
-    let mapped =
-        registries.iter().map(|path| (path.as_path(), "registry")).chain([(repository, "merganser")]);
+    // With the component rust-src, the compiler refers to the standard library by its local path.
+    let library = PathBuf::from(output("rustc", &["--print", "sysroot"])?).join("lib/rustlib/src/rust");
+    let version = output("rustc", &["--version", "--verbose"])?;
+    let commit = version.lines().find_map(|line| line.strip_prefix("commit-hash: "));
+    let canonical = format!("/rustc/{}", commit.context("rustc names no commit")?);
+    let mapped = registries.iter().map(|path| (path.as_path(), "registry"));
+    let mapped = mapped.chain([(repository, "merganser"), (&library, &canonical)]);
     let flags: Vec<String> =
         mapped.map(|(from, to)| format!("'--remap-path-prefix={}={to}'", from.display())).collect();
 
     let target_dir = plugins.join("target/artifacts");
-    let built = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()))
-        .current_dir(plugins)
-        .args(["build", "--locked", "--release", "--target", TARGET, "--workspace", "--exclude", "rebuild"])
-        .arg("--target-dir")
-        .arg(&target_dir)
-        .args(["--config", &format!("target.{TARGET}.rustflags = [{}]", flags.join(", "))])
-        // These would override the flags above and those in .cargo/config.toml.
-        .env_remove("RUSTFLAGS")
-        .env_remove("CARGO_ENCODED_RUSTFLAGS")
-        .status()?;
-    ensure!(built.success(), "the plugins do not compile");
+    // The SDK is a member too, and building it by name would enable its default features.
+    let mut others = vec!["--workspace", "--exclude", "rebuild", "--exclude", "merganser-plugin-sdk"];
+    others.extend(THREE_WAY.iter().flat_map(|package| ["--exclude", package]));
+    let three_way = THREE_WAY.iter().flat_map(|package| ["--package", package]).collect();
+    for packages in [others, three_way] {
+        let built = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()))
+            .current_dir(plugins)
+            .args(["build", "--locked", "--release", "--target", TARGET])
+            .args(packages)
+            .arg("--target-dir")
+            .arg(&target_dir)
+            .args(["--config", &format!("target.{TARGET}.rustflags = [{}]", flags.join(", "))])
+            // These would override the flags above and those in .cargo/config.toml.
+            .env_remove("RUSTFLAGS")
+            .env_remove("CARGO_ENCODED_RUSTFLAGS")
+            .status()?;
+        ensure!(built.success(), "the plugins do not compile");
+    }
     Ok(target_dir.join(TARGET).join("release"))
 }
 

@@ -1,0 +1,137 @@
+//! The ids of folded operations, searched in encoded form: there may be thousands, and most calls look up one or none.
+//!
+//! ```text
+//!   sessions   count, then eight bytes for each, sorted
+//!   runs       for each session in turn: distance from the end of its previous run, length,
+//!              difference from the previous run's minute << 1 | whether the session has another run
+//! ```
+
+use std::cmp::Ordering;
+
+use merganser_plugin_sdk::Rejection;
+
+use crate::codec::{Reader, Writer, unzigzag, zigzag};
+use crate::ids::{MINUTE_MAX, OpId, Run};
+
+/// Sorted, disjoint runs. For bytes that [`Packed::check`] rejects, it contains the runs that decode.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Packed(Vec<u8>);
+
+/// Any total order will do. Wasm compares eight bytes as fast as one.
+impl Ord for Packed {
+    fn cmp(&self, other: &Packed) -> Ordering {
+        let ((ours, our_rest), (theirs, their_rest)) = (self.0.as_chunks(), other.0.as_chunks());
+        let word = |chunk: &[u8; 8]| u64::from_le_bytes(*chunk);
+        ours.iter().map(word).cmp(theirs.iter().map(word)).then_with(|| our_rest.cmp(their_rest))
+    }
+}
+
+impl PartialOrd for Packed {
+    fn partial_cmp(&self, other: &Packed) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Packed {
+    /// Packs runs, which must be normalized by [`crate::ids::joined`].
+    pub(crate) fn of(runs: &[Run]) -> Packed {
+        if runs.is_empty() {
+            return Packed(Vec::new());
+        }
+        let mut sessions: Vec<u64> = runs.iter().map(|run| run.first.session).collect();
+        sessions.dedup();
+        let mut writer = Writer::part(11 * runs.len() + 2);
+        writer.number64(sessions.len() as u64);
+        sessions.iter().for_each(|&session| writer.fixed64(session));
+        let (mut end, mut minute) = (0, 0);
+        for (at, run) in runs.iter().enumerate() {
+            let follows = runs.get(at + 1).is_some_and(|next| next.first.session == run.first.session);
+            writer.number64(run.first.sequence - end);
+            writer.number64(run.last - run.first.sequence);
+            writer.number64(zigzag(run.minute.wrapping_sub(minute) as i64) << 1 | u64::from(follows));
+            (end, minute) = (if follows { run.last } else { 0 }, run.minute);
+        }
+        Packed(writer.finish())
+    }
+
+    /// Reads the bytes without validating them; lookups are safe on invalid data.
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Packed, Rejection> {
+        Ok(Packed(reader.bytes()?.to_vec()))
+    }
+
+    pub(crate) fn write(&self, writer: &mut Writer) {
+        writer.bytes(&self.0);
+    }
+
+    /// Returns the sessions, and a reader for their runs.
+    fn parts(&self) -> Result<(&[[u8; 8]], Reader<'_>), Rejection> {
+        let mut reader = Reader::part(&self.0);
+        let count = if self.0.is_empty() { 0 } else { reader.count()? };
+        Ok((reader.all_fixed64(count)?, reader))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Run> {
+        let mut cursor = self.parts().ok().map(|(sessions, reader)| Cursor::new(sessions, reader));
+        std::iter::from_fn(move || cursor.as_mut()?.next().ok()?)
+    }
+
+    /// Returns the sessions in ascending order.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = u64> {
+        let sessions = self.parts().map_or(&[][..], |(sessions, _)| sessions);
+        sessions.iter().map(|session| u64::from_le_bytes(*session))
+    }
+
+    pub(crate) fn contains(&self, id: OpId) -> bool {
+        let sessions = self.parts().map_or(&[][..], |(sessions, _)| sessions);
+        sessions.binary_search_by(|session| u64::from_le_bytes(*session).cmp(&id.session)).is_ok()
+            && self.iter().find(|run| id <= run.end()).is_some_and(|run| run.first <= id)
+    }
+
+    /// Checks that the bytes are an encoding that [`Packed::of`] produces.
+    pub(crate) fn check(&self) -> Result<(), Rejection> {
+        let (sessions, reader) = self.parts()?;
+        let is_sorted = sessions.is_sorted_by(|a, b| u64::from_le_bytes(*a) < u64::from_le_bytes(*b));
+        if !is_sorted || (sessions.is_empty() && !self.0.is_empty()) {
+            return Err(Rejection::malformed("sessions are missing or not in order"));
+        }
+        let mut cursor = Cursor::new(sessions, reader);
+        while cursor.next()?.is_some() {}
+        cursor.reader.finish()
+    }
+}
+
+/// A position in the encoded runs.
+struct Cursor<'a> {
+    sessions: &'a [[u8; 8]],
+    reader: Reader<'a>,
+    /// The last number of the session's previous run, if it has one.
+    end: Option<u64>,
+    minute: u64,
+}
+
+impl<'a> Cursor<'a> {
+    fn new(sessions: &'a [[u8; 8]], reader: Reader<'a>) -> Cursor<'a> {
+        Cursor { sessions, reader, end: None, minute: 0 }
+    }
+
+    #[inline]
+    fn next(&mut self) -> Result<Option<Run>, Rejection> {
+        let Some((session, rest)) = self.sessions.split_first() else { return Ok(None) };
+        let (distance, length, head) =
+            (self.reader.number64()?, self.reader.number64()?, self.reader.number64()?);
+        // Adjacent runs of the same minute would have been merged.
+        let is_apart = self.end.is_none() || distance > u64::from(head >> 1 == 0);
+        let sequence = self.end.unwrap_or(0).checked_add(distance);
+        let last = sequence.and_then(|sequence| sequence.checked_add(length));
+        let minute = self.minute.wrapping_add(unzigzag(head >> 1) as u64);
+        let (Some(sequence), Some(last), true, true) = (sequence, last, is_apart, minute <= MINUTE_MAX)
+        else {
+            return Err(Rejection::malformed("runs of ids are out of range or not in order"));
+        };
+        (self.end, self.minute) = (Some(last), minute);
+        if head & 1 == 0 {
+            (self.sessions, self.end) = (rest, None);
+        }
+        Ok(Some(Run { first: OpId { session: u64::from_le_bytes(*session), sequence }, last, minute }))
+    }
+}

@@ -1,0 +1,186 @@
+//! A parsed document: the positions of its values in the text, which stays where it is.
+
+use std::borrow::Cow;
+
+use crate::number::Decimal;
+use crate::string::decode;
+
+/// A valid document.
+pub(crate) struct Document<'a> {
+    pub(crate) text: &'a [u8],
+    /// Every value, each before those inside it.
+    pub(crate) nodes: Vec<Node>,
+    /// There is no whitespace inside the root value, so parts of the text can be copied to a result.
+    pub(crate) is_compact: bool,
+}
+
+/// The position of a value.
+#[derive(Clone, Copy)]
+pub(crate) struct Node {
+    /// The range of a member's name, with its quotes. Other values have an empty range at `start`.
+    pub(crate) name_start: u32,
+    pub(crate) name_end: u32,
+    pub(crate) start: u32,
+    pub(crate) end: u32,
+    /// The index of the first node that is not part of this value.
+    pub(crate) next: u32,
+}
+
+impl Document<'_> {
+    pub(crate) fn root(&self) -> Value<'_> {
+        self.value(0)
+    }
+
+    pub(crate) fn value(&self, index: u32) -> Value<'_> {
+        Value { document: self, index }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Object,
+    Array,
+    String,
+    Number,
+    /// `true`, `false` or `null`.
+    Literal,
+}
+
+/// A value in a document.
+#[derive(Clone, Copy)]
+pub(crate) struct Value<'a> {
+    document: &'a Document<'a>,
+    index: u32,
+}
+
+impl<'a> Value<'a> {
+    fn node(self) -> &'a Node {
+        &self.document.nodes[self.index as usize]
+    }
+
+    fn slice(self, start: u32, end: u32) -> &'a [u8] {
+        &self.document.text[start as usize..end as usize]
+    }
+
+    /// Returns the value as it is written.
+    pub(crate) fn text(self) -> &'a [u8] {
+        self.slice(self.node().start, self.node().end)
+    }
+
+    pub(crate) fn kind(self) -> Kind {
+        match self.document.text[self.node().start as usize] {
+            b'{' => Kind::Object,
+            b'[' => Kind::Array,
+            b'"' => Kind::String,
+            b't' | b'f' | b'n' => Kind::Literal,
+            _ => Kind::Number,
+        }
+    }
+
+    /// Returns the name of a member, without quotes and escapes.
+    pub(crate) fn name(self) -> Cow<'a, [u8]> {
+        decode(self.slice(self.node().name_start, self.node().name_end))
+    }
+
+    /// Returns the content of a string.
+    pub(crate) fn string(self) -> Option<Cow<'a, [u8]>> {
+        (self.kind() == Kind::String).then(|| decode(self.text()))
+    }
+
+    pub(crate) fn number(self) -> Option<Decimal> {
+        (self.kind() == Kind::Number).then(|| Decimal::parse(self.text())).flatten()
+    }
+
+    /// Returns the members of an object or the elements of an array.
+    pub(crate) fn children(self) -> impl Iterator<Item = Value<'a>> {
+        let (mut next, end) = (self.index + 1, self.node().next);
+        std::iter::from_fn(move || {
+            let child = (next < end).then(|| self.document.value(next))?;
+            next = child.node().next;
+            Some(child)
+        })
+    }
+
+    /// Returns bytes that are equal for exactly those values that differ only in spelling and member order.
+    pub(crate) fn meaning(self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.text().len() + 16);
+        self.write_meaning(&mut out);
+        out
+    }
+
+    fn write_meaning(self, out: &mut Vec<u8>) {
+        let counted = |tag: u8, bytes: &[u8], out: &mut Vec<u8>| {
+            out.push(tag);
+            out.extend((bytes.len() as u32).to_le_bytes());
+            out.extend_from_slice(bytes);
+        };
+        match self.kind() {
+            Kind::Object => {
+                out.push(b'{');
+                for (name, member) in self.sorted_members() {
+                    counted(b':', &name, out);
+                    member.write_meaning(out);
+                }
+                out.push(b'}');
+            }
+            Kind::Array => {
+                out.push(b'[');
+                self.children().for_each(|element| element.write_meaning(out));
+                out.push(b']');
+            }
+            Kind::String => counted(b'"', &decode(self.text()), out),
+            Kind::Number | Kind::Literal => match self.number() {
+                Some(number) => {
+                    counted(if number.is_negative { b'-' } else { b'+' }, &number.digits, out);
+                    out.extend(number.exponent.to_le_bytes());
+                }
+                None => counted(b'=', self.text(), out),
+            },
+        }
+    }
+
+    /// Not inlined, so that the recursion above takes little stack.
+    #[inline(never)]
+    fn sorted_members(self) -> Vec<(Cow<'a, [u8]>, Value<'a>)> {
+        let mut members: Vec<_> = self.children().map(|member| (member.name(), member)).collect();
+        members.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        members
+    }
+
+    /// Writes a member's name and the colon, and nothing for other values.
+    pub(crate) fn write_name(self, out: &mut Vec<u8>) {
+        if let name @ [_, ..] = self.slice(self.node().name_start, self.node().name_end) {
+            out.extend_from_slice(name);
+            out.push(b':');
+        }
+    }
+
+    /// Writes the value without whitespace, after its name if it is a member.
+    pub(crate) fn write(self, out: &mut Vec<u8>) {
+        if self.document.is_compact {
+            return out.extend_from_slice(self.slice(self.node().name_start, self.node().end));
+        }
+        self.write_name(out);
+        match self.text() {
+            [open @ (b'{' | b'['), .., close] => {
+                out.push(*open);
+                for (n, child) in self.children().enumerate() {
+                    if n > 0 {
+                        out.push(b',');
+                    }
+                    child.write(out);
+                }
+                out.push(*close);
+            }
+            scalar => out.extend_from_slice(scalar),
+        }
+    }
+}
+
+/// Compares eight bytes at a time. In Wasm, `==` compares single bytes.
+pub(crate) fn same_bytes(one: &[u8], other: &[u8]) -> bool {
+    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
+    one.len() == other.len()
+        && words.iter().zip(other_words).all(|(a, b)| u64::from_le_bytes(*a) == u64::from_le_bytes(*b))
+        && rest.iter().zip(other_rest).all(|(a, b)| a == b)
+}

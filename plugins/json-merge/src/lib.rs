@@ -1,0 +1,107 @@
+//! A three-way merge of JSON documents: field by field, so that concurrent edits and removals of different
+//! fields all apply.
+//!
+//! A document is any JSON value in UTF-8, with or without a byte order mark, in which no object has a name twice.
+//! Values are compared by meaning, because clients write what they read with other spacing, order, escapes and
+//! number formats. The result is compact, and keeps every name, string and number as a client wrote it.
+//!
+//! `rules` describes the plugin configuration, which decides what happens when both sides changed one value.
+
+mod document;
+mod generate;
+mod items;
+#[cfg(test)]
+mod lib_test;
+mod merge;
+mod number;
+mod parse;
+mod rules;
+mod string;
+
+use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Sibling, ThreeWay, Verdict, export_three_way};
+
+use crate::document::{Document, Value, same_bytes};
+use crate::merge::Versions;
+use crate::parse::parse;
+use crate::rules::Rules;
+
+/// The largest value that a keyspace stores.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// The plugin.
+pub struct JsonMerge;
+
+impl ThreeWay for JsonMerge {
+    fn merge(key: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict {
+        // Everything else sees the siblings in this order, so the answer cannot depend on which one is `left`.
+        let is_ordered = (left.order(), left.value()) <= (right.order(), right.value());
+        let (earlier, later) = if is_ordered { (left, right) } else { (right, left) };
+        match merged(key, base, earlier.value(), later.value()) {
+            Ok(Some(value)) => Verdict::keep(value),
+            Ok(None) => Verdict::Delete,
+            Err(reason) => Verdict::Unresolved(reason),
+        }
+    }
+
+    fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
+        // Refusing the first put shows a mistake in the configuration long before the first conflict would.
+        Rules::parse(&key.config).map_err(Rejection::forbidden)?;
+        parse(value).map(|_| ())
+    }
+
+    fn generate(seed: &[u8]) -> Option<Vec<u8>> {
+        Some(generate::document(seed).into())
+    }
+}
+
+export_three_way!(JsonMerge);
+
+/// Returns the merged document, or why there is none. `None` stands for a delete, in the arguments too.
+fn merged(
+    key: &KeyInfo,
+    base: &Base,
+    earlier: Option<&[u8]>,
+    later: Option<&[u8]>,
+) -> Result<Option<Vec<u8>>, String> {
+    let rules = Rules::parse(&key.config)?;
+    let documents = [sibling(earlier)?, sibling(later)?];
+    let same =
+        |one: Option<&[u8]>, other: Option<&[u8]>| one.zip(other).is_some_and(|(a, b)| same_bytes(a, b));
+    if same(earlier, base.value()) || same(earlier, later) {
+        return Ok(later.map(Vec::from));
+    }
+    if same(later, base.value()) {
+        return Ok(earlier.map(Vec::from));
+    }
+
+    let mut out =
+        Vec::with_capacity(earlier.map_or(0, <[u8]>::len).max(later.map_or(0, <[u8]>::len)) * 9 / 8);
+    let [earlier, later] = documents.each_ref().map(|document| document.as_ref().map(Document::root));
+    let (ancestor, is_lost) = match base {
+        // A base that is not JSON was written under another policy, and says nothing about fields.
+        Base::Value(kept) => parse(&kept.value).map_or((None, true), |document| (Some(document), false)),
+        // Against a delete, even an empty object is an addition.
+        Base::None => (earlier.and(later).and_then(|_| parse(b"{}").ok()), false),
+        Base::Lost => (None, true),
+    };
+    if is_lost && !rules.unites_if_lost && earlier.map(Value::meaning) != later.map(Value::meaning) {
+        return Err("the common ancestor is lost, so a removal cannot be told from an addition; \
+                    the plugin configuration {\"lost\":\"union\"} keeps the fields of both sides"
+            .into());
+    }
+    let versions = Versions { base: ancestor.as_ref().map(Document::root), earlier, later };
+    let is_present =
+        merge::write(versions, &rules.root(), &mut out).map_err(|conflict| conflict.to_string())?;
+    if out.len() > VALUE_BYTES_MAX {
+        return Err(format!(
+            "the merged document has {} bytes, and the limit is {VALUE_BYTES_MAX}",
+            out.len()
+        ));
+    }
+    Ok(is_present.then_some(out))
+}
+
+/// Parses a sibling, which may have been stored without validation.
+fn sibling(value: Option<&[u8]>) -> Result<Option<Document<'_>>, String> {
+    value.map(parse).transpose().map_err(|rejection| format!("a sibling is invalid: {}", rejection.message))
+}

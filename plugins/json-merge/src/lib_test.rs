@@ -1,0 +1,261 @@
+use merganser_plugin_sdk::testing::{Choices, base, key, sibling, tombstone};
+use merganser_plugin_sdk::{RejectionKind, laws};
+use serde::de::IgnoredAny;
+use serde_json::{Value as Json, json};
+
+use super::*;
+use crate::parse::DEPTH_MAX;
+
+fn configured(config: &str) -> KeyInfo {
+    KeyInfo { config: config.into(), ..key("k") }
+}
+
+/// Merges in both orders, and returns the answer as text. An empty side is a delete.
+fn merge(config: &str, base: Base, earlier: &str, later: &str) -> String {
+    let side = |n, value: &str| if value.is_empty() { tombstone(n, n) } else { sibling(n, n, value) };
+    let (key, earlier, later) = (configured(config), side(1, earlier), side(2, later));
+    let verdict = JsonMerge::merge(&key, &base, &earlier, &later);
+    assert_eq!(verdict, JsonMerge::merge(&key, &base, &later, &earlier));
+    match verdict {
+        Verdict::Keep(kept) => String::from_utf8(kept.value).unwrap(),
+        Verdict::Delete => String::new(),
+        Verdict::Unresolved(reason) => reason,
+    }
+}
+
+/// Checks rows of the form `base | earlier | later | result`, with `'` for `"`.
+fn check(rules: &str, rows: &str) {
+    let config = format!(r#"{{"rules":{{{}}}}}"#, rules.replace('\'', "\""));
+    for row in rows.replace('\'', "\"").trim().lines() {
+        let [old, earlier, later, result] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
+        let old = if old == "none" { Base::None } else { base(old) };
+        assert_eq!(merge(&config, old, earlier, later), result, "{row}");
+    }
+}
+
+fn rejection(value: impl AsRef<[u8]>) -> Rejection {
+    JsonMerge::validate(&key("k"), value.as_ref()).unwrap_err()
+}
+
+#[test]
+fn changes_to_different_fields_all_apply() {
+    check(
+        "",
+        "{'name':'A','city':'Rome','fax':1} | {'name':'A','city':'Oslo'} | {'name':'B','city':'Rome','fax':1} | {'name':'B','city':'Oslo'}
+         {'a':{'x':1,'y':1}} | {'a':{'x':2,'y':1}} | {'a':{'x':1}}     | {'a':{'x':2}}
+         {'a':1}             | {'a':{'x':1}}       | {'a':{'y':2}}     | {'a':{'x':1,'y':2}}
+         {'a':1,'b':1}       | {'b':1}             | {'a':1}           | {}
+         {'a':1,'b':1}       | {'a':null,'b':1}    | {'a':1}           | {'a':null}
+         none                | {'a':1,'c':1}       | {'b':2,'c':2}     | {'a':1,'b':2,'c':2}
+         none                | [1]                 | {}                | [1]",
+    );
+}
+
+#[test]
+fn by_default_the_later_edit_wins_and_an_edit_beats_a_removal() {
+    check(
+        "",
+        "{'a':1}       | {'a':3}       | {'a':2}     | {'a':2}
+         {'a':[1]}     | {'a':[1,2]}   | {'a':[1,3]} | {'a':[1,3]}
+         {'a':{'x':1}} | {'a':{'x':2}} | {}          | {'a':{'x':2}}
+         {'a':{'x':1}} | {'a':{'x':2}} | {'a':5}     | {'a':5}
+         1             | 'x'           | [2]         | [2]",
+    );
+}
+
+#[test]
+fn another_spelling_is_no_change_and_values_stay_as_written() {
+    check(
+        "",
+        r"{'a':1.0,'b':0}       | {'a':2.50,'b':0}         | {'a':1,'b':1E400}         | {'a':2.50,'b':1E400}
+          {'a':100,'b':-0}      | {}                       | {'a':0.1e+3,'b':0.0}      | {}
+          {'a':9007199254740992} | {'a':9007199254740993}  | {'a': 9007199254740992}   | {'a':9007199254740993}
+          {'é':1,'😀':1}        | {'é':2}                  | {'\u00E9':1,'\ud83d\ude00':1} | {'é':2}
+          {'a':'/\n'}           | {'a':'new'}              | {'a':'\/\u000a'}          | {'a':'new'}
+          {'a':'\ud800'}        | {'a':'\ud801'}           | {'a':'\uD800'}            | {'a':'\ud801'}
+          {'a':[{'x':1,'y':2}]} | {}                       | {'a':[ {'y':2, 'x':1} ]}  | {}
+          {'a':1}               | {'a':1,'b':[ 1, 'x y' ]} | { 'a' : { 'c' : { } } }   | {'a':{'c':{}},'b':[1,'x y']}",
+    );
+    let saved = "\u{feff}{\r\n\t\"a\": 2\r\n}\r\n";
+    assert_eq!(merge("", base(r#"{"a":1}"#), saved, r#"{"a":1}"#), saved);
+    assert_eq!(merge("", base(r#"{"a":1}"#), saved, r#"{"a":1,"b":1}"#), r#"{"a":2,"b":1}"#);
+}
+
+#[test]
+fn the_order_of_members_and_elements_is_kept() {
+    check(
+        "'':'set'",
+        "{'z':0,'a':0} | {'y':1,'z':0,'m':1,'a':0} | {'z':0,'a':0,'b':2} | {'y':1,'z':0,'m':1,'a':0,'b':2}
+         [1]           | [1,3]                     | [1,2]               | [1,3,2]
+         [1,2,3]       | [3,2,1]                   | [0,1,2]             | [0,2,1]
+         [1,2,3]       | [3,2,1]                   | [2,1,3]             | [2,1,3]",
+    );
+}
+
+#[test]
+fn rules_decide_what_both_sides_changed() {
+    check(
+        "'/hi':'max', '/lo':'min', '/u':'unresolved', '/u/ok':'latest', '/r':'removal-wins', '/q':'removal-unresolved',
+         '/w/*':'max', '/w/a~1b':'min', '/*/low':'min'",
+        "none | {'hi':10,'lo':-10}      | {'hi':9.5,'lo':-9}        | {'hi':10,'lo':-10}
+         none | {'hi':0,'lo':0}         | {'hi':-1e-9,'lo':1e-9}    | {'hi':0,'lo':0}
+         none | {'hi':1,'lo':2}         | {'hi':2,'lo':1}           | {'hi':2,'lo':1}
+         none | {'hi':'2026-02'}        | {'hi':'2026-01'}          | {'hi':'2026-02'}
+         none | {'hi':5}                | {'hi':null}               | {'hi':null}
+         none | {'w':{'x':2,'a/b':1,'low':2}} | {'w':{'x':1,'a/b':2,'low':1}} | {'w':{'x':2,'a/b':1,'low':2}}
+         none | {'u':{'ok':1}}          | {'u':{'ok':2}}            | {'u':{'ok':2}}
+         none | {'u':{'a/b':1}}         | {'u':{'a/b':2}}           | conflict at '/u/a~1b': both sides changed the value
+         {'r':{'x':1}} | {'r':{}}       | {'r':{'x':2}}             | {'r':{}}
+         {'q':1} | {}                   | {'q':2} | conflict at '/q': one side changed the value, and the other removed it",
+    );
+}
+
+#[test]
+fn sets_and_keyed_lists_merge_by_element() {
+    check("'':'set'", "[1,2,2] | [2,3,3.0] | [1,2,{'a':1},3] | [2,{'a':1},3]\n none | [1] | [2] | [1,2]");
+    let invalid = "conflict at '': the rule by-key:id needs a different 'id' in every element";
+    check(
+        "'':'by-key:id', '/*/n':'max'",
+        &format!(
+            "[{{'id':1,'n':1}},{{'id':2}}] | [{{'id':1,'n':3}}] | [{{'id':1,'n':2,'m':0}},{{'id':2}},{{'id':'2'}}] | [{{'id':1,'n':3,'m':0}},{{'id':'2'}}]
+             [{{'id':1}}] | [{{'id':1,'n':1}}]     | []             | [{{'id':1,'n':1}}]
+             []           | [{{'id':1}},{{'id':1}}] | [{{'id':2}}]  | {invalid}
+             []           | [{{'n':1}}]             | [{{'id':2}}]  | {invalid}
+             [[1]]        | [{{'id':1}}]            | [ [1] ]       | [{{'id':1}}]"
+        ),
+    );
+}
+
+#[test]
+fn a_delete_is_a_removal_of_the_whole_document() {
+    check("", "{'a':1} | | {'a':2} | {'a':2}\n {'a':1} | | { 'a':1 } |\n none | {} | | {}\n 1 | | |");
+    check("'':'removal-wins'", "{'a':1} | {'a':2} | |");
+}
+
+#[test]
+fn a_lost_base_is_unresolved_unless_the_sides_agree_or_a_union_is_configured() {
+    for lost in [Base::Lost, base("not JSON")] {
+        assert!(merge("", lost.clone(), r#"{"a":1}"#, r#"{"b":1}"#).contains("ancestor is lost"));
+        assert!(merge("", lost.clone(), r#"{"a":1}"#, "").contains("ancestor is lost"));
+        assert_eq!(merge("", lost.clone(), r#"{"a":1}"#, r#"{"a": 1}"#), r#"{"a":1}"#);
+        assert_eq!(merge(r#"{"lost":"union"}"#, lost, r#"{"a":1}"#, r#"{"b":1}"#), r#"{"a":1,"b":1}"#);
+    }
+}
+
+#[test]
+fn invalid_documents_are_rejected_with_their_position() {
+    for (text, message) in [
+        ("", "not JSON: expected a value at line 1, column 1"),
+        ("{\n \"é\": 1,\n \"é\" 2}", "not JSON: expected `:` at line 3, column 6"),
+        (r#"[{"é":1,"b":2,"\u00e9":3}]"#, r#"duplicate name "\u00e9" at line 1, column 15"#),
+    ] {
+        assert_eq!(rejection(text), Rejection::malformed(message));
+    }
+    assert!(rejection(b"\xff\xfe{\0}\0").message.contains("expected UTF-8"));
+    let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+    assert_eq!(JsonMerge::validate(&key("k"), nested(DEPTH_MAX).as_bytes()), Ok(()));
+    assert_eq!(rejection(nested(DEPTH_MAX + 1)).kind, RejectionKind::TooLarge);
+    assert_eq!(rejection(r#"{"a":"#.repeat(100_000)).kind, RejectionKind::TooLarge);
+    assert!(merge("", base("1"), "1", "{").starts_with("a sibling is invalid: not JSON"));
+}
+
+#[test]
+fn a_result_that_no_keyspace_could_store_is_unresolved() {
+    let half = |name: &str| format!(r#"{{"{name}":"{}"}}"#, "x".repeat(VALUE_BYTES_MAX / 2));
+    assert!(merge("", Base::None, &half("a"), &half("b")).ends_with("the limit is 1048576"));
+}
+
+#[test]
+fn a_bad_configuration_is_named_by_puts_and_merges() {
+    for (config, problem) in [
+        ("lost=union", "not JSON: expected a value at line 1, column 1"),
+        ("[]", "expected an object"),
+        (r#"{"/a":"max"}"#, r#"unknown member "/a""#),
+        (r#"{"lost":true}"#, r#""lost" must be"#),
+        (r#"{"rules":[]}"#, r#""rules" must be"#),
+        (r#"{"rules":{"a":"max"}}"#, r#"at "a": a path begins with `/`"#),
+        (r#"{"rules":{"/~":"max"}}"#, "write `~` as `~0`"),
+        (r#"{"rules":{"/a":"sum"}}"#, r#"at "/a": unknown rule "sum"; expected latest, "#),
+        (r#"{"rules":{"/a":"by-key:"}}"#, "unknown rule"),
+        (r#"{"rules":{"/a":["max","min"]}}"#, r#""min" and an earlier rule"#),
+    ] {
+        let rejection = JsonMerge::validate(&configured(config), b"{}").unwrap_err();
+        assert!(rejection.message.contains(problem), "{rejection:?}");
+        assert_eq!(merge(config, Base::None, "1", "2"), rejection.message);
+    }
+}
+
+#[test]
+fn the_parser_accepts_what_serde_json_accepts() {
+    let mut accepted = 0;
+    for seed in 0..4000u32 {
+        let mut choices = Choices::new(&seed.to_le_bytes());
+        let mut text = generate::document(&(seed / 8).to_le_bytes()).into_bytes();
+        let at = choices.below(text.len() as u64) as usize;
+        let byte = *choices.pick(b"{}[]\",:\\ \n\x00\x1f\x7f\xff-+.01eEu/");
+        match choices.below(4) {
+            0 => text.truncate(at),
+            1 => text.insert(at, byte),
+            2 => text[at] = byte,
+            _ => drop(text.remove(at)),
+        }
+        let is_json =
+            str::from_utf8(&text).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+        let error = parse(&text).err();
+        if !error.as_ref().is_some_and(|rejection| rejection.message.starts_with("duplicate")) {
+            assert_eq!(error.is_none(), is_json, "{}", text.escape_ascii());
+        }
+        accepted += u32::from(is_json);
+    }
+    assert!((200..3800).contains(&accepted), "{accepted}");
+}
+
+/// The default rules, for values that are spelled alike.
+fn model(base: Option<&Json>, earlier: Option<&Json>, later: Option<&Json>) -> Option<Json> {
+    match (earlier, later) {
+        _ if earlier == base => later.cloned(),
+        _ if later == base => earlier.cloned(),
+        (Some(Json::Object(one)), Some(Json::Object(other))) => {
+            let member = |name: &String| {
+                Some((
+                    name.clone(),
+                    model(base.and_then(|base| base.get(name)), one.get(name), other.get(name))?,
+                ))
+            };
+            Some(Json::Object(one.keys().chain(other.keys()).filter_map(member).collect()))
+        }
+        _ => later.or(earlier).cloned(),
+    }
+}
+
+#[test]
+fn random_documents_merge_as_a_plain_model_does() {
+    let read = |text: &str| serde_json::from_str::<Json>(text).unwrap();
+    for seed in 0..300u32 {
+        let mut choices = Choices::new(&seed.to_le_bytes());
+        let texts = [0, 1, 2].map(|_| {
+            // Enough shuffled members that matching them needs the sorted index.
+            let mut members = vec![format!(r#""doc":{}"#, generate::document(&choices.next().to_le_bytes()))];
+            for name in 0..40 {
+                if choices.below(4) > 0 {
+                    let at = choices.below(members.len() as u64) as usize;
+                    members.insert(at, format!(r#""{name}":{}"#, json!({ "n": choices.below(2) })));
+                }
+            }
+            format!("{{{}}}", members.join(",")).replace("1.0", "1")
+        });
+        let [old, earlier, later] = texts.each_ref().map(|text| read(text));
+        let merged = merge("", base(&texts[0]), &texts[1], &texts[2]);
+        assert!(parse(merged.as_bytes()).is_ok(), "{merged}");
+        assert_eq!(Some(read(&merged)), model(Some(&old), Some(&earlier), Some(&later)), "{texts:?}");
+    }
+}
+
+#[test]
+fn laws_hold_for_generated_documents() {
+    let documents: Vec<_> = (0..10).map(|seed| generate::document(&[seed])).collect();
+    let documents: Vec<_> = documents.iter().map(String::as_bytes).collect();
+    assert_eq!(laws::three_way::<JsonMerge>(&documents), Ok(()));
+}

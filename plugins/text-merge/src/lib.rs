@@ -1,0 +1,122 @@
+//! A three-way merge of texts, line by line, like `diff3`.
+//!
+//! A text is any bytes without NUL. Edits of different lines all apply, even if the lines are adjacent. Edits
+//! that overlap are unresolved, unless the plugin configuration is `{"overlap":"latest"}`, which keeps the later
+//! sibling's lines, or `{"overlap":"both"}`, which keeps the earlier sibling's and then the later one's.
+
+#[cfg(test)]
+mod lib_test;
+mod merge;
+mod text;
+
+use merganser_plugin_sdk::testing::Choices;
+use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Sibling, ThreeWay, Verdict, export_three_way};
+use serde_json::{Map, Value};
+
+use crate::merge::Overlap;
+use crate::text::{BYTE_ORDER_MARK, Text};
+
+/// The largest value that a keyspace stores.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// The plugin.
+pub struct TextMerge;
+
+impl ThreeWay for TextMerge {
+    /// A diff of many short lines that are all similar costs more for each byte than the standard amount allows.
+    const BUDGET: u32 = 4;
+
+    fn merge(key: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict {
+        // Everything else sees the siblings in this order, so the answer cannot depend on which one is `left`.
+        let is_ordered = (left.order(), left.value()) <= (right.order(), right.value());
+        let (earlier, later) = if is_ordered { (left, right) } else { (right, left) };
+        match merged(key, base, earlier.value(), later.value()) {
+            Ok(Some(value)) => Verdict::keep(value),
+            Ok(None) => Verdict::Delete,
+            Err(reason) => Verdict::Unresolved(reason),
+        }
+    }
+
+    fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
+        // Refusing the first put shows a mistake in the configuration long before the first conflict would.
+        configured(&key.config).map_err(Rejection::forbidden)?;
+        check(value).map_err(Rejection::malformed)
+    }
+
+    fn generate(seed: &[u8]) -> Option<Vec<u8>> {
+        let mut choices = Choices::new(seed);
+        let mut lines = vec!["one", "two", "three", "", "four", "five", "", "six", "seven"];
+        for _ in 0..choices.below(3) {
+            let at = choices.below(lines.len() as u64) as usize;
+            let new = (choices.below(3) > 0).then(|| *choices.pick(&["", "one", "new", "NEW"]));
+            lines.splice(at..at + choices.below(2) as usize, new);
+        }
+        let ending = *choices.pick(&["\n", "\n", "\r\n"]);
+        Some((lines.join(ending) + if choices.below(3) > 0 { ending } else { "" }).into())
+    }
+}
+
+export_three_way!(TextMerge);
+
+fn check(value: &[u8]) -> Result<(), &'static str> {
+    match value.contains(&0) {
+        true => Err("not a text: it contains a NUL byte, as binary files and UTF-16 do"),
+        false => Ok(()),
+    }
+}
+
+fn configured(config: &[u8]) -> Result<Overlap, String> {
+    let config = config.strip_prefix(BYTE_ORDER_MARK).unwrap_or(config);
+    if config.trim_ascii().is_empty() {
+        return Ok(Overlap::Unresolved);
+    }
+    let overlap = serde_json::from_slice(config).ok().and_then(|mut members: Map<String, Value>| {
+        let overlap = match members.remove("overlap").as_ref().map_or(Some("unresolved"), Value::as_str)? {
+            "unresolved" => Overlap::Unresolved,
+            "latest" => Overlap::Latest,
+            "both" => Overlap::Both,
+            _ => return None,
+        };
+        members.is_empty().then_some(overlap)
+    });
+    let expected = r#"{"overlap":"unresolved"}, {"overlap":"latest"} or {"overlap":"both"}"#;
+    overlap.ok_or_else(|| format!("the keyspace's plugin configuration is invalid: expected {expected}"))
+}
+
+/// Returns the merged text, or why there is none. `None` stands for a delete, in the arguments too.
+fn merged(
+    key: &KeyInfo,
+    base: &Base,
+    earlier: Option<&[u8]>,
+    later: Option<&[u8]>,
+) -> Result<Option<Vec<u8>>, String> {
+    let overlap = configured(&key.config)?;
+    // A sibling may have been stored without validation.
+    earlier.into_iter().chain(later).try_for_each(check).map_err(|why| format!("a sibling is {why}"))?;
+    let is_lost = *base == Base::Lost;
+    if earlier == later || !is_lost && earlier == base.value() {
+        return Ok(later.map(Vec::from));
+    }
+    if is_lost {
+        return Err("the common ancestor is lost, so a removed line cannot be told from an added one".into());
+    }
+    if later == base.value() {
+        return Ok(earlier.map(Vec::from));
+    }
+    let Some((earlier, later)) = earlier.zip(later) else {
+        return match overlap {
+            Overlap::Unresolved => Err("one side changed the text, and the other deleted it".into()),
+            Overlap::Latest => Ok(later.map(Vec::from)),
+            Overlap::Both => Ok(earlier.or(later).map(Vec::from)),
+        };
+    };
+    let texts = [Text::parse(base.value().unwrap_or_default())?, Text::parse(earlier)?, Text::parse(later)?];
+    let merged = text::write(&merge::lines(&texts, overlap)?, &texts);
+    if merged.len() > VALUE_BYTES_MAX {
+        return Err(format!(
+            "the merged text has {} bytes, and the limit is {VALUE_BYTES_MAX}",
+            merged.len()
+        ));
+    }
+    Ok(Some(merged))
+}

@@ -1,0 +1,78 @@
+//! Splits a text into lines, and joins the merged lines again.
+//!
+//! Lines are compared without their endings. The byte order mark, the kind of line ending and the last newline are
+//! merged as three properties of the whole text, so an editor that changes them conflicts with no edit.
+
+/// The most lines that are compared, which bounds the cost of a diff.
+pub(crate) const LINES_MAX: usize = 50_000;
+
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Lf,
+    CrLf,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Line<'a> {
+    pub(crate) content: &'a [u8],
+    /// Only the last line may have none.
+    ending: Option<Ending>,
+}
+
+pub(crate) struct Text<'a> {
+    pub(crate) lines: Vec<Line<'a>>,
+    has_mark: bool,
+}
+
+impl<'a> Text<'a> {
+    pub(crate) fn parse(value: &'a [u8]) -> Result<Text<'a>, String> {
+        let line = |line: &'a [u8]| match line {
+            [content @ .., b'\r', b'\n'] => Line { content, ending: Some(Ending::CrLf) },
+            [content @ .., b'\n'] => Line { content, ending: Some(Ending::Lf) },
+            content => Line { content, ending: None },
+        };
+        let unmarked = value.strip_prefix(BYTE_ORDER_MARK);
+        let lines = unmarked.unwrap_or(value).split_inclusive(|&byte| byte == b'\n');
+        let lines: Vec<_> = lines.take(LINES_MAX + 1).map(line).collect();
+        if lines.len() > LINES_MAX {
+            return Err(format!("a version has more than {LINES_MAX} lines, which is the limit for a merge"));
+        }
+        Ok(Text { lines, has_mark: unmarked.is_some() })
+    }
+
+    /// Returns the ending that all terminated lines have.
+    fn ending(&self) -> Option<Ending> {
+        let mut endings = self.lines.iter().filter_map(|line| line.ending);
+        endings.next().filter(|&first| endings.all(|ending| ending == first))
+    }
+}
+
+/// Joins the lines that were merged from these texts: the base, the earlier sibling and the later one.
+pub(crate) fn write(lines: &[Line<'_>], texts: &[Text<'_>; 3]) -> Vec<u8> {
+    let has_mark = property(texts, |text| Some(text.has_mark)) == Some(true);
+    let is_terminated = property(texts, |text| Some(text.lines.last()?.ending.is_some())) != Some(false);
+    // Unless a side converted all endings, each line keeps its own.
+    let usual = property(texts, Text::ending);
+    let converted = usual.filter(|&usual| Some(usual) != texts[0].ending());
+
+    let mut out = if has_mark { BYTE_ORDER_MARK.to_vec() } else { Vec::new() };
+    for (index, line) in lines.iter().enumerate() {
+        out.extend_from_slice(line.content);
+        // Without its newline, an empty last line would vanish.
+        if index + 1 < lines.len() || is_terminated || line.content.is_empty() {
+            if converted.or(line.ending).or(usual) == Some(Ending::CrLf) {
+                out.push(b'\r');
+            }
+            out.push(b'\n');
+        }
+    }
+    out
+}
+
+/// Merges a property of the texts. One that does not have it, such as an empty text, did not change it.
+fn property<'a, T: PartialEq>(texts: &[Text<'a>; 3], of: impl Fn(&Text<'a>) -> Option<T>) -> Option<T> {
+    let [base, earlier, later] = texts.each_ref().map(of);
+    [later, earlier].into_iter().find(|side| side.is_some() && *side != base).unwrap_or(base)
+}
