@@ -28,6 +28,7 @@
 //! A plugin has no access to clocks, randomness, files or other keys: the same input must always give the
 //! same bytes on every node.
 
+mod arena;
 pub mod bindings;
 #[doc(hidden)]
 pub mod guest;
@@ -38,6 +39,7 @@ pub mod testing;
 mod three_way;
 mod values;
 
+pub use arena::Arena;
 pub use bindings::operations::exports::merganser::plugin::operations::{Operation, Span};
 pub use bindings::plugin::merganser::plugin::types::{
     Content, Description, Dot, Kept, KeyInfo, Rejection, RejectionKind, Sibling, Stamp, Verdict,

@@ -179,8 +179,10 @@ impl<'a> Value<'a> {
 
 /// Compares eight bytes at a time. In Wasm, `==` compares single bytes.
 pub(crate) fn same_bytes(one: &[u8], other: &[u8]) -> bool {
-    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
+    let same = |(a, b): (&[u8; 8], &[u8; 8])| u64::from_le_bytes(*a) == u64::from_le_bytes(*b);
     one.len() == other.len()
-        && words.iter().zip(other_words).all(|(a, b)| u64::from_le_bytes(*a) == u64::from_le_bytes(*b))
-        && rest.iter().zip(other_rest).all(|(a, b)| a == b)
+        && match one.last_chunk().zip(other.last_chunk()) {
+            Some(last) => same(last) && one.as_chunks().0.iter().zip(other.as_chunks().0).all(same),
+            None => one.iter().zip(other).all(|(a, b)| a == b),
+        }
 }

@@ -56,6 +56,11 @@ impl ThreeWay for JsonMerge {
 
 export_three_way!(JsonMerge);
 
+/// With the stack and the data, this fills the 256 KiB that the host keeps mapped. It suffices for 10 KB documents.
+#[cfg(target_arch = "wasm32")]
+#[global_allocator]
+static ALLOCATOR: merganser_plugin_sdk::Arena<{ 176 << 10 }> = merganser_plugin_sdk::Arena::new();
+
 /// Returns the merged document, or why there is none. `None` stands for a delete, in the arguments too.
 fn merged(
     key: &KeyInfo,

@@ -163,8 +163,8 @@ impl Parser<'_> {
             }
             let (name_end, is_escaped) = string(text, name)?;
             let hash = match is_escaped {
-                false => hash(&text[name + 1..name_end - 1]),
-                true => hash(&decode(&text[name..name_end])),
+                false => hash(&text[name + 1..], name_end - name - 2),
+                true => hash_of_escaped(&text[name..name_end]),
             };
             self.names.push(hash << 32 | self.document.nodes.len() as u64);
             repeated |= seen & 1 << (hash >> 26);
@@ -206,16 +206,22 @@ impl Parser<'_> {
     }
 }
 
-/// Returns a hash of 32 bits.
+/// Returns a 32-bit hash of the name `text[..length]`. A short name needs no loop if more text follows it.
 #[inline(always)]
-fn hash(name: &[u8]) -> u64 {
+fn hash(text: &[u8], length: usize) -> u64 {
     let mix = |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let (words, rest) = name.as_chunks();
-    let last = match name.last_chunk() {
-        Some(last) => u64::from_le_bytes(*last),
-        None => rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)),
+    let (words, rest) = text[..length].as_chunks();
+    let last = match text[length - rest.len()..].first_chunk() {
+        Some(word) => u64::from_le_bytes(*word) & !(u64::MAX << (8 * rest.len())),
+        None => rest.iter().rfold(0, |word, &byte| word << 8 | u64::from(byte)),
     };
-    mix(words.iter().fold(name.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word))), last) >> 32
+    mix(words.iter().fold(0, |hash, word| mix(hash, u64::from_le_bytes(*word))), last) >> 32
+}
+
+#[cold]
+fn hash_of_escaped(quoted: &[u8]) -> u64 {
+    let name = decode(quoted);
+    hash(&name, name.len())
 }
 
 fn whitespace(text: &[u8], mut at: usize) -> usize {

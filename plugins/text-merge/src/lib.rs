@@ -24,7 +24,7 @@ pub struct TextMerge;
 
 impl ThreeWay for TextMerge {
     /// A diff of many short lines that are all similar costs more for each byte than the standard amount allows.
-    const BUDGET: u32 = 4;
+    const BUDGET: u32 = 5;
 
     fn merge(key: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict {
         // Everything else sees the siblings in this order, so the answer cannot depend on which one is `left`.

@@ -91,7 +91,7 @@ fn binary_values_bad_configurations_and_excess_are_named() {
         let rejection = TextMerge::validate(&KeyInfo { config: config.into(), ..key("k") }, b"").unwrap_err();
         assert!(rejection.message.contains(r#"is invalid: expected {"overlap""#), "{config}");
     }
-    assert!(merge("both", base("a"), "b", &"\n".repeat(LINES_MAX + 1)).contains("more than 50000 lines"));
+    assert!(merge("both", base("a"), "b", &"\n".repeat(LINES_MAX + 1)).contains("more than 20000 lines"));
     let half = |letter: &str| letter.repeat(VALUE_BYTES_MAX / 2);
     assert!(merge("both", Base::None, &half("a"), &half("b")).ends_with("the limit is 1048576"));
 }

@@ -4,7 +4,7 @@
 //! merged as three properties of the whole text, so an editor that changes them conflicts with no edit.
 
 /// The most lines that are compared, which bounds the cost of a diff.
-pub(crate) const LINES_MAX: usize = 50_000;
+pub(crate) const LINES_MAX: usize = 20_000;
 
 pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 

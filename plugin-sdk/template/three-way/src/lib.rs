@@ -68,6 +68,11 @@ impl ThreeWay for Cart {
 
 export_three_way!(Cart);
 
+/// Makes calls with small carts faster.
+#[cfg(target_arch = "wasm32")]
+#[global_allocator]
+static ALLOCATOR: merganser_plugin_sdk::Arena<{ 24 << 10 }> = merganser_plugin_sdk::Arena::new();
+
 #[cfg(test)]
 mod tests {
     use merganser_plugin_sdk::laws;
