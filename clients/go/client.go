@@ -1,0 +1,138 @@
+// Package merganser is the Go client of the Merganser key-value store.
+//
+// [Connect] returns a [Client], and [Client.Keyspace] a handle for reading and writing. A read returns an
+// [Entry], which holds the key's value (or its concurrent versions, called siblings) and the causal context
+// for the next write.
+//
+// A failed attempt is retried, at another node if that may help, until the deadline of the call's context.
+// All attempts of a write carry the same request id. Failures are an [*Error], whose [Code] works with
+// errors.Is. A write that may or may not take effect fails with an [*UncertainError].
+//
+// Everything but an Entry and a [Batch] is safe for concurrent use.
+package merganser
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+)
+
+// maxReplyBytes is the largest reply that the client accepts, and the largest that a node sends for a batch.
+const maxReplyBytes = 64 << 20
+
+// Client is a connection to one cluster.
+type Client struct {
+	settings
+	links    []*link
+	idPrefix [8]byte
+	sequence atomic.Uint64
+	closed   atomic.Bool
+}
+
+// Connect connects to the nodes at addresses, which are HOST:PORT separated by commas, and waits until one of
+// them responds. The client spreads keys over these nodes and fails over among them; it discovers no others.
+// Without a TLS option, it uses plaintext.
+func Connect(ctx context.Context, addresses string, options ...Option) (*Client, error) {
+	c := &Client{settings: settings{
+		timeout:        10 * time.Second,
+		attemptTimeout: 3 * time.Second,
+		maxAttempts:    10,
+		// With this header a drained node refuses requests instead of forwarding them.
+		headers: []string{"merganser-failover", "1"},
+		dial: []grpc.DialOption{
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)),
+			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+			// By default, gRPC would wait up to two minutes before it reconnects to a restarted node.
+			grpc.WithConnectParams(grpc.ConnectParams{
+				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
+				MinConnectTimeout: 2 * time.Second,
+			}),
+		},
+	}}
+	rand.Read(c.idPrefix[:])
+	for _, option := range options {
+		if err := option(&c.settings); err != nil {
+			return nil, wrap(ErrInvalidArgument, err)
+		}
+	}
+	err := c.addLinks(addresses)
+	if err == nil {
+		err = c.newRequest(ctx, reading, "").run(ctx, func(a attempt) *Error {
+			_, err := a.readClock()
+			return err
+		})
+	}
+	if err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Client) addLinks(addresses string) *Error {
+	for address := range strings.SplitSeq(addresses, ",") {
+		address = strings.TrimSpace(address)
+		host, port, _ := net.SplitHostPort(address)
+		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" || strings.ContainsAny(host, " /") {
+			return errorf(ErrInvalidArgument, "the address %q is not HOST:PORT", address)
+		}
+		// With passthrough, each reconnection resolves the host name again.
+		conn, err := grpc.NewClient("passthrough:///"+address, c.dial...)
+		if err != nil {
+			return wrap(ErrInvalidArgument, err)
+		}
+		c.links = append(c.links, newLink(address, conn))
+	}
+	return nil
+}
+
+// Close closes the connections. Requests in flight fail, and writes among them may be uncertain.
+func (c *Client) Close() error {
+	if c.closed.Swap(true) {
+		return nil
+	}
+	var failures []error
+	for _, link := range c.links {
+		failures = append(failures, link.conn.Close())
+	}
+	return errors.Join(failures...)
+}
+
+// nodesFor returns the nodes in the order in which to try them. A key always starts at the same healthy node,
+// which then recognizes its retries and refuses one of two racing conditional writes.
+func (c *Client) nodesFor(key string) []*link {
+	if len(c.links) == 1 {
+		return c.links
+	}
+	first := crc32.ChecksumIEEE([]byte(key)) % uint32(len(c.links))
+	nodes := slices.Concat(c.links[first:], c.links[:first])
+	var failing []*link
+	healthy := nodes[:0]
+	for _, node := range nodes {
+		if node.isFailing() {
+			failing = append(failing, node)
+		} else {
+			healthy = append(healthy, node)
+		}
+	}
+	return append(healthy, failing...)
+}
+
+// requestID returns a new id. Replicated types store runs of consecutive ids compactly.
+func (c *Client) requestID() []byte {
+	return binary.BigEndian.AppendUint64(append(make([]byte, 0, 16), c.idPrefix[:]...), c.sequence.Add(1))
+}

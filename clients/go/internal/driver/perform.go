@@ -1,0 +1,260 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"merganser.example/merganser"
+)
+
+type driver struct {
+	client    *merganser.Client
+	sessions  map[string]*merganser.Keyspace
+	entry     *merganser.Entry
+	uncertain *merganser.UncertainError
+}
+
+var (
+	quorums = map[string]merganser.Quorum{"one": merganser.One, "quorum": merganser.Majority, "all": merganser.All}
+	bases   = map[string]merganser.Basis{"blind": merganser.Blind(), "if_absent": merganser.IfAbsent()}
+)
+
+// perform runs a command and adds its results to out.
+func (d *driver) perform(ctx context.Context, c *command, out object) (err error) {
+	if c.Op == "connect" {
+		return d.connect(ctx, c)
+	}
+	keys, key := d.keyspace(c), merganser.Key(string(c.Key), string(c.SortKey))
+	switch c.Op {
+	case "get":
+		if d.entry, err = keys.Get(ctx, key); err == nil {
+			out["values"] = valuesOf(d.entry)
+		}
+	case "value":
+		value, err := d.entry.Value()
+		out["value"] = blob(value)
+		if !errors.Is(err, merganser.ErrNotFound) {
+			return err
+		}
+		out["value"] = nil
+	case "put":
+		switch c.Mode {
+		case "entry":
+			_, err = d.entry.Put(ctx, []byte(c.Value))
+		case "if_unchanged":
+			_, err = d.entry.PutIfUnchanged(ctx, []byte(c.Value))
+		default:
+			_, err = keys.Put(ctx, key, []byte(c.Value), bases[c.Mode])
+		}
+	case "delete":
+		switch c.Mode {
+		case "entry":
+			_, err = d.entry.Delete(ctx)
+		case "if_unchanged":
+			_, err = d.entry.DeleteIfUnchanged(ctx)
+		default:
+			_, err = keys.Delete(ctx, key, bases[c.Mode])
+		}
+	case "update":
+		_, err = keys.Update(ctx, key, func(values [][]byte) ([]byte, error) {
+			slices.SortFunc(values, bytes.Compare)
+			return bytes.Join(append(values, []byte(c.Append)), []byte(",")), nil
+		})
+	case "apply":
+		_, err = keys.Apply(ctx, key, []byte(c.Operation))
+	case "query":
+		result, err := keys.Query(ctx, key, []byte(c.Path))
+		out["result"] = blob(result)
+		return err
+	case "retry":
+		_, err = d.uncertain.Retry(ctx)
+	case "outcome":
+		out["applied"], err = d.uncertain.Applied(ctx)
+	case "scan":
+		out["items"], err = scan(ctx, keys, c)
+	case "batch_get":
+		out["items"] = batchGet(ctx, keys, c)
+	case "batch_write":
+		out["items"] = batchWrite(ctx, keys, c)
+	case "increments":
+		out["acknowledged"], out["errors"] = increments(ctx, keys.Counter(key), c)
+	case "create_keyspace":
+		_, err = d.client.CreateKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{Policy: c.Policy})
+	case "configure_keyspace":
+		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{SiblingsMax: c.SiblingsMax})
+		out["siblings_max"] = keyspace.GetSettings().GetSiblingsMax()
+		return err
+	case "upload_plugin":
+		module, err := os.ReadFile(c.File)
+		if err != nil {
+			return err
+		}
+		plugin, err := d.client.UploadPlugin(ctx, c.Name, module)
+		out["hash"] = hex.EncodeToString(plugin.GetHash())
+		return err
+	default:
+		return performTyped(ctx, keys, key, c, out)
+	}
+	return err
+}
+
+func performTyped(ctx context.Context, keys *merganser.Keyspace, key string, c *command, out object) (err error) {
+	switch c.Op {
+	case "counter_add":
+		return keys.Counter(key).Add(ctx, c.Amount)
+	case "counter_get":
+		out["value"], err = keys.Counter(key).Value(ctx)
+		return err
+	case "set_add":
+		return keys.Set(key).Add(ctx, c.Member)
+	case "set_remove":
+		return keys.Set(key).Remove(ctx, c.Member)
+	case "set_members":
+		members, err := keys.Set(key).Members(ctx)
+		out["members"] = append([]string{}, members...)
+		return err
+	case "map_set":
+		return keys.Map(key).Set(ctx, c.Field, c.JSON)
+	case "map_remove":
+		return keys.Map(key).Remove(ctx, c.Field)
+	case "map_get":
+		fields := object{}
+		out["json"] = &fields
+		return keys.Map(key).Decode(ctx, &fields)
+	case "document_set":
+		return merganser.DocumentAt[object](keys, key).Update(ctx, func(document *object) error {
+			if *document == nil {
+				*document = object{}
+			}
+			(*document)[c.Field] = c.JSON
+			return nil
+		})
+	case "document_get":
+		if out["json"], err = merganser.DocumentAt[any](keys, key).Get(ctx); errors.Is(err, merganser.ErrNotFound) {
+			return nil
+		}
+		return err
+	}
+	return fmt.Errorf("unknown op %q", c.Op)
+}
+
+func (d *driver) connect(ctx context.Context, c *command) (err error) {
+	if d.client != nil {
+		if err := d.client.Close(); err != nil {
+			return err
+		}
+	}
+	var options []merganser.Option
+	addIf := func(given bool, option merganser.Option) {
+		if given {
+			options = append(options, option)
+		}
+	}
+	addIf(c.TLS != "", merganser.TLSDir(c.TLS))
+	addIf(c.Token != "", merganser.Token(c.Token))
+	addIf(c.TimeoutMs != 0, merganser.Timeout(time.Duration(c.TimeoutMs)*time.Millisecond))
+	addIf(c.AttemptTimeoutMs != 0, merganser.AttemptTimeout(time.Duration(c.AttemptTimeoutMs)*time.Millisecond))
+	addIf(c.AttemptsMax != 0, merganser.MaxAttempts(c.AttemptsMax))
+	d.sessions = map[string]*merganser.Keyspace{}
+	d.client, err = merganser.Connect(ctx, strings.Join(c.Addresses, ","), options...)
+	return err
+}
+
+func (d *driver) keyspace(c *command) *merganser.Keyspace {
+	keys := d.client.Keyspace(c.Keyspace)
+	if c.Session {
+		if d.sessions[c.Keyspace] == nil {
+			d.sessions[c.Keyspace] = keys.WithSession()
+		}
+		keys = d.sessions[c.Keyspace]
+	}
+	if c.TTLMs != nil {
+		keys = keys.WithTTL(time.Duration(*c.TTLMs) * time.Millisecond)
+	}
+	return keys.WithRead(quorums[c.Read]).WithWrite(quorums[c.Write]).WithContentType(c.ContentType)
+}
+
+func valuesOf(entry *merganser.Entry) []blob {
+	values := []blob{}
+	for _, value := range entry.Values() {
+		values = append(values, blob(value))
+	}
+	return values
+}
+
+func scan(ctx context.Context, keys *merganser.Keyspace, c *command) ([]object, error) {
+	items := []object{}
+	for entry, err := range keys.Scan(ctx, merganser.Range{
+		Partition: string(c.Key), Prefix: string(c.Prefix), From: string(c.From), To: string(c.To),
+		Backwards: c.Backwards, PageLimit: c.PageLimit,
+	}) {
+		if err != nil {
+			return nil, err
+		}
+		partition, sort := merganser.SplitKey(entry.Key)
+		items = append(items, object{"key": blob(partition), "sort_key": blob(sort), "values": valuesOf(entry)})
+	}
+	return items, nil
+}
+
+func batchGet(ctx context.Context, keys *merganser.Keyspace, c *command) []object {
+	var wanted []string
+	for _, key := range c.Keys {
+		wanted = append(wanted, string(key))
+	}
+	return itemsOf(keys.BatchGet(ctx, wanted...), func(entry *merganser.Entry) object { return object{"values": valuesOf(entry)} })
+}
+
+func batchWrite(ctx context.Context, keys *merganser.Keyspace, c *command) []object {
+	batch := keys.Batch()
+	for _, item := range c.Items {
+		if item.Operation != "" {
+			batch.Apply(string(item.Key), []byte(item.Operation))
+		} else {
+			batch.Put(string(item.Key), []byte(item.Value), merganser.Blind())
+		}
+	}
+	return itemsOf(batch.Send(ctx), func(*merganser.Written) object { return object{} })
+}
+
+func itemsOf[T any](results []merganser.Result[T], describe func(T) object) []object {
+	items := make([]object, len(results))
+	for i, result := range results {
+		if result.Err != nil {
+			items[i] = failure(result.Err)
+		} else {
+			items[i] = describe(result.Value)
+		}
+	}
+	return items
+}
+
+func increments(ctx context.Context, counter merganser.Counter, c *command) (acknowledged int, failures map[string]int) {
+	results, slots := make([]error, c.Count), make(chan struct{}, c.Concurrency)
+	var calls sync.WaitGroup
+	for i := range results {
+		slots <- struct{}{}
+		calls.Go(func() {
+			results[i] = counter.Add(ctx, 1)
+			<-slots
+		})
+	}
+	calls.Wait()
+	failures = map[string]int{}
+	for _, err := range results {
+		if err == nil {
+			acknowledged++
+		} else {
+			failures[codeOf(err)]++
+		}
+	}
+	return acknowledged, failures
+}

@@ -1,0 +1,105 @@
+package merganser
+
+import (
+	"time"
+
+	pb "merganser.example/merganser/merganserv1"
+)
+
+// Quorum is how many of a key's N replicas must respond: a number from 1 to N, or one of the constants.
+type Quorum int
+
+// The named quorums.
+const (
+	DefaultQuorum Quorum = 0 // the keyspace's R or W
+	One           Quorum = 1
+	Majority      Quorum = -1
+	All           Quorum = -2
+)
+
+// Keyspace is a handle for reading and writing one keyspace. Its With methods return a changed copy.
+type Keyspace struct {
+	client      *Client
+	name        string
+	read, write Quorum
+	strictness  pb.Quorum_Strictness
+	ttlMs       *uint64
+	contentType string
+	session     *session
+}
+
+// Keyspace returns a handle. Whether the keyspace exists is not checked until the first request.
+func (c *Client) Keyspace(name string) *Keyspace { return &Keyspace{client: c, name: name} }
+
+// Name returns the name of the keyspace.
+func (k *Keyspace) Name() string { return k.name }
+
+func (k *Keyspace) with(change func(*Keyspace)) *Keyspace {
+	changed := *k
+	change(&changed)
+	return &changed
+}
+
+// WithRead returns a handle that reads with the given quorum.
+func (k *Keyspace) WithRead(quorum Quorum) *Keyspace {
+	return k.with(func(k *Keyspace) { k.read = quorum })
+}
+
+// WithWrite returns a handle that writes with the given quorum.
+func (k *Keyspace) WithWrite(quorum Quorum) *Keyspace {
+	return k.with(func(k *Keyspace) { k.write = quorum })
+}
+
+// WithStrictQuorums returns a handle for which only a key's primaries count toward a quorum, or, if strict is
+// false, fallback replicas too. The default is the keyspace's setting.
+func (k *Keyspace) WithStrictQuorums(strict bool) *Keyspace {
+	return k.with(func(k *Keyspace) {
+		k.strictness = pb.Quorum_STRICTNESS_SLOPPY
+		if strict {
+			k.strictness = pb.Quorum_STRICTNESS_STRICT
+		}
+	})
+}
+
+// WithTTL returns a handle whose puts read as deleted after ttl. With 0 they never expire, regardless of the
+// keyspace's default. A negative ttl, such as the time until a moment that has passed, expires at once.
+func (k *Keyspace) WithTTL(ttl time.Duration) *Keyspace {
+	var ms uint64
+	if ttl != 0 {
+		ms = uint64(max(ttl.Milliseconds(), 1))
+	}
+	return k.with(func(k *Keyspace) { k.ttlMs = &ms })
+}
+
+// WithContentType returns a handle whose puts store the given content type with the value.
+func (k *Keyspace) WithContentType(contentType string) *Keyspace {
+	return k.with(func(k *Keyspace) { k.contentType = contentType })
+}
+
+// WithSession returns a handle with a new read-your-writes session, which its copies and entries share.
+//
+// A get or query then reflects everything that was read or written through the session, even with the quorum
+// [One], or fails with [ErrStale]. The session remembers the last 8,192 keys. Scans do not take part.
+func (k *Keyspace) WithSession() *Keyspace {
+	return k.with(func(k *Keyspace) { k.session = &session{young: map[string][][]byte{}} })
+}
+
+func (k *Keyspace) quorum(quorum Quorum) *pb.Quorum {
+	if quorum == DefaultQuorum && k.strictness == pb.Quorum_STRICTNESS_KEYSPACE {
+		return nil
+	}
+	wire := &pb.Quorum{Strictness: k.strictness}
+	switch quorum {
+	case DefaultQuorum:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_KEYSPACE}
+	case One:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_ONE}
+	case Majority:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_QUORUM}
+	case All:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_ALL}
+	default:
+		wire.Kind = &pb.Quorum_Replicas{Replicas: uint32(quorum)}
+	}
+	return wire
+}

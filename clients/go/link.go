@@ -1,0 +1,101 @@
+package merganser
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pb "merganser.example/merganser/merganserv1"
+)
+
+const (
+	// failingFor is how long a node is tried last after it has failed.
+	failingFor = 5 * time.Second
+	// clockFreshFor is how long a reading of a node's clock is used. Clocks drift apart by a few
+	// milliseconds at most in this time.
+	clockFreshFor = 30 * time.Second
+)
+
+// link is the connection to one node, with its recent health and its clock.
+type link struct {
+	address  string
+	conn     *grpc.ClientConn
+	kv       pb.KvClient
+	failedAt atomic.Pointer[time.Time]
+	clock    atomic.Pointer[clockReading]
+	asking   chan struct{} // full during a call of Now, so that concurrent writes share it
+}
+
+// clockReading is a reading of a node's monotonic clock, and the local time at which it arrived.
+type clockReading struct {
+	moment  *pb.Moment
+	arrived time.Time
+}
+
+func newLink(address string, conn *grpc.ClientConn) *link {
+	return &link{address: address, conn: conn, kv: pb.NewKvClient(conn), asking: make(chan struct{}, 1)}
+}
+
+func (l *link) isFailing() bool {
+	at := l.failedAt.Load()
+	return at != nil && time.Since(*at) < failingFor
+}
+
+// record notes the result of an attempt.
+func (l *link) record(err *Error) {
+	switch {
+	case err == nil:
+		l.failedAt.Store(nil)
+	case err.Code == ErrUnavailable, err.Code == ErrNotServing, err.Code == ErrNotEnoughReplicas:
+		l.failedAt.Store(new(time.Now()))
+	}
+}
+
+// until returns the attempt's deadline on the node's clock, erring on the early side. The node refuses a
+// write that arrives later, so an attempt that was abandoned cannot be applied after its retry.
+func (a attempt) until() (*pb.Moment, *Error) {
+	reading := a.node.clock.Load()
+	if !reading.isFresh() {
+		var err *Error
+		if reading, err = a.sharedClock(); err != nil {
+			return nil, err
+		}
+	}
+	ahead := uint64(max(a.replyBy.Sub(reading.arrived).Milliseconds(), 0))
+	return &pb.Moment{Session: reading.moment.GetSession(), RunningMs: reading.moment.GetRunningMs() + ahead}, nil
+}
+
+func (r *clockReading) isFresh() bool { return r != nil && time.Since(r.arrived) < clockFreshFor }
+
+// sharedClock reads the node's clock, unless a concurrent call does so first.
+func (a attempt) sharedClock() (*clockReading, *Error) {
+	select {
+	case a.node.asking <- struct{}{}:
+		defer func() { <-a.node.asking }()
+	case <-a.ctx.Done():
+		return nil, errorf(ErrUnavailable, "no response: %v", context.Cause(a.ctx))
+	}
+	if reading := a.node.clock.Load(); reading.isFresh() {
+		return reading, nil
+	}
+	return a.readClock()
+}
+
+// readClock calls Now. It precedes the request itself, so its failure has no effect.
+func (a attempt) readClock() (*clockReading, *Error) {
+	reply, err := unary(a, a.node.kv.Now, &pb.NowRequest{})
+	if err == nil && reply.GetMoment() == nil {
+		err = protocolError("the reply to Now has no time")
+	}
+	if err != nil {
+		if err.unknownEffect {
+			err.Code, err.unknownEffect = ErrUnavailable, false
+		}
+		return nil, err
+	}
+	reading := &clockReading{reply.GetMoment(), time.Now()}
+	a.node.clock.Store(reading)
+	return reading, nil
+}

@@ -1,0 +1,132 @@
+package merganser
+
+import (
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+)
+
+// mode says when a request may be repeated.
+type mode int
+
+const (
+	reading  mode = iota // always
+	writing              // always, because it has a request id
+	changing             // only if it certainly had no effect: an administrative change
+)
+
+// request is the state of one request across its attempts.
+type request struct {
+	client         *Client
+	mode           mode
+	deadline       time.Time
+	attemptTimeout time.Duration
+	nodes          []*link
+	node           int // the index of the node of the current attempt
+	attempts       int
+	effect         writeEffect
+}
+
+// attempt is one try at one node.
+type attempt struct {
+	ctx  context.Context
+	node *link
+	// replyBy is slightly before the deadline of ctx, so that the node's typed error arrives in time.
+	replyBy time.Time
+}
+
+func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = time.Now().Add(c.timeout)
+	}
+	return &request{client: c, mode: mode, deadline: deadline, attemptTimeout: c.attemptTimeout, nodes: c.nodesFor(key)}
+}
+
+// run makes attempts until one succeeds or the retry policy gives up.
+func (r *request) run(ctx context.Context, send func(attempt) *Error) *Error {
+	return r.retry(ctx, r.try(ctx, send), send)
+}
+
+// try makes one attempt at the current node.
+func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
+	r.attempts++
+	now, node := time.Now(), r.nodes[r.node]
+	limit := min(r.deadline.Sub(now), r.attemptTimeout)
+	attemptCtx, cancel := context.WithDeadline(ctx, now.Add(limit))
+	defer cancel()
+	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
+	err := send(attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond))})
+	if err != nil {
+		err.Node = node.address
+	}
+	// The node is not to blame if the caller cancelled or left no time.
+	if err == nil || limit > 0 && !errors.Is(ctx.Err(), context.Canceled) {
+		node.record(err)
+	}
+	return err
+}
+
+// retry continues a request whose latest attempt ended with err.
+func (r *request) retry(ctx context.Context, err *Error, send func(attempt) *Error) *Error {
+	var tooFew *Error
+	for ; err != nil; err = r.try(ctx, send) {
+		if r.mode != reading {
+			r.effect.record(err)
+		}
+		if err.Code == ErrNotEnoughReplicas || err.Code == ErrNoMajority {
+			tooFew = err
+		}
+		state := retryState{r.attempts, r.client.maxAttempts, r.node, len(r.nodes), time.Until(r.deadline)}
+		node, after, again := state.next(err, rand.Float64())
+		if r.client.closed.Load() || r.mode == changing && err.unknownEffect {
+			again = false
+		}
+		if !again || !sleep(ctx, after) {
+			// Too few replicas say more than a later timeout at one of the missing ones.
+			if tooFew != nil && err.Code == ErrUnavailable {
+				err = tooFew
+			}
+			err.cause = ctx.Err()
+			if err.cause == nil && state.remaining <= 0 {
+				err.cause = context.DeadlineExceeded
+			}
+			return r.effect.outcome(err)
+		}
+		r.node = node
+	}
+	return nil
+}
+
+// sleep waits, and reports whether ctx is still live.
+func sleep(ctx context.Context, duration time.Duration) bool {
+	if duration > 0 {
+		select {
+		case <-time.After(duration):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// timeoutMs returns how long the node may take. It is never 0, which would select the node's default.
+func (a attempt) timeoutMs() uint32 {
+	return uint32(min(max(time.Until(a.replyBy).Milliseconds(), 1), math.MaxUint32))
+}
+
+// unary makes a gRPC call and converts its failure.
+func unary[Q, R any](a attempt, method func(context.Context, Q, ...grpc.CallOption) (*R, error), message Q) (*R, *Error) {
+	// gRPC reports the peer only if it opened a stream, so a call without one was never sent.
+	var reached peer.Peer
+	reply, err := method(a.ctx, message, grpc.Peer(&reached))
+	if err != nil {
+		return nil, fromStatus(err, reached.Addr != nil)
+	}
+	return reply, nil
+}

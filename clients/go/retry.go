@@ -1,0 +1,79 @@
+package merganser
+
+import "time"
+
+// The retry policy. It does no I/O; the tables in clients/conformance define it.
+
+const (
+	firstPause = 20 * time.Millisecond
+	maxPause   = time.Second
+)
+
+// retryState is the state of a request after an attempt has failed.
+type retryState struct {
+	attempts, maxAttempts int
+	node, nodes           int // the node that was just tried, and how many there are
+	remaining             time.Duration
+}
+
+// next returns where and when to retry after err, if at all. jitter is between 0 and 1.
+func (s retryState) next(err *Error, jitter float64) (node int, after time.Duration, retry bool) {
+	// Another node may be healthy, so most failures do not back off until each has been tried once.
+	firstRound := s.attempts < s.nodes
+	node, after = (s.node+1)%s.nodes, pause(s.attempts, jitter)
+	switch err.Code {
+	case ErrUnavailable, ErrLate, ErrNotServing:
+		if firstRound {
+			after = 0
+		}
+	case ErrServer, ErrDiskFull, ErrClockSkew, ErrStale, ErrUnknownSeal:
+		// These are local to one node, and waiting there does not help.
+		if !firstRound {
+			return 0, 0, false
+		}
+		after = 0
+	case ErrNotEnoughReplicas:
+		// One node may be partitioned. If a second one reaches too few replicas, they are probably down.
+		if firstRound && s.attempts == 1 {
+			after = 0
+		}
+	case ErrNoMajority:
+	case ErrUncertain:
+		// The same node recognizes the request id.
+		node = s.node
+	case ErrOverloaded, ErrKeyTooHot:
+		after = max(after, err.retryAfter())
+	default:
+		return 0, 0, false
+	}
+	return node, after, s.attempts < s.maxAttempts && after < s.remaining
+}
+
+// pause returns the exponential backoff, of which jitter keeps between half and all.
+func pause(attempts int, jitter float64) time.Duration {
+	doubled := min(firstPause<<min(attempts-1, 16), maxPause)
+	return time.Duration(float64(doubled) * (0.5 + jitter/2))
+}
+
+// writeEffect tracks whether any attempt of a write may have taken effect.
+type writeEffect struct {
+	unknown *Error // the most informative attempt whose effect is unknown
+}
+
+func (w *writeEffect) record(err *Error) {
+	if err.unknownEffect && (w.unknown == nil || err.Problem.GetUncertain().GetDot() != nil) {
+		w.unknown = err
+	}
+}
+
+// outcome returns the error to report if the last attempt failed with last.
+func (w *writeEffect) outcome(last *Error) *Error {
+	if w.unknown == nil {
+		return last
+	}
+	message := "the write may or may not take effect: " + w.unknown.describe()
+	if last != w.unknown {
+		message += "; then " + last.describe()
+	}
+	return &Error{Code: ErrUncertain, Message: message, Problem: w.unknown.Problem, cause: last.cause, unknownEffect: true}
+}

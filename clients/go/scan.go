@@ -1,0 +1,82 @@
+package merganser
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+
+	pb "merganser.example/merganser/merganserv1"
+)
+
+// Range selects the keys of a scan. The zero Range is the whole keyspace, in an unspecified order.
+type Range struct {
+	// Partition selects the keys with this partition key, in the order of their sort keys; see [Key].
+	Partition string
+	// Prefix, From (inclusive) and To (exclusive) restrict a partition's sort keys.
+	Prefix, From, To string
+	// Backwards reverses the order of a partition.
+	Backwards bool
+	// Segments splits a whole keyspace into this many parts for parallel readers, and Segment selects one,
+	// counted from 0.
+	Segment, Segments uint32
+	// PageLimit is the largest number of keys to fetch at once, at most 4,096. 0 leaves it to the node.
+	PageLimit uint32
+}
+
+// Scan iterates over entries, and fetches pages as needed. It is not a snapshot: each entry is what a get would
+// have returned at some time after its page was requested.
+//
+// An error for one key leaves the others readable, so the loop may continue. An error for a page ends it. If ctx
+// has no deadline, the client's timeout applies to each page.
+func (k *Keyspace) Scan(ctx context.Context, keys Range) iter.Seq2[*Entry, error] {
+	return scan(ctx, k, keys, pb.ScanRequest_SHOW_VALUES, func(key string, item *pb.ScanItem) (*Entry, error) {
+		switch {
+		case item.GetReply() != nil:
+			return k.newEntry(key, item.GetReply())
+		case item.GetProblem() != nil:
+			return nil, fmt.Errorf("key %q: %w", key, fromProblem(item.GetProblem()))
+		}
+		return nil, protocolError("a scanned key has no value with a context")
+	})
+}
+
+// Keys is like [Keyspace.Scan], without reading values.
+func (k *Keyspace) Keys(ctx context.Context, keys Range) iter.Seq2[string, error] {
+	return scan(ctx, k, keys, pb.ScanRequest_SHOW_KEYS, func(key string, _ *pb.ScanItem) (string, error) { return key, nil })
+}
+
+func scan[T any](ctx context.Context, k *Keyspace, keys Range, show pb.ScanRequest_Show, convert func(string, *pb.ScanItem) (T, error)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		message := &pb.ScanRequest{
+			Keyspace: k.name, Key: []byte(keys.Partition), Show: show, Read: k.quorum(k.read),
+			SortPrefix: []byte(keys.Prefix), SortFrom: []byte(keys.From), SortTo: []byte(keys.To),
+			Backwards: keys.Backwards, Segment: keys.Segment, Segments: keys.Segments, Limit: keys.PageLimit,
+		}
+		for {
+			var page *pb.ScanReply
+			err := k.client.newRequest(ctx, reading, keys.Partition+string(message.Page)).run(ctx, func(a attempt) (err *Error) {
+				message.TimeoutMs = a.timeoutMs()
+				page, err = unary(a, a.node.kv.Scan, message)
+				return err
+			})
+			if err == nil && len(page.GetNext()) > 0 && bytes.Equal(page.GetNext(), message.Page) {
+				err = protocolError("the scan made no progress: the next page token equals the current one")
+			}
+			if err != nil {
+				var none T
+				yield(none, err)
+				return
+			}
+			for _, item := range page.GetItems() {
+				if !yield(convert(Key(string(item.GetKey()), string(item.GetSortKey())), item)) {
+					return
+				}
+			}
+			// Only a missing token ends the scan; a page may be empty before that.
+			if message.Page = page.GetNext(); len(message.Page) == 0 {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package merganser
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf8"
+)
+
+// replicated is one key of a built-in replicated type.
+type replicated struct {
+	keyspace *Keyspace
+	key      string
+}
+
+func (r replicated) apply(ctx context.Context, operation []byte) error {
+	_, err := r.keyspace.Apply(ctx, r.key, operation)
+	return err
+}
+
+// applyJSON applies the operation {verb: argument}. texts are the names in it, which JSON can hold only as UTF-8.
+func (r replicated) applyJSON(ctx context.Context, verb string, argument any, texts ...string) error {
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return errorf(ErrInvalidArgument, "%q is not UTF-8", text)
+		}
+	}
+	operation, err := encodeJSON(map[string]any{verb: argument})
+	if err != nil {
+		return err
+	}
+	return r.apply(ctx, operation)
+}
+
+// query decodes the result of a query into target, which a missing key leaves unchanged.
+func (r replicated) query(ctx context.Context, path string, target any) error {
+	result, err := r.keyspace.Query(ctx, r.key, []byte(path))
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return decodeJSON(result, target)
+}
+
+// Counter is a key in a keyspace with the policy pn-counter.
+type Counter struct{ replicated }
+
+// Counter returns the counter at key.
+func (k *Keyspace) Counter(key string) Counter { return Counter{replicated{k, key}} }
+
+// Add adds amount, which may be negative.
+func (c Counter) Add(ctx context.Context, amount int64) error {
+	return c.apply(ctx, fmt.Appendf(nil, "%+d", amount))
+}
+
+// Reset takes back the additions made so far. Concurrent ones survive.
+func (c Counter) Reset(ctx context.Context) error { return c.apply(ctx, []byte("reset")) }
+
+// Value returns the total, which is 0 for a missing key.
+func (c Counter) Value(ctx context.Context) (total int64, err error) {
+	err = c.query(ctx, "", &total)
+	return total, err
+}
+
+// Set is a key in a keyspace with the policy or-set. An addition survives a concurrent removal.
+type Set struct{ replicated }
+
+// Set returns the set at key.
+func (k *Keyspace) Set(key string) Set { return Set{replicated{k, key}} }
+
+// Add adds members.
+func (s Set) Add(ctx context.Context, members ...string) error { return s.change(ctx, "add", members) }
+
+// Remove removes members.
+func (s Set) Remove(ctx context.Context, members ...string) error {
+	return s.change(ctx, "remove", members)
+}
+
+func (s Set) change(ctx context.Context, verb string, members []string) error {
+	if len(members) == 0 {
+		return nil
+	}
+	return s.applyJSON(ctx, verb, members, members...)
+}
+
+// Clear removes all members.
+func (s Set) Clear(ctx context.Context) error { return s.applyJSON(ctx, "clear", true) }
+
+// Members returns the sorted members. A missing key has none.
+func (s Set) Members(ctx context.Context) (members []string, err error) {
+	err = s.query(ctx, "", &members)
+	return members, err
+}
+
+// Has reports whether member is in the set.
+func (s Set) Has(ctx context.Context, member string) (has bool, err error) {
+	err = s.query(ctx, "has/"+member, &has)
+	return has, err
+}
+
+// Map is a key in a keyspace with the policy lww-map. Its fields hold JSON values. Of concurrent writes to a
+// field, the latest wins.
+type Map struct{ replicated }
+
+// Map returns the map at key.
+func (k *Keyspace) Map(key string) Map { return Map{replicated{k, key}} }
+
+// Set sets a field to the JSON encoding of value.
+func (m Map) Set(ctx context.Context, field string, value any) error {
+	return m.applyJSON(ctx, "set", map[string]any{field: value}, field)
+}
+
+// Remove removes a field.
+func (m Map) Remove(ctx context.Context, field string) error {
+	return m.applyJSON(ctx, "remove", field, field)
+}
+
+// Clear removes all fields.
+func (m Map) Clear(ctx context.Context) error { return m.applyJSON(ctx, "clear", true) }
+
+// Decode decodes the whole map into target, a pointer to a struct or map. A missing key leaves it unchanged.
+func (m Map) Decode(ctx context.Context, target any) error { return m.query(ctx, "", target) }
+
+// Document is a JSON value of type T in a keyspace with the policy json-merge, which merges concurrent edits
+// field by field. A field that T lacks is deleted by an update, so use a map if other programs add fields.
+type Document[T any] struct {
+	keyspace *Keyspace
+	key      string
+}
+
+// DocumentAt returns the document at key.
+func DocumentAt[T any](keyspace *Keyspace, key string) Document[T] {
+	if keyspace.contentType == "" {
+		keyspace = keyspace.WithContentType("application/json")
+	}
+	return Document[T]{keyspace, key}
+}
+
+// Get returns the document. It fails like [Entry.Value] if the key is missing or has unmerged siblings.
+func (d Document[T]) Get(ctx context.Context) (T, error) {
+	_, document, err := d.read(ctx)
+	return document, err
+}
+
+// Update reads the document (the zero T if it is missing), lets edit change it, and writes it back. The
+// keyspace merges it with concurrent edits, so edit runs once. An error from edit is returned as it is, and
+// nothing is written.
+func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
+	entry, document, err := d.read(ctx)
+	if entry == nil || err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	if err := edit(&document); err != nil {
+		return err
+	}
+	value, err := encodeJSON(&document)
+	if err == nil {
+		_, err = entry.Put(ctx, value)
+	}
+	return err
+}
+
+func (d Document[T]) read(ctx context.Context) (entry *Entry, document T, err error) {
+	if entry, err = d.keyspace.Get(ctx, d.key); err != nil {
+		return nil, document, err
+	}
+	value, err := entry.Value()
+	if err == nil {
+		err = decodeJSON(value, &document)
+	}
+	return entry, document, err
+}
+
+// encodeJSON leaves <, > and & unescaped, so that an unchanged string is written as it was read.
+func encodeJSON(value any) ([]byte, error) {
+	var buffer bytes.Buffer
+	encoder := json.NewEncoder(&buffer)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value); err != nil {
+		return nil, wrap(ErrInvalidValue, err)
+	}
+	return bytes.TrimSuffix(buffer.Bytes(), []byte("\n")), nil
+}
+
+// decodeJSON decodes untyped numbers as json.Number, so that writing them back loses no digits.
+func decodeJSON(text []byte, target any) error {
+	decoder := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))))
+	decoder.UseNumber()
+	if err := decoder.Decode(target); err != nil {
+		return wrap(ErrInvalidValue, err)
+	}
+	if _, err := decoder.Token(); err != io.EOF {
+		return errorf(ErrInvalidValue, "text follows the JSON value")
+	}
+	return nil
+}

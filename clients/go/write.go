@@ -1,0 +1,195 @@
+package merganser
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "merganser.example/merganser/merganserv1"
+)
+
+// maxPutBytes is a node's limit on a request, less room for the fields that each attempt sets.
+const maxPutBytes = 2<<20 - 1<<10
+
+// Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
+// above 1 means that the write raced with another.
+type Written = pb.WriteReply
+
+// Basis says which versions a put or delete replaces. [Entry] supplies it by itself. The zero Basis is for
+// lattice keyspaces, where a put is merged into the state.
+type Basis struct {
+	context, unchangedSince []byte
+	blind, absent           bool
+	base                    []byte
+}
+
+// Replacing replaces the versions that a causal context covers. Concurrent versions stay as siblings. An empty
+// context, from a read that found nothing, replaces none.
+func Replacing(context []byte) Basis { return Basis{context: context, blind: len(context) == 0} }
+
+// Blind writes without a context, so a put becomes a sibling of any existing versions. In an lww keyspace it
+// overwrites them, and only there can a delete be blind.
+func Blind() Basis { return Basis{blind: true} }
+
+// IfUnchanged is like [Replacing], but fails with [ErrChanged] if the key has a version that the context does
+// not cover. This is not a lock: two such writes at different nodes may both succeed.
+func IfUnchanged(context []byte) Basis {
+	return Basis{unchangedSince: context, absent: len(context) == 0}
+}
+
+// IfAbsent makes a put fail with [ErrChanged] if the key has a value. Like [IfUnchanged], it is not a lock.
+func IfAbsent() Basis { return Basis{absent: true} }
+
+// WithBase adds the value that was read together with the context, so that a three-way plugin has the common
+// ancestor even if the read is long ago. Use it with a context and an [Entry.Base] that you have stored.
+func (b Basis) WithBase(value []byte) Basis {
+	b.base = value
+	return b
+}
+
+// Put stores a value.
+func (k *Keyspace) Put(ctx context.Context, key string, value []byte, basis Basis) (*Written, error) {
+	return k.newPut(key, value, basis).run(ctx)
+}
+
+// Delete deletes the versions that basis covers.
+func (k *Keyspace) Delete(ctx context.Context, key string, basis Basis) (*Written, error) {
+	return k.newDelete(key, basis).run(ctx)
+}
+
+// Apply applies an operation to a replicated type, in the format that its plugin defines. The operation counts
+// once, however often it is retried.
+func (k *Keyspace) Apply(ctx context.Context, key string, operation []byte) (*Written, error) {
+	return k.newApply(key, operation).run(ctx)
+}
+
+// write is one put, delete or operation, alone or in a batch.
+type write struct {
+	keyspace  *Keyspace
+	key       string
+	id        []byte
+	message   proto.Message // a PutRequest, DeleteRequest or ApplyRequest
+	replaced  []byte        // the context that the reply's context covers
+	invalid   *Error        // why the write cannot be sent
+	firstSent time.Time
+	reply     *Written
+	onSuccess func(*Written) // optional; also runs after UncertainError.Retry
+}
+
+func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
+	w := &write{keyspace: k, key: key, id: k.client.requestID(), replaced: basis.context, invalid: checkKey(key)}
+	if len(basis.unchangedSince) > 0 {
+		w.replaced = basis.unchangedSince
+	}
+	if w.invalid == nil {
+		w.invalid = checkSize("value", len(value), MaxValueBytes)
+	}
+	return w
+}
+
+func (k *Keyspace) newPut(key string, value []byte, basis Basis) *write {
+	w := k.newWrite(key, value, basis)
+	put := &pb.PutRequest{
+		Keyspace: k.name, Key: []byte(key), Value: value, RequestId: w.id, Write: k.quorum(k.write),
+		Context: basis.context, Blind: basis.blind, IfUnchangedSince: basis.unchangedSince, IfAbsent: basis.absent,
+		Base: basis.base, ContentType: k.contentType, TtlMs: k.ttlMs,
+	}
+	// The base is only an aid, and must not make a valid put too large.
+	if put.Base != nil && proto.Size(put) > maxPutBytes {
+		put.Base = nil
+	}
+	w.message = put
+	return w
+}
+
+func (k *Keyspace) newDelete(key string, basis Basis) *write {
+	w := k.newWrite(key, nil, basis)
+	w.message = &pb.DeleteRequest{
+		Keyspace: k.name, Key: []byte(key), RequestId: w.id, Write: k.quorum(k.write),
+		Context: basis.context, Blind: basis.blind, IfUnchangedSince: basis.unchangedSince,
+	}
+	return w
+}
+
+func (k *Keyspace) newApply(key string, operation []byte) *write {
+	w := k.newWrite(key, operation, Basis{})
+	w.message = &pb.ApplyRequest{Keyspace: k.name, Key: []byte(key), Op: operation, RequestId: w.id, Write: k.quorum(k.write)}
+	return w
+}
+
+func (w *write) run(ctx context.Context) (*Written, error) {
+	if w.invalid != nil {
+		return nil, w.invalid
+	}
+	return w.finish(w.keyspace.client.newRequest(ctx, writing, w.key).run(ctx, w.send))
+}
+
+func (w *write) send(a attempt) *Error {
+	err := w.sendOnce(a)
+	if err != nil && err.Code == ErrLate {
+		// The node has restarted since it reported its clock, or that report was badly delayed.
+		a.node.clock.Store(nil)
+		return w.sendOnce(a)
+	}
+	return err
+}
+
+func (w *write) sendOnce(a attempt) *Error {
+	until, err := a.until()
+	if err != nil {
+		return err
+	}
+	w.stamp(a, until)
+	switch message := w.message.(type) {
+	case *pb.PutRequest:
+		w.reply, err = unary(a, a.node.kv.Put, message)
+	case *pb.DeleteRequest:
+		w.reply, err = unary(a, a.node.kv.Delete, message)
+	case *pb.ApplyRequest:
+		w.reply, err = unary(a, a.node.kv.Apply, message)
+	}
+	return err
+}
+
+// stamp sets the fields that differ between attempts. A retry tells when the first attempt was sent, so that
+// it cannot overwrite later writes in an lww keyspace.
+func (w *write) stamp(a attempt, until *pb.Moment) {
+	var agoMs uint64
+	if w.firstSent.IsZero() {
+		w.firstSent = time.Now()
+	} else {
+		agoMs = uint64(max(time.Since(w.firstSent).Milliseconds(), 1))
+	}
+	switch message := w.message.(type) {
+	case *pb.PutRequest:
+		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
+	case *pb.DeleteRequest:
+		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
+	case *pb.ApplyRequest:
+		message.TimeoutMs, message.Until = a.timeoutMs(), until
+	}
+}
+
+// finish returns the result of a write whose attempts ended with err.
+func (w *write) finish(err *Error) (*Written, error) {
+	switch {
+	case err == nil:
+		w.keyspace.session.record(w.key, w.reply.GetContext(), w.replaced)
+		if w.onSuccess != nil {
+			w.onSuccess(w.reply)
+		}
+		return w.reply, nil
+	case err.Code == ErrUncertain:
+		return nil, &UncertainError{RequestID: w.id, Dot: err.Problem.GetUncertain().GetDot(), err: err, write: w.clone()}
+	default:
+		return nil, err
+	}
+}
+
+// clone returns a copy whose message shares no memory with the original or with the caller's value.
+func (w *write) clone() *write {
+	clone := *w
+	clone.message = proto.Clone(w.message)
+	return &clone
+}
