@@ -1,0 +1,129 @@
+"""A client for Merganser. `merganser.aio` has the same client for asyncio.
+
+>>> db = merganser.connect("localhost:7401", tls="merganser-data/client")
+>>> cart = db.keyspace("carts").get("ada")
+>>> cart.put("milk")
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from merganser._admin import Admin, KeyspaceSettings
+from merganser._batch import Apply, Delete, Put
+from merganser._client import Client
+from merganser._cluster import Cluster
+from merganser._data import Data, Key
+from merganser._entry import Entry
+from merganser._keyspace import Keyspace
+from merganser._scan import Page, Scan
+from merganser._scope import KeyspaceOptions, Outcome, Quorum
+from merganser._settings import ConnectOptions, Duration, Settings, Tls
+from merganser._typed import Counter, Document, Map, Set
+from merganser.errors import (
+    AlreadyExists,
+    Changed,
+    ClockSkew,
+    Conflict,
+    ContextRequired,
+    DiskFull,
+    Error,
+    InvalidArgument,
+    InvalidContext,
+    InvalidValue,
+    KeyTooHot,
+    Late,
+    LimitReached,
+    MissingRight,
+    NoMajority,
+    NotEnoughReplicas,
+    NotFound,
+    NotServing,
+    OperandLimit,
+    Overloaded,
+    Refused,
+    RequestIdReused,
+    ServerError,
+    SiblingLimit,
+    Stale,
+    TooLarge,
+    Unavailable,
+    Uncertain,
+    UncertainChange,
+    UnknownKeyspace,
+    UnknownSeal,
+    Unresolved,
+)
+from merganser.v1.kv_pb2 import WriteReply
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+__all__ = [
+    "Admin",
+    "AlreadyExists",
+    "Apply",
+    "Changed",
+    "Client",
+    "ClockSkew",
+    "Conflict",
+    "ConnectOptions",
+    "ContextRequired",
+    "Counter",
+    "Data",
+    "Delete",
+    "DiskFull",
+    "Document",
+    "Duration",
+    "Entry",
+    "Error",
+    "InvalidArgument",
+    "InvalidContext",
+    "InvalidValue",
+    "Key",
+    "KeyTooHot",
+    "Keyspace",
+    "KeyspaceOptions",
+    "KeyspaceSettings",
+    "Late",
+    "LimitReached",
+    "Map",
+    "MissingRight",
+    "NoMajority",
+    "NotEnoughReplicas",
+    "NotFound",
+    "NotServing",
+    "OperandLimit",
+    "Outcome",
+    "Overloaded",
+    "Page",
+    "Put",
+    "Quorum",
+    "Refused",
+    "RequestIdReused",
+    "Scan",
+    "ServerError",
+    "Set",
+    "SiblingLimit",
+    "Stale",
+    "Tls",
+    "TooLarge",
+    "Unavailable",
+    "Uncertain",
+    "UncertainChange",
+    "UnknownKeyspace",
+    "UnknownSeal",
+    "Unresolved",
+    "WriteReply",
+    "connect",
+]
+
+
+def connect(addresses: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Client:
+    """Returns a blocking client, which threads can share. `ConnectOptions` describes the options.
+
+    `addresses` are `HOST:PORT`, in a list or separated by commas. Requests go to the first node that works.
+    The first request connects, and raises `Unavailable` if no node responds.
+    """
+    return Client(Cluster(Settings(addresses, options), blocking=True))

@@ -1,0 +1,158 @@
+"""What all handles of a client share: its nodes, its request ids and the retry loop."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import random
+import threading
+from collections.abc import Awaitable, Callable
+from time import monotonic
+from typing import TypeVar
+
+from merganser import errors
+from merganser._node import Node, WriteRequest
+from merganser._retry import Step, may_have_had_effect, most_informative, next_step, write_outcome
+from merganser._settings import Settings
+from merganser._transport import Transport, sleep
+from merganser.v1.kv_pb2 import WriteReply
+
+T = TypeVar("T")
+
+_FAILING_FOR = 5
+# The global generator would disturb an application that seeds it, and would be the same in forked workers.
+jitter = random.SystemRandom().random
+
+
+class _Process:
+    """The state that a forked child must not share with its parent."""
+
+    def __init__(self, settings: Settings, *, blocking: bool, parent: _Process | None) -> None:
+        self.pid = os.getpid()
+        self.id_prefix = os.urandom(8)
+        self.id_counter = itertools.count(1)
+        self.nodes = [Node(Transport(address, settings, blocking=blocking)) for address in settings.addresses]
+        # Finalizing the inherited channels would close the parent's connections.
+        self._parent = parent
+
+
+class Cluster:
+    """Sends requests to the nodes. It opens no channel before the first request of each process."""
+
+    def __init__(self, settings: Settings, *, blocking: bool) -> None:
+        self.settings = settings
+        self.blocking = blocking
+        self._lock = threading.Lock()
+        self._state: _Process | None = None
+        self._closed = False
+        self._any_failing_until = 0.0
+
+    def request_id(self) -> bytes:
+        """Returns a new id. Replicated types store ids with one prefix and consecutive numbers compactly."""
+        process = self._process()
+        return process.id_prefix + next(process.id_counter).to_bytes(8, "big")
+
+    def nodes(self) -> list[Node]:
+        """Returns the nodes in the order of their addresses."""
+        return self._process().nodes
+
+    def failing_last(self, nodes: list[Node], now: float) -> list[Node]:
+        """Returns the order in which to try `nodes`."""
+        if now >= self._any_failing_until:
+            return nodes
+        return sorted(nodes, key=lambda node: max(node.failing_until, now))
+
+    async def read(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
+        """Sends a request that changes nothing."""
+        return await self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative)
+
+    async def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> WriteReply:
+        """Sends a write. `first_sent` is set if an earlier call has sent it."""
+
+        def attempt(node: Node, limit: float) -> Awaitable[WriteReply]:
+            nonlocal first_sent
+            earlier, first_sent = first_sent, first_sent or monotonic()
+            return node.write(request, limit, earlier)
+
+        return await self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome)
+
+    async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
+        """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""
+
+        async def once(node: Node, limit: float) -> T:
+            try:
+                return await attempt(node, limit)
+            except errors.Error as error:
+                if not may_have_had_effect(error):
+                    raise
+                self._note_failure(node, error)
+                raise errors.UncertainChange(f"the change may have been applied: {error}") from None
+
+        return await self._retry(once, timeout, timeout, most_informative)
+
+    def after_failure(
+        self, nodes: list[Node], index: int, failures: list[errors.Error], deadline: float
+    ) -> Step | None:
+        """Records the last of a request's `failures`, at `nodes[index]`, and returns the next step."""
+        self._note_failure(nodes[index], failures[-1])
+        return next_step(
+            failures[-1],
+            attempts=len(failures),
+            attempts_max=self.settings.attempts_max,
+            node=index,
+            nodes=len(nodes),
+            left=deadline - monotonic(),
+            jitter=jitter(),
+        )
+
+    async def pause(self, seconds: float) -> None:
+        await sleep(seconds, blocking=self.blocking)
+
+    async def close(self) -> None:
+        with self._lock:
+            self._closed = True
+            process = self._state
+            if process is None or process.pid != os.getpid():
+                return
+            self._state = None
+        for node in process.nodes:
+            await node.transport.close()
+
+    async def _retry(
+        self,
+        attempt: Callable[[Node, float], Awaitable[T]],
+        timeout: float,
+        attempt_timeout: float,
+        outcome: Callable[[list[errors.Error]], errors.Error],
+    ) -> T:
+        now = monotonic()
+        deadline, nodes, index = now + timeout, self.failing_last(self.nodes(), now), 0
+        failures: list[errors.Error] = []
+        while True:
+            try:
+                return await attempt(nodes[index], min(deadline - now, attempt_timeout))
+            except errors.Error as error:
+                failures.append(error)
+            step = self.after_failure(nodes, index, failures, deadline)
+            if step is not None:
+                index = step.node
+                await self.pause(step.pause)
+            now = monotonic()
+            if step is None or now >= deadline:
+                raise outcome(failures)
+
+    def _note_failure(self, node: Node, error: errors.Error) -> None:
+        # A node that reaches too few replicas may be on the small side of a network partition.
+        if isinstance(error, errors.Unavailable | errors.NotServing | errors.NotEnoughReplicas):
+            node.failing_until = self._any_failing_until = monotonic() + _FAILING_FOR
+
+    def _process(self) -> _Process:
+        process = self._state
+        if process is not None and process.pid == os.getpid():
+            return process
+        with self._lock:
+            if self._closed:
+                raise errors.Refused("the client is closed")
+            if self._state is None or self._state.pid != os.getpid():
+                self._state = _Process(self.settings, blocking=self.blocking, parent=self._state)
+            return self._state

@@ -1,0 +1,201 @@
+"""The handle through which applications read and write a keyspace."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from merganser import errors
+from merganser._batch import Write, batch_get, batch_write
+from merganser._data import Data, Key, key_parts, to_bytes
+from merganser._decode import invalid
+from merganser._entry import Entry, update
+from merganser._modes import Handle, Mode, operation
+from merganser._scan import Scan
+from merganser._scope import KeyspaceOptions, Outcome, Scope
+from merganser._session import Session
+from merganser._settings import Duration
+from merganser._typed import Counter, Document, Map, Set
+from merganser.v1.kv_pb2 import ScanRequest, WriteReply
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Keyspace(Handle[Mode]):
+    """A keyspace, with options for its requests. A key is a string, bytes or `(partition, sort_key)`."""
+
+    def __init__(self, scope: Scope) -> None:
+        self._blocking = scope.cluster.blocking
+        self._scope = scope
+
+    @property
+    def name(self) -> str:
+        """The name of the keyspace."""
+        return self._scope.name
+
+    def with_options(self, **options: Unpack[KeyspaceOptions]) -> Keyspace[Mode]:
+        """Returns a handle with these options changed. It shares this handle's session."""
+        scope = self._scope
+        return Keyspace(Scope(scope.cluster, scope.name, scope.options | options, scope.session))
+
+    def with_session(self) -> Keyspace[Mode]:
+        """Returns a handle whose reads reflect everything that was read or written through it before.
+
+        That holds at any quorum, for the last 8,192 keys, and not for scans of the whole keyspace. A read
+        raises `Stale` if no reachable replica is up to date.
+        """
+        return Keyspace(Scope(self._scope.cluster, self.name, self._scope.options, Session()))
+
+    @operation
+    async def get(self, key: Key, *, siblings: bool = False, after: bytes = b"") -> Entry[Mode]:
+        """Reads a key. The keyspace's policy resolves conflicts, unless `siblings` is set.
+
+        The result includes every write that the context `after` covers, or the read raises `Stale`.
+        """
+        scope, parts = self._scope, key_parts(key)
+        return Entry(scope, parts, await scope.get(scope.get_request(parts, siblings=siblings, after=after)))
+
+    @operation
+    async def put(
+        self,
+        key: Key,
+        value: Data,
+        *,
+        context: bytes | None = None,
+        if_unchanged: bool = False,
+        if_absent: bool = False,
+        blind: bool = False,
+        base: bytes | None = None,
+        ttl: Duration | None = None,
+        content_type: str | None = None,
+    ) -> WriteReply:
+        """Stores a value of at most 1 MiB. `Entry.put` supplies `context` and `base` by itself.
+
+        Except in a lattice keyspace, one of these is required:
+
+        - `context` replaces the versions that it covers. With `if_unchanged`, the put raises `Changed` if the
+          key has others. `base` is the `Entry.base` of the read that returned the context.
+        - `if_absent` raises `Changed` if the key has a value.
+        - `blind` adds a sibling to the existing versions, or overwrites them in an `lww` keyspace.
+
+        A condition is not a lock: two concurrent puts may both succeed, which the reply's `siblings` shows.
+        """
+        request = self._scope.put_request(
+            key_parts(key),
+            value,
+            context=context,
+            if_unchanged=if_unchanged,
+            if_absent=if_absent,
+            blind=blind,
+            base=base,
+            ttl=ttl,
+            content_type=content_type,
+        )
+        return await self._scope.write(request)
+
+    @operation
+    async def delete(
+        self, key: Key, *, context: bytes | None = None, if_unchanged: bool = False, blind: bool = False
+    ) -> WriteReply:
+        """Deletes the versions that `context` covers; see `put`. Only `lww` keyspaces allow `blind`."""
+        scope = self._scope
+        request = scope.delete_request(
+            key_parts(key), context=context, if_unchanged=if_unchanged, blind=blind
+        )
+        return await scope.write(request)
+
+    @operation
+    async def update(
+        self, key: Key, change: Callable[[list[bytes]], Data], *, if_unchanged: bool = True
+    ) -> Entry[Mode]:
+        """Replaces a key's values with `change(values)`, and returns the written entry.
+
+        `values` is empty for a missing key, and has several items if the key has siblings. If another write
+        comes in between, `change` is called again with the new values; after 20 rounds or the timeout, this
+        raises `Changed`. That check needs R primaries. With `if_unchanged=False` there is none, and a
+        concurrent write becomes a conflict for the keyspace's policy.
+        """
+        parts = key_parts(key)
+        return await update(self._scope, parts, lambda entry: change(entry.values), if_unchanged=if_unchanged)
+
+    @operation
+    async def apply(self, key: Key, op: Data, *, after: bytes = b"") -> WriteReply:
+        """Applies an operation of the keyspace's replicated type. See `get` for `after`."""
+        return await self._scope.write(self._scope.apply_request(key_parts(key), op, after=after))
+
+    @operation
+    async def query(self, key: Key, path: Data = b"", *, after: bytes = b"") -> bytes | None:
+        """Queries the keyspace's replicated type. Returns None for a missing key. See `get` for `after`."""
+        return await self._scope.query(key_parts(key), path, after=after)
+
+    @operation
+    async def outcome(self, key: Key, request_id: bytes) -> Outcome:
+        """Looks up the write with an `Uncertain.request_id`. Lattice keyspaces do not support this."""
+        return await self._scope.outcome(key_parts(key), request_id)
+
+    @operation
+    async def batch_get(self, keys: Iterable[Key]) -> list[Entry[Mode] | errors.Error]:
+        """Reads many keys, and returns an entry or an error for each, in order."""
+        return await batch_get(self._scope, keys)
+
+    @operation
+    async def batch_write(self, writes: Iterable[Write]) -> list[WriteReply | errors.Error]:
+        """Performs many writes, and returns a reply or an error for each, in order. It is not a transaction.
+
+        A large batch is sent in parts of at most 1,000 items, and the timeout applies to each part.
+        """
+        return await batch_write(self._scope, writes)
+
+    def scan(
+        self,
+        partition: Data | None = None,
+        *,
+        prefix: Data = b"",
+        start: Data = b"",
+        stop: Data = b"",
+        backwards: bool = False,
+        segment: tuple[int, int] = (0, 0),
+        page_limit: int = 0,
+    ) -> Scan[Mode]:
+        """Scans a partition in sort key order, or the whole keyspace in an unspecified order.
+
+        In a partition, the sort keys have `prefix` and lie from `start` up to, but not including, `stop`.
+        In a keyspace, `segment=(i, n)` selects one of `n` disjoint parts, which can be scanned in parallel.
+        """
+        if not 0 <= page_limit <= 4096:
+            raise invalid("page_limit", "it must be from 1 to 4,096, or 0 for the default")
+        if segment != (0, 0) and not 0 <= segment[0] < segment[1] <= 65_536:
+            raise invalid("segment", "it must be (i, n) with 0 <= i < n <= 65,536")
+        request = ScanRequest(
+            keyspace=self.name,
+            key=b"" if partition is None else key_parts((partition, b""))[0],
+            sort_prefix=to_bytes("prefix", prefix),
+            sort_from=to_bytes("start", start),
+            sort_to=to_bytes("stop", stop),
+            backwards=backwards,
+            segment=segment[0],
+            segments=segment[1],
+            limit=page_limit,
+            read=self._scope.read_quorum,
+        )
+        return Scan(self._scope, request)
+
+    def counter(self, key: Key) -> Counter[Mode]:
+        """Returns a view of a key in a `lattice:pn-counter` keyspace."""
+        return Counter(self._scope, key)
+
+    def set(self, key: Key) -> Set[Mode]:
+        """Returns a view of a key in a `lattice:or-set` keyspace."""
+        return Set(self._scope, key)
+
+    def map(self, key: Key) -> Map[Mode]:
+        """Returns a view of a key in a `lattice:lww-map` keyspace."""
+        return Map(self._scope, key)
+
+    def document(self, key: Key) -> Document[Mode]:
+        """Returns a view of a key in a `json-merge` keyspace."""
+        return Document(self._scope, key)
+
+    def __repr__(self) -> str:
+        return f"<Keyspace {self.name!r}>"

@@ -1,0 +1,141 @@
+"""Single attempts at one node: their deadlines, and replies that are too large for one message."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from time import monotonic
+from typing import TypeAlias
+
+from merganser import errors
+from merganser._decode import protocol_error, too_large
+from merganser._transport import Method, Reply, Transport
+from merganser.v1 import kv_pb2 as kv
+
+WriteRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
+ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
+
+_NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
+_GET = Method("Kv/Get", kv.GetRequest, kv.GetReply)
+_GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
+_WRITES: dict[type, Method[kv.WriteReply]] = {
+    kv.PutRequest: Method("Kv/Put", kv.PutRequest, kv.WriteReply),
+    kv.DeleteRequest: Method("Kv/Delete", kv.DeleteRequest, kv.WriteReply),
+    kv.ApplyRequest: Method("Kv/Apply", kv.ApplyRequest, kv.WriteReply),
+}
+
+# Clocks drift apart by at most a few milliseconds in this many seconds.
+_CLOCK_FRESH_FOR = 30
+_STREAMED_BYTES_MAX = 256 << 20
+
+
+class Node:
+    """One node. Each method makes one attempt, which may take `limit` seconds."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.transport = transport
+        self.failing_until = 0.0
+        """Until this time, other nodes are tried first."""
+        # The node's boot id and uptime, and when that reading arrived.
+        self._clock: tuple[int, int, float] | None = None
+
+    async def read(self, method: Method[Reply], request: ReadRequest, limit: float) -> Reply:
+        request.timeout_ms = timeout_ms(limit)
+        return await self.transport.call(method, request, limit)
+
+    async def get(self, request: kv.GetRequest, limit: float) -> kv.GetReply:
+        deadline = monotonic() + limit
+        request.timeout_ms = timeout_ms(limit)
+        try:
+            return await self.transport.call(_GET, request, limit)
+        except errors.TooLarge as error:
+            if error.what != "reply":
+                raise
+        assembly = _Assembly()
+        await self.transport.stream(_GET_STREAM, request, deadline - monotonic(), assembly.add)
+        return assembly.finish()
+
+    async def write(self, request: WriteRequest, limit: float, first_sent: float | None) -> kv.WriteReply:
+        method, deadline = _WRITES[type(request)], monotonic() + limit
+        try:
+            return await self.transport.call(
+                method, request, await self.stamp([request], deadline, first_sent)
+            )
+        except errors.Late:
+            # The node has restarted since it reported its clock, or that report was delayed.
+            self.forget_clock()
+        return await self.transport.call(method, request, await self.stamp([request], deadline, first_sent))
+
+    async def stamp(
+        self, requests: Sequence[WriteRequest], deadline: float, first_sent: float | None
+    ) -> float:
+        """Sets the times in writes that are about to be sent, and returns the seconds until `deadline`.
+
+        `until` is the deadline on the node's own clock, so that the node refuses a delayed write that this
+        client has already retried elsewhere. `first_sent` is set for a retry.
+        """
+        clock, now = self._clock, monotonic()
+        if clock is None or now - clock[2] > _CLOCK_FRESH_FOR:
+            clock = self._clock = await self._read_clock(deadline - now)
+            now = clock[2]
+        if now >= deadline:
+            raise errors.Unavailable(f"{self.transport.address}: no time is left for the write", sent=False)
+        boot, running_ms, read_at = clock
+        wait_ms = timeout_ms(deadline - now)
+        for request in requests:
+            request.timeout_ms = wait_ms
+            until = request.until
+            until.session = boot
+            until.running_ms = running_ms + int((now - read_at) * 1000) + wait_ms
+            if first_sent is not None and not isinstance(request, kv.ApplyRequest):
+                request.retry_of_ms_ago = max(int((now - first_sent) * 1000), 1)
+        return deadline - now
+
+    def forget_clock(self) -> None:
+        self._clock = None
+
+    async def _read_clock(self, limit: float) -> tuple[int, int, float]:
+        try:
+            reply = await self.transport.call(_NOW, kv.NowRequest(), limit)
+            if not reply.HasField("moment"):
+                raise protocol_error(f"{self.transport.address}: the reply to `Now` has no time")
+        except (errors.Unavailable, errors.ServerError) as error:
+            # Whatever became of this call, the write was not sent.
+            raise errors.Unavailable(str(error), sent=False) from None
+        return reply.moment.session, reply.moment.running_ms, monotonic()
+
+
+def timeout_ms(limit: float) -> int:
+    """Returns how long a node may wait for replicas, so that its typed error arrives within `limit`."""
+    return int((limit * 0.9 if limit < 2.5 else limit - 0.25) * 1000) or 1
+
+
+class _Assembly:
+    """Reassembles a reply from the frames of `GetStream`."""
+
+    def __init__(self) -> None:
+        self._reply: kv.GetReply | None = None
+        self._incomplete: dict[int, bytearray] = {}
+        self._size = 0
+
+    def add(self, frame: kv.GetFrame) -> None:
+        chunk = frame.chunk
+        if self._reply is None and frame.HasField("header"):
+            self._reply = frame.header
+            siblings = enumerate(frame.header.siblings)
+            self._incomplete = {
+                i: bytearray() for i, sibling in siblings if not sibling.HasField("tombstone")
+            }
+        elif self._reply is not None and frame.HasField("chunk") and chunk.index in self._incomplete:
+            self._size += len(chunk.bytes)
+            if self._size > _STREAMED_BYTES_MAX:
+                raise too_large("reply", self._size, _STREAMED_BYTES_MAX)
+            self._incomplete[chunk.index] += chunk.bytes
+            if chunk.last:
+                self._reply.siblings[chunk.index].value = bytes(self._incomplete.pop(chunk.index))
+        else:
+            raise protocol_error("the frames of a streamed get are out of order")
+
+    def finish(self) -> kv.GetReply:
+        if self._reply is None or self._incomplete:
+            raise protocol_error("a streamed get ended early")
+        return self._reply

@@ -1,0 +1,94 @@
+"""Decides whether, where and when to retry, and which error to report. It does no I/O.
+
+The shared tables in `clients/conformance` define these rules.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from merganser import errors
+from merganser._decode import INTERNAL
+
+_PAUSE = 0.02
+_PAUSE_MAX = 1.0
+
+# Conditions of one node that will not pass within a request's timeout. Each node is tried once.
+_LOCAL = (errors.DiskFull, errors.ClockSkew, errors.Stale, errors.UnknownSeal)
+_TRANSIENT = (errors.Unavailable, errors.Late, errors.NotServing)
+
+
+class Step(NamedTuple):
+    """The next attempt: the index of its node, and the seconds to wait first."""
+
+    node: int
+    pause: float
+
+
+def next_step(
+    error: errors.Error,
+    *,
+    attempts: int,
+    attempts_max: int,
+    node: int,
+    nodes: int,
+    left: float,
+    jitter: float,
+) -> Step | None:
+    """Returns the step after a failure at `node` with `left` seconds to go, or None to give up.
+
+    `jitter`, from 0 to 1, keeps clients that failed together from retrying together.
+    """
+    if attempts >= attempts_max:
+        return None
+    other, first_round = (node + 1) % nodes, attempts < nodes
+    pause = min(_PAUSE * (1 << min(attempts - 1, 16)), _PAUSE_MAX) * (1 + jitter) / 2
+    if first_round and (isinstance(error, _LOCAL + _TRANSIENT) or _is_internal(error)):
+        step = Step(other, 0)
+    elif isinstance(error, errors.NotEnoughReplicas):
+        # One such node may be partitioned. After a second one, the replicas are probably down.
+        step = Step(other, 0 if first_round and attempts == 1 else pause)
+    elif isinstance(error, (*_TRANSIENT, errors.NoMajority)):
+        step = Step(other, pause)
+    elif isinstance(error, errors.Uncertain):
+        step = Step(node, pause)  # This node recognizes the request id.
+    elif isinstance(error, errors.Overloaded | errors.KeyTooHot):
+        step = Step(other, max(pause, error.retry_after_ms / 1000))
+    else:
+        return None
+    return step if step.pause < left else None
+
+
+def may_have_had_effect(error: errors.Error) -> bool:
+    """Returns whether an attempt that failed with `error` may have changed something."""
+    if isinstance(error, errors.Unavailable):
+        return error.sent
+    return isinstance(error, errors.Uncertain) or _is_internal(error)
+
+
+def write_outcome(failures: list[errors.Error]) -> errors.Error:
+    """Returns the error for a write whose attempts all failed. One unknown effect makes it uncertain."""
+    unknown = [error for error in failures if may_have_had_effect(error)]
+    if not unknown:
+        return most_informative(failures)
+    with_dot = [error for error in unknown if isinstance(error, errors.Uncertain) and error.dot is not None]
+    cause = with_dot[-1] if with_dot else unknown[0]
+    message = (
+        str(cause) if isinstance(cause, errors.Uncertain) else f"the write may have been applied: {cause}"
+    )
+    if not isinstance(failures[-1], errors.Uncertain) and failures[-1] is not cause:
+        message += f"; then {failures[-1]}"
+    return errors.Uncertain(message, dot=with_dot[-1].dot if with_dot else None)
+
+
+def most_informative(failures: list[errors.Error]) -> errors.Error:
+    """Returns the last failure, unless that is only the silence of a replica that was reported missing."""
+    if isinstance(failures[-1], errors.Unavailable):
+        for error in reversed(failures):
+            if isinstance(error, errors.NotEnoughReplicas | errors.NoMajority):
+                return error
+    return failures[-1]
+
+
+def _is_internal(error: errors.Error) -> bool:
+    return isinstance(error, errors.ServerError) and error.status == INTERNAL

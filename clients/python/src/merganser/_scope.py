@@ -1,0 +1,252 @@
+"""Builds and sends the requests for single keys of one keyspace, with the options of one handle."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from time import monotonic
+from typing import Literal, TypeAlias, TypedDict
+
+from merganser import errors
+from merganser._cluster import Cluster
+from merganser._data import Data, KeyParts, to_bytes, value_bytes
+from merganser._decode import invalid, protocol_error
+from merganser._node import ReadRequest, WriteRequest
+from merganser._retry import write_outcome
+from merganser._session import CONTEXTS_MAX, Session
+from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
+from merganser._transport import Method, Reply
+from merganser.v1 import kv_pb2 as kv
+
+Quorum: TypeAlias = Literal["one", "quorum", "all"] | int
+"""How many of a key's replicas must respond."""
+Outcome: TypeAlias = Literal["live", "replaced", "unknown"]
+"""What became of a write. `unknown` is not final, because an unreachable replica may have it."""
+
+_QUERY = Method("Kv/Query", kv.QueryRequest, kv.QueryReply)
+_GET_OUTCOME = Method("Kv/GetOutcome", kv.OutcomeRequest, kv.OutcomeReply)
+_LEVELS = {"one": kv.Quorum.LEVEL_ONE, "quorum": kv.Quorum.LEVEL_QUORUM, "all": kv.Quorum.LEVEL_ALL}
+_OUTCOMES: dict[int, Outcome] = {
+    kv.OutcomeReply.EFFECT_LIVE: "live",
+    kv.OutcomeReply.EFFECT_REPLACED: "replaced",
+}
+# A node's limit on a request, less a margin for the fields that are set later.
+_REQUEST_BYTES_MAX = (2 << 20) - 1024
+
+
+class KeyspaceOptions(TypedDict, total=False):
+    """The options of a `Keyspace` handle. None selects the keyspace's own setting."""
+
+    read: Quorum | None
+    write: Quorum | None
+    strict: bool | None
+    """Whether only primaries count toward quorums, rather than fallback replicas too."""
+    ttl: Duration | None
+    """The time after which a value reads as deleted. 0 means never."""
+    content_type: str
+    timeout: Duration
+    """For a whole request, including its retries. Default: the client's."""
+
+
+@dataclass(frozen=True)
+class PendingWrite:
+    """Everything that is needed to send an uncertain write again."""
+
+    scope: Scope
+    request: WriteRequest
+    first_sent: float
+    on_written: Callable[[kv.WriteReply], None] | None
+
+    async def retry(self, earlier: errors.Uncertain) -> kv.WriteReply:
+        try:
+            reply = await self.scope.cluster.write(self.request, self.scope.timeout, self.first_sent)
+        except errors.Error as error:
+            # However this call failed, the earlier one may have taken effect.
+            raise self.attach(write_outcome([earlier, error])) from None
+        self.scope.record_write(self.request, reply)
+        if self.on_written is not None:
+            self.on_written(reply)
+        return reply
+
+    def attach(self, error: errors.Error) -> errors.Error:
+        """Makes `error` refer to this write, if it is uncertain."""
+        if isinstance(error, errors.Uncertain):
+            error.request_id, error._pending = self.request.request_id, self
+        return error
+
+
+class Scope:
+    """A keyspace's name, options and session."""
+
+    def __init__(
+        self, cluster: Cluster, name: str, options: KeyspaceOptions, session: Session | None
+    ) -> None:
+        check_names(options, KeyspaceOptions.__annotations__)
+        self.cluster = cluster
+        self.name = to_bytes("keyspace", name).decode()
+        self.options = options
+        self.session = session
+        self.timeout = timeout_seconds("timeout", options.get("timeout", cluster.settings.timeout))
+        self.read_quorum = _quorum("read", options.get("read"), options.get("strict"))
+        self._write_quorum = _quorum("write", options.get("write"), options.get("strict"))
+        ttl = options.get("ttl")
+        self._ttl_ms = None if ttl is None else milliseconds("ttl", ttl)
+        self._content_type = options.get("content_type")
+
+    def get_request(self, key: KeyParts, *, siblings: bool = False, after: bytes = b"") -> kv.GetRequest:
+        request = kv.GetRequest(keyspace=self.name, key=key[0], sort_key=key[1], read=self.read_quorum)
+        if siblings:
+            request.want = kv.WANT_SIBLINGS
+        if after or self.session is not None:
+            request.at_least.extend(self._at_least(key, after))
+        return request
+
+    def put_request(
+        self,
+        key: KeyParts,
+        value: Data,
+        *,
+        context: bytes | None = None,
+        if_unchanged: bool = False,
+        if_absent: bool = False,
+        blind: bool = False,
+        base: bytes | None = None,
+        ttl: Duration | None = None,
+        content_type: str | None = None,
+    ) -> kv.PutRequest:
+        if (context is not None) + if_absent + blind > 1:
+            raise invalid("context", "give only one of `context`, `if_absent` and `blind`")
+        if context is None and (if_unchanged or base is not None):
+            raise invalid("context", "`if_unchanged` and `base` require it")
+        request = kv.PutRequest(
+            keyspace=self.name,
+            key=key[0],
+            sort_key=key[1],
+            value=value_bytes("value", value),
+            write=self._write_quorum,
+            ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
+            content_type=self._content_type if content_type is None else content_type,
+        )
+        if context:
+            if if_unchanged:
+                request.if_unchanged_since = context
+            else:
+                request.context = context
+            # Without the base, the node looks for it, so a put is never refused for the size of both.
+            if base is not None and request.ByteSize() + len(base) <= _REQUEST_BYTES_MAX:
+                request.base = base
+        elif if_absent or if_unchanged:  # An empty context means that the read found nothing.
+            request.if_absent = True
+        elif blind or context is not None:
+            request.blind = True
+        request.request_id = self.cluster.request_id()
+        return request
+
+    def delete_request(
+        self, key: KeyParts, *, context: bytes | None = None, if_unchanged: bool = False, blind: bool = False
+    ) -> kv.DeleteRequest:
+        if blind and (context is not None or if_unchanged):
+            raise invalid("blind", "a blind delete has neither a context nor a condition")
+        return kv.DeleteRequest(
+            keyspace=self.name,
+            key=key[0],
+            sort_key=key[1],
+            context=None if if_unchanged else context,
+            if_unchanged_since=context if if_unchanged else None,
+            blind=blind,
+            write=self._write_quorum,
+            request_id=self.cluster.request_id(),
+        )
+
+    def apply_request(self, key: KeyParts, op: Data, *, after: bytes = b"") -> kv.ApplyRequest:
+        return kv.ApplyRequest(
+            keyspace=self.name,
+            key=key[0],
+            sort_key=key[1],
+            op=value_bytes("operation", op),
+            context=after,
+            write=self._write_quorum,
+            request_id=self.cluster.request_id(),
+        )
+
+    async def get(self, request: kv.GetRequest) -> kv.GetReply:
+        reply = await self.cluster.read(lambda node, limit: node.get(request, limit), self.timeout)
+        if self.session is not None or request.at_least:
+            self.record_read((request.key, request.sort_key), request.at_least, reply)
+        return reply
+
+    async def read(self, method: Method[Reply], request: ReadRequest) -> Reply:
+        return await self.cluster.read(lambda node, limit: node.read(method, request, limit), self.timeout)
+
+    async def query(self, key: KeyParts, path: Data, *, after: bytes = b"") -> bytes | None:
+        at_least = self._at_least(key, after)
+        request = kv.QueryRequest(
+            keyspace=self.name,
+            key=key[0],
+            sort_key=key[1],
+            path=value_bytes("path", path),
+            read=self.read_quorum,
+            at_least=at_least,
+        )
+        reply = await self.read(_QUERY, request)
+        self.record_read(key, at_least, reply)
+        return reply.result if reply.state == kv.STATE_FOUND else None
+
+    async def outcome(self, key: KeyParts, write: bytes | kv.Dot) -> Outcome:
+        request = kv.OutcomeRequest(keyspace=self.name, key=key[0], sort_key=key[1], read=self.read_quorum)
+        if isinstance(write, kv.Dot):
+            request.dot.CopyFrom(write)
+        else:
+            request.request_id = write
+        return _OUTCOMES.get((await self.read(_GET_OUTCOME, request)).effect, "unknown")
+
+    async def write(
+        self, request: WriteRequest, on_written: Callable[[kv.WriteReply], None] | None = None
+    ) -> kv.WriteReply:
+        """Sends a write, and calls `on_written` once it or a later `Client.retry` has succeeded."""
+        began = monotonic()
+        try:
+            reply = await self.cluster.write(request, self.timeout, None)
+        except errors.Uncertain as error:
+            PendingWrite(self, request, began, on_written).attach(error)
+            raise
+        self.record_write(request, reply)
+        if on_written is not None:
+            on_written(reply)
+        return reply
+
+    def record_read(
+        self, key: KeyParts, covered: Sequence[bytes], reply: kv.GetReply | kv.QueryReply
+    ) -> None:
+        if covered and not reply.heeds_at_least:
+            raise protocol_error("the node runs an earlier release that does not support sessions")
+        if self.session is not None:
+            self.session.record(key, covered, reply.context)
+
+    def record_write(self, request: WriteRequest, reply: kv.WriteReply) -> None:
+        if self.session is not None:
+            covered: tuple[bytes, ...] = ()
+            if not isinstance(request, kv.ApplyRequest):
+                covered = (request.context, request.if_unchanged_since)
+            self.session.record((request.key, request.sort_key), covered, reply.context)
+
+    def _at_least(self, key: KeyParts, after: bytes) -> list[bytes]:
+        known = [] if self.session is None else self.session.known(key)
+        return [*known, after][-CONTEXTS_MAX:] if after else known
+
+
+def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum | None:
+    if quorum is None and strict is None:
+        return None
+    wire = kv.Quorum()
+    if isinstance(quorum, int) and 0 < quorum < 1 << 32:
+        wire.replicas = quorum
+    elif isinstance(quorum, str) and quorum.lower() in _LEVELS:
+        wire.level = _LEVELS[quorum.lower()]
+    elif quorum is None:
+        wire.level = kv.Quorum.LEVEL_KEYSPACE
+    else:
+        raise invalid(field, f"{quorum!r} is not a quorum; use 'one', 'quorum', 'all' or a positive number")
+    if strict is not None:
+        wire.strictness = kv.Quorum.STRICTNESS_STRICT if strict else kv.Quorum.STRICTNESS_SLOPPY
+    return wire

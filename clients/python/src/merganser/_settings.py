@@ -1,0 +1,175 @@
+"""The settings of a client, and the checks of its addresses, certificates and token."""
+
+from __future__ import annotations
+
+import codecs
+import math
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from typing import TypeAlias, TypedDict
+
+import grpc
+
+from merganser._decode import invalid, too_large
+
+Duration: TypeAlias = float | timedelta
+"""Seconds, or a `timedelta`."""
+FilePath: TypeAlias = str | os.PathLike[str]
+
+_TEXT_BYTES_MAX = 4 << 20
+_SECONDS_MAX = 100 * 365 * 86_400
+_ADDRESS = re.compile(
+    r"(?P<scheme>https?://)?(?P<address>(\[[\w:.%]+\]|[\w.-]+):(?P<port>\d{1,5}))", re.ASCII
+)
+_PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----\n[A-Za-z0-9+/=\n]+-----END \1-----")
+
+_CHANNEL_OPTIONS: dict[str, int | str] = {
+    "grpc.max_receive_message_length": 80 << 20,
+    # Despite its name, this is the timeout for connecting.
+    "grpc.min_reconnect_backoff_ms": 2000,
+    "grpc.initial_reconnect_backoff_ms": 100,
+    "grpc.max_reconnect_backoff_ms": 1000,
+    "grpc.keepalive_time_ms": 5000,
+    "grpc.keepalive_timeout_ms": 3000,
+    "grpc.http2.ping_timeout_ms": 3000,
+    "grpc.http2.max_pings_without_data": 0,
+    # Otherwise a new client would inherit the broken connections of another one, or of a parent process.
+    "grpc.use_local_subchannel_pool": 1,
+}
+
+
+@dataclass(frozen=True)
+class Tls:
+    """PEM files: the cluster's certificate authority and, optionally, this client's certificate and key."""
+
+    ca: FilePath
+    cert: FilePath | None = None
+    key: FilePath | None = None
+
+
+class ConnectOptions(TypedDict, total=False):
+    """The keyword arguments of `connect`."""
+
+    tls: FilePath | Tls | None
+    """A directory from `merganser dev` or `merganser cert client`, or single files. Default: plaintext."""
+    token: str | os.PathLike[str] | None
+    """An access token, or the `Path` of a file that holds one."""
+    timeout: Duration
+    """For a whole request, including its retries. Default: 10 s."""
+    attempt_timeout: Duration
+    """For one attempt, after which the next node is tried. Default: 3 s."""
+    attempts_max: int
+    """For one request; 1 disables retries. Default: 10."""
+    channel_options: Mapping[str, int | str]
+    """Further gRPC channel arguments, such as `grpc.ssl_target_name_override`."""
+
+
+class Settings:
+    """Checked `ConnectOptions`."""
+
+    def __init__(self, addresses: str | Iterable[str], options: ConnectOptions) -> None:
+        check_names(options, ConnectOptions.__annotations__)
+        tls, token = options.get("tls"), options.get("token")
+        self.addresses = _addresses(addresses, has_tls=tls is not None)
+        self.credentials = None if tls is None else _credentials(tls)
+        # The first header makes a drained node refuse requests instead of forwarding them.
+        self.headers: tuple[tuple[str, str], ...] = (("merganser-failover", "1"),)
+        if token is not None:
+            self.headers += (("authorization", f"Bearer {_token(token)}"),)
+        self.timeout = timeout_seconds("timeout", options.get("timeout", 10))
+        self.attempt_timeout = timeout_seconds("attempt_timeout", options.get("attempt_timeout", 3))
+        self.attempts_max = options.get("attempts_max", 10)
+        if self.attempts_max < 1:
+            raise invalid("attempts_max", "it must be at least 1")
+        self.channel_options = list({**_CHANNEL_OPTIONS, **options.get("channel_options", {})}.items())
+
+
+def check_names(given: Iterable[str], known: Iterable[str]) -> None:
+    """Rejects a misspelled keyword argument."""
+    for name in given:
+        if name not in known:
+            raise invalid(name, f"there is no such option; the options are {', '.join(known)}")
+
+
+def milliseconds(field: str, duration: Duration) -> int:
+    """Converts a duration. Zero has a meaning of its own on the wire, so anything longer is at least 1 ms."""
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not isinstance(seconds, int | float) or not 0 <= seconds <= _SECONDS_MAX:
+        raise invalid(field, f"{duration!r} is not a timedelta or a number of seconds from 0 to 100 years")
+    return max(round(seconds * 1000), math.ceil(min(seconds, 1)))
+
+
+def timeout_seconds(field: str, duration: Duration) -> float:
+    """Converts a timeout, which must be positive."""
+    millis = milliseconds(field, duration)
+    if not 0 < millis < 1 << 32:
+        raise invalid(field, "it must be positive, and at most 49 days")
+    return millis / 1000
+
+
+def read_file(field: str, path: FilePath, bytes_max: int) -> bytes:
+    """Reads the file that the argument `field` names."""
+    try:
+        with open(path, "rb") as file:
+            data = file.read(bytes_max + 1)
+            size = max(len(data), os.fstat(file.fileno()).st_size)
+    except OSError as error:
+        raise invalid(field, f"{path}: {error.strerror}") from None
+    if size > bytes_max:
+        raise too_large(f"file {path}", size, bytes_max)
+    return data
+
+
+def _read_text(field: str, path: FilePath) -> str:
+    """Reads UTF-8 or UTF-16, with or without a byte order mark, and strips each line."""
+    data = read_file(field, path, _TEXT_BYTES_MAX)
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    return "\n".join(line.strip() for line in data.decode(encoding, errors="replace").splitlines())
+
+
+def _addresses(given: str | Iterable[str], *, has_tls: bool) -> list[str]:
+    addresses = []
+    for text in given.split(",") if isinstance(given, str) else given:
+        match = _ADDRESS.fullmatch(text.strip()) if isinstance(text, str) else None
+        if match is None or not 0 < int(match["port"]) < 1 << 16:
+            raise invalid("addresses", f"{text!r} is not HOST:PORT")
+        if match["scheme"] == "https://" and not has_tls:
+            raise invalid("addresses", f"{text!r} requires `tls`")
+        addresses.append(match["address"])
+    if not addresses:
+        raise invalid("addresses", "at least one is required")
+    return list(dict.fromkeys(addresses))
+
+
+def _credentials(tls: FilePath | Tls) -> grpc.ChannelCredentials:
+    if not isinstance(tls, Tls):
+        ca, cert, key = (Path(tls, name) for name in ("ca.crt", "tls.crt", "tls.key"))
+        tls = Tls(ca, cert, key) if os.path.exists(cert) else Tls(ca)
+    authority = _pem(tls.ca, "CERTIFICATE")
+    if tls.cert is None and tls.key is None:
+        return grpc.ssl_channel_credentials(authority)
+    if tls.cert is None or tls.key is None:
+        raise invalid("tls", "`cert` and `key` must be given together")
+    return grpc.ssl_channel_credentials(
+        authority, _pem(tls.key, "PRIVATE KEY"), _pem(tls.cert, "CERTIFICATE")
+    )
+
+
+def _pem(path: FilePath, kind: str) -> bytes:
+    """Returns a file's PEM blocks of one kind. gRPC would report their absence only as a failed handshake."""
+    blocks = _PEM_BLOCK.finditer(_read_text("tls", path))
+    wanted = [block[0] for block in blocks if block[1].endswith(kind) and "ENCRYPTED" not in block[1]]
+    if not wanted:
+        raise invalid("tls", f"{path}: no unencrypted {kind.lower()} in PEM format found")
+    return "\n".join([*wanted, ""]).encode()
+
+
+def _token(token: str | os.PathLike[str]) -> str:
+    text = (token if isinstance(token, str) else _read_text("token", token)).lstrip("\ufeff").strip()
+    if not re.fullmatch(r"[!-~]{1,256}", text):
+        raise invalid("token", "not a valid access token; `merganser user add` prints one")
+    return text

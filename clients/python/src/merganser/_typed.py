@@ -1,0 +1,153 @@
+"""Typed views of single keys, for the built-in counter, set, map and JSON plugins."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
+
+from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
+from merganser._decode import invalid
+from merganser._entry import Entry, update
+from merganser._modes import Handle, Mode, operation
+from merganser._scope import Scope
+from merganser.v1.kv_pb2 import WriteReply
+
+T = TypeVar("T")
+
+
+class _View(Handle[Mode]):
+    def __init__(self, scope: Scope, key: Key) -> None:
+        self._blocking = scope.cluster.blocking
+        self._scope = scope
+        self._key = key_parts(key)
+
+    async def _apply(self, op: str) -> WriteReply:
+        return await self._scope.write(self._scope.apply_request(self._key, op))
+
+    async def _query(self, path: str, kind: type[T]) -> T:
+        """Returns a query's JSON result, or the empty value of `kind` for a missing key."""
+        result = await self._scope.query(self._key, path)
+        value = kind() if result is None else from_json(result)
+        if not isinstance(value, kind):
+            name = type(self).__name__.lower()
+            raise unexpected_value(f"the keyspace `{self._scope.name}` does not hold a {name} at this key")
+        return value
+
+
+class Counter(_View[Mode]):
+    """A key of a `lattice:pn-counter` keyspace. Concurrent changes add up, and a retry counts once."""
+
+    @operation
+    async def add(self, amount: int = 1) -> WriteReply:
+        """Adds a whole number, which may be negative."""
+        if not isinstance(amount, int) or not -(1 << 63) <= amount < 1 << 63:
+            raise invalid("amount", "it must be a whole number of 64 bits")
+        return await self._apply(f"{amount:+d}")
+
+    @operation
+    async def reset(self) -> WriteReply:
+        """Subtracts what has been counted. Concurrent additions survive."""
+        return await self._apply("reset")
+
+    @operation
+    async def get(self) -> int:
+        """Returns the total, which is 0 for a missing key."""
+        return await self._query("", int)
+
+
+class Set(_View[Mode]):
+    """A key of a `lattice:or-set` keyspace: a set of strings. An addition survives a concurrent removal."""
+
+    @operation
+    async def add(self, member: str, *more: str) -> WriteReply:
+        """Adds members."""
+        return await self._apply(to_json({"add": [member, *more] if more else member}))
+
+    @operation
+    async def remove(self, member: str, *more: str) -> WriteReply:
+        """Removes members, if they are present."""
+        return await self._apply(to_json({"remove": [member, *more] if more else member}))
+
+    @operation
+    async def clear(self) -> WriteReply:
+        """Removes all members."""
+        return await self._apply('{"clear":true}')
+
+    @operation
+    async def contains(self, member: str) -> bool:
+        """Returns whether the set has a member."""
+        return await self._query(f"has/{member}", bool)
+
+    @operation
+    async def get(self) -> set[str]:
+        """Returns the members, which are none for a missing key."""
+        return set(await self._query("", list))
+
+
+class Map(_View[Mode]):
+    """A key of a `lattice:lww-map` keyspace: named JSON values. The latest write of each field wins."""
+
+    @operation
+    async def set(self, fields: Mapping[str, object]) -> WriteReply:
+        """Sets these fields, and keeps the others."""
+        return await self._apply(to_json({"set": dict(fields)}))
+
+    @operation
+    async def remove(self, field: str, *more: str) -> WriteReply:
+        """Removes fields, if they are present."""
+        return await self._apply(to_json({"remove": [field, *more] if more else field}))
+
+    @operation
+    async def clear(self) -> WriteReply:
+        """Removes all fields."""
+        return await self._apply('{"clear":true}')
+
+    @operation
+    async def get(self) -> dict[str, Any]:
+        """Returns all fields, which are none for a missing key."""
+        return await self._query("", dict)
+
+
+class Document(_View[Mode]):
+    """A key of a `json-merge` keyspace: a JSON object whose concurrent edits are merged field by field.
+
+    Both methods raise `Unresolved` if the plugin left siblings. Merge those with `Keyspace.update`.
+    """
+
+    @operation
+    async def get(self) -> dict[str, Any] | None:
+        """Returns the document, or None for a missing key."""
+        return _document(
+            Entry(self._scope, self._key, await self._scope.get(self._scope.get_request(self._key)))
+        )
+
+    @operation
+    async def update(
+        self, change: Callable[[dict[str, Any]], dict[str, Any]], *, if_unchanged: bool = True
+    ) -> dict[str, Any]:
+        """Replaces the document (`{}` if missing) with `change(document)`, and returns the result.
+
+        See `Keyspace.update` for `if_unchanged`, and for how often `change` is called.
+        """
+        document: dict[str, Any] = {}
+
+        def edit(entry: Entry[Any]) -> str:
+            nonlocal document
+            document = change(_document(entry) or {})
+            if not isinstance(document, dict):
+                raise invalid("change", f"it must return the new document, not {type(document).__name__}")
+            return to_json(document)
+
+        content_type = self._scope.options.get("content_type", "application/json")
+        await update(self._scope, self._key, edit, if_unchanged=if_unchanged, content_type=content_type)
+        return document
+
+
+def _document(entry: Entry[Any]) -> dict[str, Any] | None:
+    value = entry.value
+    if value is None:
+        return None
+    document = from_json(value)
+    if not isinstance(document, dict):
+        raise unexpected_value("the value is not a JSON object")
+    return document

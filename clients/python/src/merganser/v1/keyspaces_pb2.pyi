@@ -1,0 +1,181 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class DeleteSemantics(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DELETE_SEMANTICS_UPDATE_WINS: _ClassVar[DeleteSemantics]
+    DELETE_SEMANTICS_DELETE_WINS: _ClassVar[DeleteSemantics]
+    DELETE_SEMANTICS_PLUGIN_DECIDES: _ClassVar[DeleteSemantics]
+
+class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DURABILITY_SYNC: _ClassVar[Durability]
+    DURABILITY_INTERVAL: _ClassVar[Durability]
+    DURABILITY_NONE: _ClassVar[Durability]
+
+class OnUnvalidated(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ON_UNVALIDATED_UNSPECIFIED: _ClassVar[OnUnvalidated]
+    ON_UNVALIDATED_KEEP: _ClassVar[OnUnvalidated]
+    ON_UNVALIDATED_REFUSE: _ClassVar[OnUnvalidated]
+
+class Quorums(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    QUORUMS_UNSPECIFIED: _ClassVar[Quorums]
+    QUORUMS_SLOPPY: _ClassVar[Quorums]
+    QUORUMS_STRICT: _ClassVar[Quorums]
+DELETE_SEMANTICS_UPDATE_WINS: DeleteSemantics
+DELETE_SEMANTICS_DELETE_WINS: DeleteSemantics
+DELETE_SEMANTICS_PLUGIN_DECIDES: DeleteSemantics
+DURABILITY_SYNC: Durability
+DURABILITY_INTERVAL: Durability
+DURABILITY_NONE: Durability
+ON_UNVALIDATED_UNSPECIFIED: OnUnvalidated
+ON_UNVALIDATED_KEEP: OnUnvalidated
+ON_UNVALIDATED_REFUSE: OnUnvalidated
+QUORUMS_UNSPECIFIED: Quorums
+QUORUMS_SLOPPY: Quorums
+QUORUMS_STRICT: Quorums
+
+class KeyspaceSettings(_message.Message):
+    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors")
+    N_FIELD_NUMBER: _ClassVar[int]
+    R_FIELD_NUMBER: _ClassVar[int]
+    W_FIELD_NUMBER: _ClassVar[int]
+    POLICY_FIELD_NUMBER: _ClassVar[int]
+    PLUGIN_CONFIG_FIELD_NUMBER: _ClassVar[int]
+    DELETE_SEMANTICS_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    SIBLINGS_MAX_FIELD_NUMBER: _ClassVar[int]
+    WRITE_BACK_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    WRITE_BACK_NEVER_FIELD_NUMBER: _ClassVar[int]
+    QUORUMS_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    KEY_RATE_MAX_FIELD_NUMBER: _ClassVar[int]
+    ON_UNVALIDATED_FIELD_NUMBER: _ClassVar[int]
+    PLUGIN_BUDGET_FIELD_NUMBER: _ClassVar[int]
+    ANCESTORS_FIELD_NUMBER: _ClassVar[int]
+    n: int
+    r: int
+    w: int
+    policy: str
+    plugin_config: bytes
+    delete_semantics: DeleteSemantics
+    durability: Durability
+    siblings_max: int
+    write_back_delay_ms: int
+    write_back_never: bool
+    quorums: Quorums
+    ttl_ms: int
+    key_rate_max: int
+    on_unvalidated: OnUnvalidated
+    plugin_budget: int
+    ancestors: int
+    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ...) -> None: ...
+
+class Keyspace(_message.Message):
+    __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    POLICY_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
+    PREPARED_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    THIN_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    RESTORABLE_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    settings: KeyspaceSettings
+    policy_epoch: int
+    plugin_hash: bytes
+    prepared: Prepared
+    revision: str
+    thin: bool
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    restorable_until_ms: int
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., policy_epoch: _Optional[int] = ..., plugin_hash: _Optional[bytes] = ..., prepared: _Optional[_Union[Prepared, _Mapping]] = ..., revision: _Optional[str] = ..., thin: bool = ..., warnings: _Optional[_Iterable[str]] = ..., restorable_until_ms: _Optional[int] = ...) -> None: ...
+
+class Prepared(_message.Message):
+    __slots__ = ("ready", "waiting")
+    READY_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    ready: _containers.RepeatedScalarFieldContainer[str]
+    waiting: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, ready: _Optional[_Iterable[str]] = ..., waiting: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class CreateKeyspaceRequest(_message.Message):
+    __slots__ = ("name", "settings", "allow_unlawful_plugin")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_UNLAWFUL_PLUGIN_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    settings: KeyspaceSettings
+    allow_unlawful_plugin: bool
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., allow_unlawful_plugin: bool = ...) -> None: ...
+
+class UpdateKeyspaceRequest(_message.Message):
+    __slots__ = ("name", "settings", "reset", "if_revision", "force_lattice_change", "forget_former_plugins", "allow_unlawful_plugin")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    IF_REVISION_FIELD_NUMBER: _ClassVar[int]
+    FORCE_LATTICE_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    FORGET_FORMER_PLUGINS_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_UNLAWFUL_PLUGIN_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    settings: KeyspaceSettings
+    reset: _containers.RepeatedScalarFieldContainer[str]
+    if_revision: str
+    force_lattice_change: bool
+    forget_former_plugins: bool
+    allow_unlawful_plugin: bool
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., reset: _Optional[_Iterable[str]] = ..., if_revision: _Optional[str] = ..., force_lattice_change: bool = ..., forget_former_plugins: bool = ..., allow_unlawful_plugin: bool = ...) -> None: ...
+
+class GetKeyspaceRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class ListKeyspacesRequest(_message.Message):
+    __slots__ = ("dropped",)
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
+    dropped: bool
+    def __init__(self, dropped: bool = ...) -> None: ...
+
+class DropKeyspaceRequest(_message.Message):
+    __slots__ = ("name", "keep_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEEP_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    keep_ms: int
+    def __init__(self, name: _Optional[str] = ..., keep_ms: _Optional[int] = ...) -> None: ...
+
+class RestoreKeyspaceRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class TruncateKeyspaceRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class KeyspaceReply(_message.Message):
+    __slots__ = ("keyspace",)
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    keyspace: Keyspace
+    def __init__(self, keyspace: _Optional[_Union[Keyspace, _Mapping]] = ...) -> None: ...
+
+class ListKeyspacesReply(_message.Message):
+    __slots__ = ("keyspaces",)
+    KEYSPACES_FIELD_NUMBER: _ClassVar[int]
+    keyspaces: _containers.RepeatedCompositeFieldContainer[Keyspace]
+    def __init__(self, keyspaces: _Optional[_Iterable[_Union[Keyspace, _Mapping]]] = ...) -> None: ...

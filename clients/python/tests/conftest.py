@@ -1,0 +1,73 @@
+"""A scripted node. The conformance suite covers failover and real clusters."""
+
+import asyncio
+import collections
+import inspect
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+import pytest
+from google.protobuf import any_pb2
+from google.rpc import status_pb2
+
+import merganser
+import merganser.aio
+from merganser.v1 import keyspaces_pb2
+from merganser.v1 import kv_pb2 as kv
+
+
+class Node(grpc.GenericRpcHandler):
+    """Records requests by method name, and answers from `replies`, or else with an empty reply."""
+
+    def __init__(self):
+        self.requests = collections.defaultdict(list)
+        self.replies = collections.defaultdict(list)
+        self.address = ""
+
+    def service(self, details):
+        service, name = details.method.rsplit(".", 1)[1].split("/")
+        file = kv if service == "Kv" else keyspaces_pb2
+        method = file.DESCRIPTOR.services_by_name[service].methods_by_name[name]
+
+        def handle(request, context):
+            self.requests[name].append(request)
+            if name == "Now":
+                return kv.NowReply(moment=kv.Moment(session=7, running_ms=1000))
+            if not self.replies[name]:
+                return getattr(file, method.output_type.name)()
+            reply = self.replies[name].pop(0)
+            if isinstance(reply, kv.Problem):
+                detail = any_pb2.Any()
+                detail.Pack(reply)
+                status = status_pb2.Status(details=[detail]).SerializeToString()
+                context.set_trailing_metadata([("grpc-status-details-bin", status)])
+                context.abort(grpc.StatusCode.ABORTED, "scripted")
+            return reply
+
+        parse = getattr(file, method.input_type.name).FromString
+        return grpc.unary_unary_rpc_method_handler(handle, parse, lambda reply: reply.SerializeToString())
+
+
+@pytest.fixture
+def node():
+    node = Node()
+    server = grpc.server(ThreadPoolExecutor(4), handlers=[node])
+    node.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    server.start()
+    yield node
+    server.stop(None).wait()
+
+
+@pytest.fixture
+def done():
+    """Returns the result of a call of either client."""
+    loop = asyncio.new_event_loop()
+    yield lambda result: loop.run_until_complete(result) if inspect.isawaitable(result) else result
+    loop.close()
+
+
+@pytest.fixture(params=[merganser, merganser.aio], ids=["blocking", "asyncio"])
+def db(request, node, done):
+    db = request.param.connect(node.address, attempts_max=2)
+    yield db
+    done(db.close())

@@ -1,0 +1,205 @@
+"""What is particular to this client, in both of its modes."""
+
+import os
+import pickle
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+import merganser
+from merganser import Apply, Delete, Put, _entry, _session
+from merganser.v1 import keyspaces_pb2
+from merganser.v1 import kv_pb2 as kv
+
+UNCERTAIN = kv.Problem(uncertain={"dot": {"actor": 1, "counter": 3}})
+RESOLVED = {"kind": kv.Resolution.KIND_RESOLVED}
+
+
+def found(*values, context=b"read", **fields):
+    siblings = [{"tombstone": True} if value is None else {"value": value} for value in values]
+    return kv.GetReply(
+        state=kv.STATE_FOUND, siblings=siblings, context=context, heeds_at_least=True, **fields
+    )
+
+
+def test_a_value_beside_a_concurrent_delete_is_not_the_value(db, node, done):
+    node.replies["Get"] = [found(b"", None)]
+    entry = done(db.keyspace("k").get("a"))
+    assert entry.values == [b""]
+    with pytest.raises(merganser.Unresolved, match="2 concurrent versions"):
+        _ = entry.value
+
+
+def test_options_reach_the_wire(db, node, done):
+    keyspace = db.keyspace("k", write="all", ttl=timedelta(minutes=1)).with_options(strict=True, read=2)
+    done(keyspace.put(("é/%", b"\xff"), bytearray(b"v"), blind=True))
+    done(keyspace.put("a", "v", if_absent=True, ttl=0.0001))
+    done(keyspace.get("a"))
+    first, second = node.requests["Put"]
+    assert (first.key, first.sort_key, first.value, first.ttl_ms) == ("é/%".encode(), b"\xff", b"v", 60_000)
+    assert first.write == kv.Quorum(level="LEVEL_ALL", strictness="STRICTNESS_STRICT")
+    assert (second.if_absent, second.ttl_ms) == (True, 1)
+    assert node.requests["Get"][0].read.replicas == 2
+
+
+def test_a_base_is_sent_if_the_node_may_lack_it_and_it_fits(db, node, done, monkeypatch):
+    def base_sent(reply, value="new", age=0):
+        node.replies["Get"] = [reply]
+        monkeypatch.setattr(_entry, "monotonic", lambda: 0)
+        entry = done(db.keyspace("k").get("a"))
+        monkeypatch.setattr(_entry, "monotonic", lambda: age)
+        done(entry.put(value))
+        assert entry.base is None
+        return node.requests["Put"][-1].base
+
+    assert base_sent(found(b"old", accepts_base=True)) == b""
+    assert base_sent(found(b"old", accepts_base=True), age=2) == b"old"
+    assert base_sent(found(b"old", accepts_base=True, resolution=RESOLVED)) == b"old"
+    assert base_sent(found(b"old", resolution=RESOLVED), age=2) == b""
+    assert base_sent(found(bytes(1 << 20), accepts_base=True), bytes(1 << 20), age=2) == b""
+
+
+def test_a_retry_stays_uncertain_until_it_succeeds_and_then_updates_its_entry(db, node, done):
+    node.replies["Get"] = [found(b"old")]
+    node.replies["Put"] = [UNCERTAIN, UNCERTAIN, kv.Problem(changed={}), kv.WriteReply(context=b"written")]
+    entry = done(db.keyspace("k").get("a"))
+    with pytest.raises(merganser.Uncertain) as first:
+        done(entry.put("new"))
+    with pytest.raises(merganser.Uncertain) as second:
+        done(db.retry(first.value))
+    assert entry.value == b"old"
+    done(db.retry(second.value))
+    assert (entry.value, entry.context) == (b"new", b"written")
+    assert {put.request_id for put in node.requests["Put"]} == {first.value.request_id}
+
+    copy = pickle.loads(pickle.dumps(second.value))
+    assert (copy.request_id, copy.dot.counter) == (first.value.request_id, 3)
+    with pytest.raises(merganser.InvalidArgument):
+        done(db.retry(copy))
+
+
+def test_a_batch_reports_each_item_and_retries_only_the_failed_ones(db, node, done):
+    written, uncertain = {"reply": {}}, {"problem": UNCERTAIN}
+    node.replies["BatchWrite"] = [
+        kv.BatchWriteReply(items=[written, uncertain, {"problem": {"changed": {}}}]),
+        kv.BatchWriteReply(items=[uncertain]),
+    ]
+    writes = [Put("a", "v", blind=True), Put("", "v"), Apply("b", "+1"), Delete("c", context=b"c")]
+    results = done(db.keyspace("k").batch_write(writes))
+    kinds = [merganser.WriteReply, merganser.InvalidArgument, merganser.Uncertain, merganser.Changed]
+    assert [type(result) for result in results] == kinds
+    done(db.retry(results[2]))
+    first, second = node.requests["BatchWrite"]
+    sent = [first.items[1].apply, *(item.apply for item in second.items), *node.requests["Apply"]]
+    assert [apply.request_id for apply in sent] == [results[2].request_id] * 3
+
+
+def test_a_scan_in_a_session_rereads_what_the_page_lacks(db, node, done):
+    keyspace = db.keyspace("k").with_session()
+    node.replies["Put"] = [kv.WriteReply(context=context) for context in (b"w1", b"w2", b"w3", b"w9")]
+    for sort_key in "1239":
+        done(keyspace.put(("p", sort_key), "new", blind=True))
+    shown = {b"2": found(b"deleted since"), b"3": found(b"new", context=b"w3"), b"4": found(b"other")}
+    items = [{"key": b"p", "sort_key": sort_key, "reply": reply} for sort_key, reply in shown.items()]
+    node.replies["Scan"] = [kv.ScanReply(items=items, sort_to=b"5", next=b"more")]
+    fresh = [found(b"new"), kv.GetReply(state=kv.STATE_DELETED, heeds_at_least=True)]
+    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": reply} for reply in fresh])]
+    page = done(keyspace.scan("p").page())
+    assert [(key[1], entry.value) for key, entry in page.items.items()] == [
+        (b"1", b"new"),
+        (b"3", b"new"),
+        (b"4", b"other"),
+    ]
+    assert [get.at_least[0] for get in node.requests["BatchGet"][0].items] == [b"w1", b"w2"]
+
+
+def test_a_session_is_bounded():
+    session = _session.Session()
+    for number in range(_session.KEYS_MAX + 1):
+        session.record((b"%d" % number, b""), (), b"context")
+    for number in range(20):
+        session.record((b"1", b""), (), b"%d" % number)
+    assert session.known((b"0", b"")) == []
+    assert session.known((b"1", b"")) == [b"%d" % number for number in range(12, 20)]
+
+
+def test_a_setting_can_be_changed_to_its_zero_value(db, node, done):
+    done(
+        db.admin.configure_keyspace(
+            "k", durability="sync", quorums="strict", ttl=0, reset=["write_back_delay"]
+        )
+    )
+    request = node.requests["Update"][0]
+    assert request.reset == ["write_back_delay_ms", "durability"]
+    assert request.settings == keyspaces_pb2.KeyspaceSettings(quorums="QUORUMS_STRICT", ttl_ms=0)
+
+
+@pytest.mark.parametrize(
+    ("field", "call"),
+    [
+        ("key", lambda db: db.keyspace("k").get(7)),
+        ("key", lambda db: db.keyspace("k").get("\ud800")),
+        ("key", lambda db: db.keyspace("k").scan("")),
+        ("keys", lambda db: db.keyspace("k").batch_get("ab")),
+        ("value", lambda db: db.keyspace("k").update("a", lambda values: None)),
+        ("value", lambda db: db.keyspace("k").map("a").set({"x": float("nan")})),
+        ("change", lambda db: db.keyspace("k").document("a").update(lambda document: document.clear())),
+        ("context", lambda db: db.keyspace("k").put("a", "v", blind=True, context=b"c")),
+        ("context", lambda db: db.keyspace("k").put("a", "v", if_unchanged=True)),
+        ("amount", lambda db: db.keyspace("k").counter("a").add(0.5)),
+        ("ttl", lambda db: db.keyspace("k", ttl=-1)),
+        ("timeout", lambda db: db.keyspace("k", timeout=float("nan"))),
+        ("read", lambda db: db.keyspace("k", read="most")),
+        ("raed", lambda db: db.keyspace("k", raed="all")),
+        ("durability", lambda db: db.admin.create_keyspace("k", durability="always")),
+    ],
+)
+def test_bad_arguments_write_nothing(db, node, done, field, call):
+    with pytest.raises(merganser.InvalidArgument) as raised:
+        done(call(db))
+    assert raised.value.field == field
+    assert node.requests.keys() <= {"Get"}
+
+
+def test_a_closed_client_refuses_requests(db, done):
+    done(db.keyspace("k").get("a"))
+    done(db.close())
+    with pytest.raises(merganser.Refused, match="closed"):
+        done(db.keyspace("k").get("a"))
+
+
+def test_threads_share_one_run_of_request_ids(node):
+    with merganser.connect(node.address) as db, ThreadPoolExecutor(8) as pool:
+        list(pool.map(db.keyspace("k").counter("a").add, range(100)))
+    ids = sorted(apply.request_id for apply in node.requests["Apply"])
+    assert ids == [ids[0][:8] + number.to_bytes(8, "big") for number in range(1, 101)]
+
+
+FORKING = """
+import os, sys, merganser
+counter = merganser.connect(sys.argv[1]).keyspace("k").counter("a")
+counter.add(1)
+if os.fork() == 0:
+    counter.add(2)
+    os._exit(0)
+assert os.wait()[1] == 0
+counter.add(3)
+"""
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="this platform cannot fork")
+def test_a_forked_child_has_its_own_request_ids(node):
+    subprocess.run([sys.executable, "-c", FORKING, node.address], check=True, timeout=60)
+    before, child, after = (apply.request_id for apply in node.requests["Apply"])
+    assert before[:8] == after[:8] != child[:8]
+
+
+def test_the_readme_shows_the_runnable_example():
+    root = Path(__file__).parents[3]
+    shown = re.search(r"```python\n(.*?)```", (root / "clients/python/README.md").read_text(), re.DOTALL)
+    assert shown[1] in (root / "examples/python/quickstart.py").read_text()
