@@ -1,0 +1,83 @@
+// A shopping cart in which removed items stay removed. A cart is a JSON object such as {"milk":2,"tea":1}.
+//
+// When two clients change a cart concurrently, the store calls `merge` with both versions and with the one
+// that they started from.
+
+import { Rejection, decodeText, keep, parseJson, stringifyJson } from "#sdk";
+
+/** @import { Generate, Merge, Validate } from "#sdk" */
+
+/**
+ * Has no prototype, so that `constructor` and `__proto__` are names like any other.
+ * @typedef {Record<string, number | undefined>} Cart
+ */
+
+/** Multiplies the fuel and memory that a call may use. `merganser plugin check` measures the need. */
+export const budget = 4;
+
+const QUANTITY_MAX = 0xffff_ffff;
+const MEMBER = /"(?:[^"\\]|\\.)*"\s*:\s*([^\s,}]*)/g;
+
+/** @type {Merge} */
+export function merge(_key, base, left, right) {
+  const old = parse(base.value);
+  const a = parse(left.value);
+  const b = parse(right.value);
+  /** @type {Cart} */
+  const merged = Object.create(null);
+  for (const item of Object.keys({ ...a, ...b })) merged[item] = quantity(old[item], a[item], b[item]);
+  return keep(stringifyJson(merged), "application/json");
+}
+
+/**
+ * Merges one item. Undefined means that it is not in the cart.
+ * @type {(old?: number, a?: number, b?: number) => number | undefined}
+ */
+function quantity(old, a, b) {
+  if (b === old) return a;
+  if (a === old) return b;
+  // Both sides changed it: the larger quantity wins, and a change beats a removal.
+  return Math.max(a ?? 0, b ?? 0);
+}
+
+/**
+ * Throws if a client writes something that is not a cart.
+ * @type {Validate}
+ */
+export function validate(_key, value) {
+  parse(value);
+  // Parsing reads 1.0 and 1e0 as 1, and hides all but the last quantity of a repeated name.
+  for (const [, digits] of decodeText(value).matchAll(MEMBER)) {
+    if (!/^\d+$/.test(digits) || Number(digits) > QUANTITY_MAX) throw notACart();
+  }
+}
+
+/**
+ * Generates the carts on which `merganser plugin check` tests the laws.
+ * @type {Generate}
+ */
+export function generate(seed) {
+  const items = ["milk", "tea", "eggs", "bread"].map((item, index) => [item, seed[index] % 4 || undefined]);
+  return stringifyJson(Object.fromEntries(items));
+}
+
+/**
+ * A delete and a missing base have no value, and count as an empty cart.
+ * @type {(value: Uint8Array | null) => Cart}
+ */
+function parse(value) {
+  const data = value === null ? {} : parseJson(value);
+  if (typeof data !== "object" || data === null || Array.isArray(data)) throw notACart();
+  const cart = Object.setPrototypeOf(data, null);
+  for (const item in cart) {
+    const count = cart[item];
+    if (!Number.isInteger(count) || count < 0 || count > QUANTITY_MAX || !item.isWellFormed())
+      throw notACart();
+  }
+  return cart;
+}
+
+/** @type {() => Rejection} */
+function notACart() {
+  return new Rejection("malformed", `not a cart: expected an object of integers from 0 to ${QUANTITY_MAX}`);
+}
