@@ -143,7 +143,12 @@ func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, se
 			if item.err == nil {
 				continue
 			}
-			item.err.Node = first.nodes[first.node].address
+			node := first.nodes[first.node]
+			item.err.Node = node.address
+			if item.err.Code == ErrLate {
+				// The retry goes to another node, so this one would refuse the next batch too.
+				node.clock.Store(nil)
+			}
 			slots <- struct{}{}
 			retries.Go(func() {
 				defer func() { <-slots }()

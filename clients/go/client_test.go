@@ -46,6 +46,12 @@ func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply,
 	return &pb.WriteReply{Context: put.GetRequestId()}, n.onPut(ctx, put)
 }
 
+// BatchWrite refuses its one item, as a node would that has restarted.
+func (n *fakeNode) BatchWrite(context.Context, *pb.BatchWriteRequest) (*pb.BatchWriteReply, error) {
+	late := &pb.WriteOutcome_Problem{Problem: &pb.Problem{Detail: &pb.Problem_Late{Late: &pb.Late{}}}}
+	return &pb.BatchWriteReply{Items: []*pb.WriteOutcome{{Outcome: late}}}, nil
+}
+
 // Scan returns pages without end.
 func (n *fakeNode) Scan(_ context.Context, scan *pb.ScanRequest) (*pb.ScanReply, error) {
 	stale := &pb.ScanItem_Problem{Problem: &pb.Problem{Detail: &pb.Problem_Stale{Stale: &pb.Stale{}}}}
@@ -138,6 +144,15 @@ func TestABaseThatWouldExceedTheRequestLimitIsLeftOut(t *testing.T) {
 	must(must(node.connect(t).Get(t.Context(), "ada")).Put(t.Context(), node.value))
 	if base := (<-puts).GetBase(); base != nil {
 		t.Errorf("sent a base of %d bytes", len(base))
+	}
+}
+
+func TestALateBatchDiscardsTheClockReading(t *testing.T) {
+	carts := (&fakeNode{}).connect(t, MaxAttempts(1))
+	batch := carts.Batch()
+	batch.Put("ada", nil, Blind())
+	if err := batch.Send(t.Context())[0].Err; !errors.Is(err, ErrLate) || carts.client.links[0].clock.Load() != nil {
+		t.Errorf("the reading was kept after %v", err)
 	}
 }
 

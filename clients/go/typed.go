@@ -46,7 +46,7 @@ func (r replicated) query(ctx context.Context, path string, target any) error {
 	return decodeJSON(result, target)
 }
 
-// Counter is a key in a keyspace with the policy pn-counter.
+// Counter is a key in a keyspace with the policy lattice:pn-counter.
 type Counter struct{ replicated }
 
 // Counter returns the counter at key.
@@ -66,7 +66,7 @@ func (c Counter) Value(ctx context.Context) (total int64, err error) {
 	return total, err
 }
 
-// Set is a key in a keyspace with the policy or-set. An addition survives a concurrent removal.
+// Set is a key in a keyspace with the policy lattice:or-set. An addition survives a concurrent removal.
 type Set struct{ replicated }
 
 // Set returns the set at key.
@@ -102,7 +102,7 @@ func (s Set) Has(ctx context.Context, member string) (has bool, err error) {
 	return has, err
 }
 
-// Map is a key in a keyspace with the policy lww-map. Its fields hold JSON values. Of concurrent writes to a
+// Map is a key in a keyspace with the policy lattice:lww-map. Its fields hold JSON values. Of concurrent writes to a
 // field, the latest wins.
 type Map struct{ replicated }
 

@@ -26,7 +26,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer db.Close()
-	for name, policy := range map[string]string{"carts": "siblings", "hits": "pn-counter"} {
+	for name, policy := range map[string]string{"carts": "siblings", "hits": "lattice:pn-counter"} {
 		_, err := db.CreateKeyspace(ctx, name, &merganser.KeyspaceSettings{Policy: policy})
 		if err != nil && !errors.Is(err, merganser.ErrAlreadyExists) {
 			return err
