@@ -3,7 +3,7 @@
 import asyncio
 import os
 
-import merganser.aio
+import merganser
 
 
 async def main() -> None:

@@ -11,7 +11,6 @@ from google.protobuf import any_pb2
 from google.rpc import status_pb2
 
 import merganser
-import merganser.aio
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
@@ -36,6 +35,8 @@ class Node(grpc.GenericRpcHandler):
             if not self.replies[name]:
                 return getattr(file, method.output_type.name)()
             reply = self.replies[name].pop(0)
+            if callable(reply):
+                reply = reply()
             if isinstance(reply, kv.Problem):
                 detail = any_pb2.Any()
                 detail.Pack(reply)

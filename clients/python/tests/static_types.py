@@ -25,4 +25,9 @@ async def with_asyncio(db: aio.Client) -> None:
     assert_type(await entry.put("milk"), merganser.WriteReply)
     assert_type([entry async for entry in carts.scan()], list[aio.Entry])
     assert_type(await carts.document("ada").get(), dict[str, Any] | None)
+
+    async def join(values: list[bytes]) -> bytes:
+        return b",".join(values)
+
+    assert_type(await carts.update("ada", join), aio.Entry)
     carts.get("ada")  # type: ignore[unused-coroutine]

@@ -1,10 +1,12 @@
 """What is particular to this client, in both of its modes."""
 
+import asyncio
 import os
 import pickle
 import re
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
@@ -33,6 +35,25 @@ def test_a_value_beside_a_concurrent_delete_is_not_the_value(db, node, done):
     assert entry.values == [b""]
     with pytest.raises(merganser.Unresolved, match="2 concurrent versions"):
         _ = entry.value
+
+
+def test_an_entry_is_true_if_its_key_was_found(db, node, done):
+    node.replies["Get"] = [found(b""), kv.GetReply(state=kv.STATE_DELETED), kv.GetReply()]
+    assert [bool(done(db.keyspace("k").get("a"))) for _ in range(3)] == [True, False, False]
+
+
+def test_only_the_asyncio_client_awaits_the_function_of_an_update(node, done):
+    async def change(document):
+        await asyncio.sleep(0)
+        return document | {"b": 2}
+
+    with merganser.connect(node.address) as db, pytest.raises(merganser.InvalidArgument, match="asyncio"):
+        db.keyspace("k").document("a").update(change)
+    node.replies["Get"] = [found(b'{"a":1}')]
+    db = merganser.aio.connect(node.address)
+    done(db.keyspace("k").document("a").update(change))
+    done(db.close())
+    assert [put.value for put in node.requests["Put"]] == [b'{"a":1,"b":2}']
 
 
 def test_options_reach_the_wire(db, node, done):
@@ -151,6 +172,10 @@ def test_a_setting_can_be_changed_to_its_zero_value(db, node, done):
         ("change", lambda db: db.keyspace("k").document("a").update(lambda document: document.clear())),
         ("context", lambda db: db.keyspace("k").put("a", "v", blind=True, context=b"c")),
         ("context", lambda db: db.keyspace("k").put("a", "v", if_unchanged=True)),
+        ("context", lambda db: db.keyspace("k").put("a", "v", context="00ff")),
+        ("context", lambda db: db.keyspace("k").delete("a", context="00ff")),
+        ("after", lambda db: db.keyspace("k").apply("a", "+1", after="00ff")),
+        ("ttl", lambda db: db.keyspace("k", ttl=60).counter("a").add()),
         ("amount", lambda db: db.keyspace("k").counter("a").add(0.5)),
         ("ttl", lambda db: db.keyspace("k", ttl=-1)),
         ("timeout", lambda db: db.keyspace("k", timeout=float("nan"))),
@@ -171,6 +196,49 @@ def test_a_closed_client_refuses_requests(db, done):
     done(db.close())
     with pytest.raises(merganser.Refused, match="closed"):
         done(db.keyspace("k").get("a"))
+
+
+def test_closing_makes_a_blocked_write_uncertain(node):
+    db, released = merganser.connect(node.address), threading.Event()
+
+    def close_and_hang():
+        db.close()
+        released.wait()
+        return kv.WriteReply()
+
+    node.replies["Apply"] = [close_and_hang]
+    try:
+        with pytest.raises(merganser.Uncertain, match="closed"):
+            db.keyspace("k").counter("a").add()
+    finally:
+        released.set()
+
+
+def test_closing_lets_an_awaited_write_finish(node):
+    arrived, closing = threading.Event(), threading.Event()
+
+    def reply_once_closing():
+        arrived.set()
+        closing.wait(60)
+        return kv.WriteReply(context=b"written")
+
+    async def main():
+        async with merganser.aio.connect(node.address, attempt_timeout=60) as db:
+            write = asyncio.create_task(db.keyspace("k").counter("a").add())
+            await asyncio.to_thread(arrived.wait, 60)
+            asyncio.get_running_loop().call_soon(closing.set)
+        return await write
+
+    node.replies["Apply"] = [reply_once_closing]
+    assert asyncio.run(main()).context == b"written"
+
+
+def test_another_event_loop_is_refused(node, done):
+    db = merganser.aio.connect(node.address)
+    done(db.keyspace("k").get("a"))
+    with pytest.raises(merganser.Refused, match="another event loop"):
+        asyncio.run(db.keyspace("k").counter("a").add())
+    done(db.close())
 
 
 def test_threads_share_one_run_of_request_ids(node):

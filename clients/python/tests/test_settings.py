@@ -13,11 +13,11 @@ def pem(kind):
 
 def test_addresses_are_a_list_or_separated_by_commas():
     assert Settings("a:1, http://b.c:2,[::1]:3,a:1", {}).addresses == ["a:1", "b.c:2", "[::1]:3"]
-    assert Settings(["a:1", "b:2"], {}).addresses == ["a:1", "b:2"]
+    assert Settings(["a:1", "b", "[::1]"], {}).addresses == ["a:1", "b:7401", "[::1]:7401"]
 
 
 @pytest.mark.parametrize(
-    "given", ["", [], "a", "a:0", "a:65536", "::1:3", "a:1 b:2", "a:1/x", "https://a:1", [1]]
+    "given", ["", [], "a:", "a:0", "a:65536", "::1:3", "a:1 b:2", "a:1/x", "https://a:1", [1]]
 )
 def test_a_bad_address_is_refused(given):
     with pytest.raises(merganser.InvalidArgument, match="`addresses`"):
@@ -39,6 +39,8 @@ def test_an_unusable_certificate_file_is_named(tmp_path):
     ca, key = tmp_path / "ca.crt", tmp_path / "tls.key"
     with pytest.raises(merganser.InvalidArgument, match=r"ca\.crt: No such file"):
         merganser.connect("a:1", tls=tmp_path)
+    with pytest.raises(merganser.InvalidArgument, match="directory of certificates"):
+        merganser.connect("a:1", tls=True)
     ca.write_text(pem("CERTIFICATE"))
     key.write_text(pem("ENCRYPTED PRIVATE KEY"))
     with pytest.raises(merganser.InvalidArgument, match=r"tls\.key: no unencrypted private key"):
@@ -47,7 +49,9 @@ def test_an_unusable_certificate_file_is_named(tmp_path):
         merganser.connect("a:1", tls=merganser.Tls(ca, cert=ca))
 
 
-@pytest.mark.parametrize("token", ["", "secret words", "secret\r\nheader: x", "secret-é", "secret" * 50])
+@pytest.mark.parametrize(
+    "token", ["", "secret words", "secret\r\nheader: x", "secret-é", "secret" * 50, b"secret"]
+)
 def test_a_bad_token_is_refused_and_not_repeated(token):
     with pytest.raises(merganser.InvalidArgument, match="`token`") as raised:
         merganser.connect("a:1", token=token)

@@ -18,7 +18,6 @@ from typing import Any
 import grpc
 
 import merganser
-import merganser.aio
 from merganser.v1 import kv_pb2, kv_pb2_grpc
 
 KEYSPACE = "python-bench"

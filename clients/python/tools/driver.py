@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import merganser
-import merganser.aio
 
 Json = dict[str, Any]
 

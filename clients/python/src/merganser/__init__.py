@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from merganser import aio
 from merganser._admin import Admin, KeyspaceSettings
 from merganser._batch import Apply, Delete, Put
 from merganser._client import Client
@@ -116,6 +117,7 @@ __all__ = [
     "UnknownSeal",
     "Unresolved",
     "WriteReply",
+    "aio",
     "connect",
 ]
 
@@ -123,7 +125,7 @@ __all__ = [
 def connect(addresses: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Client:
     """Returns a blocking client, which threads can share. `ConnectOptions` describes the options.
 
-    `addresses` are `HOST:PORT`, in a list or separated by commas. Requests go to the first node that works.
-    The first request connects, and raises `Unavailable` if no node responds.
+    `addresses` are `HOST:PORT` or `HOST` (port 7401), in a list or separated by commas. Requests go to the
+    first node that works. The first request connects, and raises `Unavailable` if no node responds.
     """
     return Client(Cluster(Settings(addresses, options), blocking=True))

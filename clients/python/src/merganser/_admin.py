@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
@@ -108,7 +109,7 @@ class Admin(Handle[Mode]):
 
         Raises `Conflict` if another change came first. `UpdateKeyspaceRequest` describes the other arguments.
         """
-        wire = _to_wire(settings)
+        wire, reset = _to_wire(settings), [reset] if isinstance(reset, str) else reset
         zeroed = [field for field in _ZERO_BY_RESET if field in settings and not getattr(wire, field)]
         request = ks.UpdateKeyspaceRequest(
             name=name,
@@ -145,7 +146,10 @@ class Admin(Handle[Mode]):
     @operation
     async def upload_plugin(self, module: bytes | FilePath, *, name: str = "") -> pl.Plugin:
         """Uploads a Wasm module or its file, of at most 8 MiB. `name` defaults to its declared name."""
-        data = module if isinstance(module, bytes) else read_file("module", module, _MODULE_BYTES_MAX)
+        if isinstance(module, str | os.PathLike):
+            data = read_file("module", module, _MODULE_BYTES_MAX)
+        else:
+            data = to_bytes("module", module)
         if len(data) > _MODULE_BYTES_MAX:
             raise too_large("module", len(data), _MODULE_BYTES_MAX)
         header = pl.UploadRequest(header=pl.UploadHeader(name=name, size_bytes=len(data)))

@@ -50,7 +50,10 @@ class Client(Handle[Mode]):
 
     @operation
     async def close(self) -> None:
-        """Closes the connections. Requests that are in flight are cancelled."""
+        """Closes the connections. A request that is in flight ends with its result or a typed error.
+
+        The blocking client interrupts such requests, and the asyncio client waits for their current attempts.
+        """
         await self._cluster.close()
 
     def __enter__(self: Client[Blocking]) -> Client[Blocking]:

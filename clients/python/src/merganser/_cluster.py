@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import os
 import random
@@ -29,6 +30,7 @@ class _Process:
 
     def __init__(self, settings: Settings, *, blocking: bool, parent: _Process | None) -> None:
         self.pid = os.getpid()
+        self.loop = None if blocking else asyncio.get_running_loop()
         self.id_prefix = os.urandom(8)
         self.id_counter = itertools.count(1)
         self.nodes = [Node(Transport(address, settings, blocking=blocking)) for address in settings.addresses]
@@ -54,7 +56,10 @@ class Cluster:
 
     def nodes(self) -> list[Node]:
         """Returns the nodes in the order of their addresses."""
-        return self._process().nodes
+        process = self._process()
+        if process.loop is not None and process.loop is not asyncio.get_running_loop():
+            raise errors.Refused("the client belongs to another event loop; create one client for each loop")
+        return process.nodes
 
     def failing_last(self, nodes: list[Node], now: float) -> list[Node]:
         """Returns the order in which to try `nodes`."""

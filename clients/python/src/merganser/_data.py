@@ -31,6 +31,13 @@ def to_bytes(field: str, data: Data) -> bytes:
     raise invalid(field, f"expected str or bytes, not {type(data).__name__}")
 
 
+def opaque_bytes(field: str, data: object) -> bytes:
+    """Checks something that a node returned earlier. A string is probably its hexadecimal or Base64 form."""
+    if not isinstance(data, bytes | bytearray | memoryview):
+        raise invalid(field, f"expected bytes, not {type(data).__name__}")
+    return bytes(data)
+
+
 def key_parts(key: Key) -> KeyParts:
     """Returns the partition key and the sort key, which is empty if there is none."""
     if isinstance(key, tuple) and len(key) == 2:

@@ -98,7 +98,10 @@ def from_problem(problem: Problem) -> errors.Error:
         kind = errors.NoMajority
     elif kind is errors.InvalidContext and detail.reason == InvalidContext.REASON_UNKNOWN_SEAL:
         kind = errors.UnknownSeal
-    return kind(problem.message, **{field: getattr(detail, field) for field in inspect.get_annotations(kind)})
+    message = problem.message
+    if kind is errors.ContextRequired:
+        message += " (write through the entry that `get` returns, use `update`, or pass `context` or `blind`)"
+    return kind(message, **{field: getattr(detail, field) for field in inspect.get_annotations(kind)})
 
 
 def protocol_error(reason: str) -> errors.ServerError:

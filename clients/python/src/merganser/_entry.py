@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import inspect
+from collections.abc import Awaitable, Callable, Sequence
 from time import monotonic
-from typing import Any
+from typing import Any, TypeAlias, TypeVar
 
 from merganser import errors
 from merganser._cluster import jitter
 from merganser._data import Data, KeyParts
-from merganser._decode import protocol_error
+from merganser._decode import invalid, protocol_error
 from merganser._modes import Handle, Mode, operation
 from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
+
+A = TypeVar("A")
+R = TypeVar("R")
+Change: TypeAlias = Callable[[A], R | Awaitable[R]]
+"""The function of an update. In the asyncio client it may be a coroutine function."""
 
 # A node finds the base of a put by itself if the read is at most this many seconds old.
 _BASE_KNOWN_FOR = 1
@@ -117,6 +123,10 @@ class Entry(Handle[Mode]):
         """Reads the key again."""
         self._set(await self._scope.get(self._scope.get_request(self._key)))
 
+    def __bool__(self) -> bool:
+        """The same as `found`."""
+        return self.found
+
     def __repr__(self) -> str:
         return f"<Entry {self._key if self.sort_key else self.key!r}: {len(self.values)} value(s)>"
 
@@ -160,10 +170,22 @@ class Entry(Handle[Mode]):
         return await self._scope.write(request, on_written)
 
 
+async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
+    result = change(argument)
+    if not isinstance(result, Awaitable):
+        return result
+    if scope.cluster.blocking:
+        if inspect.iscoroutine(result):
+            result.close()
+        raise invalid("change", "only the asyncio client can await its result")
+    awaited: R = await result
+    return awaited
+
+
 async def update(
     scope: Scope,
     key: KeyParts,
-    change: Callable[[Entry[Any]], Data],
+    change: Callable[[Entry[Any]], Awaitable[Data]],
     *,
     if_unchanged: bool,
     content_type: str | None = None,
@@ -172,7 +194,7 @@ async def update(
     deadline, rounds = monotonic() + scope.timeout, 0
     while True:
         entry: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key)))
-        value = change(entry)
+        value = await change(entry)
         try:
             await entry._put(value, if_unchanged, None, content_type)
         except errors.Changed:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from merganser import errors
 from merganser._batch import Write, batch_get, batch_write
 from merganser._data import Data, Key, key_parts, to_bytes
 from merganser._decode import invalid
-from merganser._entry import Entry, update
+from merganser._entry import Change, Entry, call_change, update
 from merganser._modes import Handle, Mode, operation
 from merganser._scan import Scan
 from merganser._scope import KeyspaceOptions, Outcome, Scope
@@ -107,17 +107,23 @@ class Keyspace(Handle[Mode]):
 
     @operation
     async def update(
-        self, key: Key, change: Callable[[list[bytes]], Data], *, if_unchanged: bool = True
+        self, key: Key, change: Change[list[bytes], Data], *, if_unchanged: bool = True
     ) -> Entry[Mode]:
         """Replaces a key's values with `change(values)`, and returns the written entry.
 
         `values` is empty for a missing key, and has several items if the key has siblings. If another write
         comes in between, `change` is called again with the new values; after 20 rounds or the timeout, this
         raises `Changed`. That check needs R primaries. With `if_unchanged=False` there is none, and a
-        concurrent write becomes a conflict for the keyspace's policy.
+        concurrent write becomes a conflict for the keyspace's policy. Even with the check, two simultaneous
+        updates can both succeed and conflict, so count with a `counter`.
         """
-        parts = key_parts(key)
-        return await update(self._scope, parts, lambda entry: change(entry.values), if_unchanged=if_unchanged)
+        scope = self._scope
+        return await update(
+            scope,
+            key_parts(key),
+            lambda entry: call_change(scope, change, entry.values),
+            if_unchanged=if_unchanged,
+        )
 
     @operation
     async def apply(self, key: Key, op: Data, *, after: bytes = b"") -> WriteReply:

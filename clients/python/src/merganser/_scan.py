@@ -8,7 +8,7 @@ from typing import Any, Generic
 
 from merganser import errors
 from merganser._batch import batch_get
-from merganser._data import KeyParts
+from merganser._data import KeyParts, opaque_bytes
 from merganser._decode import from_problem, protocol_error
 from merganser._entry import Entry
 from merganser._modes import Asyncio, Blocking, Handle, Mode, finish, operation
@@ -60,7 +60,7 @@ class Scan(Handle[Mode]):
     @operation
     async def page(self, token: bytes | None = None) -> Page[Mode]:
         """Fetches the first page, or the one that an earlier `Page.next` of the same scan names."""
-        return await self._page(token or b"")
+        return await self._page(opaque_bytes("token", token or b""))
 
     async def _page(self, token: bytes) -> Page[Mode]:
         request = kv.ScanRequest(page=token)

@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias, TypedDict
 
 from merganser import errors
 from merganser._cluster import Cluster
-from merganser._data import Data, KeyParts, to_bytes, value_bytes
+from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, value_bytes
 from merganser._decode import invalid, protocol_error
 from merganser._node import ReadRequest, WriteRequest
 from merganser._retry import write_outcome
@@ -83,7 +83,7 @@ class Scope:
     ) -> None:
         check_names(options, KeyspaceOptions.__annotations__)
         self.cluster = cluster
-        self.name = to_bytes("keyspace", name).decode()
+        self.name = to_bytes("keyspace", name).decode(errors="replace")
         self.options = options
         self.session = session
         self.timeout = timeout_seconds("timeout", options.get("timeout", cluster.settings.timeout))
@@ -128,13 +128,14 @@ class Scope:
             content_type=self._content_type if content_type is None else content_type,
         )
         if context:
+            context = opaque_bytes("context", context)
             if if_unchanged:
                 request.if_unchanged_since = context
             else:
                 request.context = context
             # Without the base, the node looks for it, so a put is never refused for the size of both.
             if base is not None and request.ByteSize() + len(base) <= _REQUEST_BYTES_MAX:
-                request.base = base
+                request.base = to_bytes("base", base)
         elif if_absent or if_unchanged:  # An empty context means that the read found nothing.
             request.if_absent = True
         elif blind or context is not None:
@@ -147,6 +148,7 @@ class Scope:
     ) -> kv.DeleteRequest:
         if blind and (context is not None or if_unchanged):
             raise invalid("blind", "a blind delete has neither a context nor a condition")
+        context = opaque_bytes("context", context) if context else None
         return kv.DeleteRequest(
             keyspace=self.name,
             key=key[0],
@@ -159,12 +161,14 @@ class Scope:
         )
 
     def apply_request(self, key: KeyParts, op: Data, *, after: bytes = b"") -> kv.ApplyRequest:
+        if self._ttl_ms:
+            raise invalid("ttl", "the keys of a replicated type cannot expire")
         return kv.ApplyRequest(
             keyspace=self.name,
             key=key[0],
             sort_key=key[1],
             op=value_bytes("operation", op),
-            context=after,
+            context=opaque_bytes("after", after) if after else None,
             write=self._write_quorum,
             request_id=self.cluster.request_id(),
         )
@@ -197,7 +201,7 @@ class Scope:
         if isinstance(write, kv.Dot):
             request.dot.CopyFrom(write)
         else:
-            request.request_id = write
+            request.request_id = opaque_bytes("request_id", write)
         return _OUTCOMES.get((await self.read(_GET_OUTCOME, request)).effect, "unknown")
 
     async def write(
@@ -232,7 +236,7 @@ class Scope:
 
     def _at_least(self, key: KeyParts, after: bytes) -> list[bytes]:
         known = [] if self.session is None else self.session.known(key)
-        return [*known, after][-CONTEXTS_MAX:] if after else known
+        return [*known, opaque_bytes("after", after)][-CONTEXTS_MAX:] if after else known
 
 
 def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum | None:

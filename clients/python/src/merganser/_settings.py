@@ -22,9 +22,8 @@ FilePath: TypeAlias = str | os.PathLike[str]
 
 _TEXT_BYTES_MAX = 4 << 20
 _SECONDS_MAX = 100 * 365 * 86_400
-_ADDRESS = re.compile(
-    r"(?P<scheme>https?://)?(?P<address>(\[[\w:.%]+\]|[\w.-]+):(?P<port>\d{1,5}))", re.ASCII
-)
+_ADDRESS = re.compile(r"(?P<scheme>https?://)?(?P<host>\[[\w:.%]+\]|[\w.-]+)(:(?P<port>\d{1,5}))?", re.ASCII)
+_DEFAULT_PORT = 7401
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----\n[A-Za-z0-9+/=\n]+-----END \1-----")
 
 _CHANNEL_OPTIONS: dict[str, int | str] = {
@@ -83,8 +82,8 @@ class Settings:
         self.timeout = timeout_seconds("timeout", options.get("timeout", 10))
         self.attempt_timeout = timeout_seconds("attempt_timeout", options.get("attempt_timeout", 3))
         self.attempts_max = options.get("attempts_max", 10)
-        if self.attempts_max < 1:
-            raise invalid("attempts_max", "it must be at least 1")
+        if not isinstance(self.attempts_max, int) or self.attempts_max < 1:
+            raise invalid("attempts_max", "it must be a whole number, at least 1")
         self.channel_options = list({**_CHANNEL_OPTIONS, **options.get("channel_options", {})}.items())
 
 
@@ -135,17 +134,19 @@ def _addresses(given: str | Iterable[str], *, has_tls: bool) -> list[str]:
     addresses = []
     for text in given.split(",") if isinstance(given, str) else given:
         match = _ADDRESS.fullmatch(text.strip()) if isinstance(text, str) else None
-        if match is None or not 0 < int(match["port"]) < 1 << 16:
+        if match is None or not 0 < (port := int(match["port"] or _DEFAULT_PORT)) < 1 << 16:
             raise invalid("addresses", f"{text!r} is not HOST:PORT")
         if match["scheme"] == "https://" and not has_tls:
             raise invalid("addresses", f"{text!r} requires `tls`")
-        addresses.append(match["address"])
+        addresses.append(f"{match['host']}:{port}")
     if not addresses:
         raise invalid("addresses", "at least one is required")
     return list(dict.fromkeys(addresses))
 
 
 def _credentials(tls: FilePath | Tls) -> grpc.ChannelCredentials:
+    if not isinstance(tls, str | os.PathLike | Tls):
+        raise invalid("tls", "it must be a directory of certificates, a `Tls`, or None for plaintext")
     if not isinstance(tls, Tls):
         ca, cert, key = (Path(tls, name) for name in ("ca.crt", "tls.crt", "tls.key"))
         tls = Tls(ca, cert, key) if os.path.exists(cert) else Tls(ca)
@@ -169,6 +170,8 @@ def _pem(path: FilePath, kind: str) -> bytes:
 
 
 def _token(token: str | os.PathLike[str]) -> str:
+    if not isinstance(token, str | os.PathLike):
+        raise invalid("token", f"expected str or Path, not {type(token).__name__}")
     text = (token if isinstance(token, str) else _read_text("token", token)).lstrip("\ufeff").strip()
     if not re.fullmatch(r"[!-~]{1,256}", text):
         raise invalid("token", "not a valid access token; `merganser user add` prints one")

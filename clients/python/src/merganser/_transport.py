@@ -17,6 +17,9 @@ from merganser._settings import Settings
 
 Reply = TypeVar("Reply", bound=Message)
 
+# Longer than the deadline of any call.
+_CLOSE_GRACE = 50 * 86_400
+
 
 @dataclass(frozen=True, eq=False)
 class Method(Generic[Reply]):
@@ -56,6 +59,9 @@ class Transport:
             reply: Reply = call if self._blocking else await call
         except grpc.RpcError as error:
             raise from_call(self.address, cast("FailedCall", error)) from None
+        except ValueError:
+            self._check_open()  # Another thread may have closed the channel just now.
+            raise
         return reply
 
     async def stream(
@@ -63,7 +69,11 @@ class Transport:
     ) -> None:
         """Makes a call that has many replies, and passes each to `receive`."""
         stub, headers = self._stubs.get(method) or self._add_stub(method)
-        call = stub(request, timeout=timeout, metadata=headers)
+        try:
+            call = stub(request, timeout=timeout, metadata=headers)
+        except ValueError:
+            self._check_open()
+            raise
         try:
             if self._blocking:
                 for reply in call:
@@ -77,16 +87,21 @@ class Transport:
             call.cancel()
 
     async def close(self) -> None:
-        """Closes the connection and cancels its calls."""
+        """Closes the connection."""
         self._closed = True
         self._stubs.clear()
-        closing = self._channel.close()
-        if not self._blocking:
-            await closing
+        if self._blocking:
+            self._channel.close()
+        else:
+            # Cancelling the calls would raise `CancelledError` in tasks that nobody has cancelled.
+            await self._channel.close(_CLOSE_GRACE)
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise errors.Refused("the client is closed") from None
 
     def _add_stub(self, method: Method[Any]) -> tuple[Any, Any]:
-        if self._closed:
-            raise errors.Refused("the client is closed")
+        self._check_open()
         create = getattr(self._channel, method.kind)
         stub = create(
             f"/merganser.v1.{method.name}", method.request.SerializeToString, method.reply.FromString

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
 from merganser._decode import invalid
-from merganser._entry import Entry, update
+from merganser._entry import Change, Entry, call_change, update
 from merganser._modes import Handle, Mode, operation
 from merganser._scope import Scope
 from merganser.v1.kv_pb2 import WriteReply
@@ -123,7 +123,7 @@ class Document(_View[Mode]):
 
     @operation
     async def update(
-        self, change: Callable[[dict[str, Any]], dict[str, Any]], *, if_unchanged: bool = True
+        self, change: Change[dict[str, Any], dict[str, Any]], *, if_unchanged: bool = True
     ) -> dict[str, Any]:
         """Replaces the document (`{}` if missing) with `change(document)`, and returns the result.
 
@@ -131,9 +131,9 @@ class Document(_View[Mode]):
         """
         document: dict[str, Any] = {}
 
-        def edit(entry: Entry[Any]) -> str:
+        async def edit(entry: Entry[Any]) -> str:
             nonlocal document
-            document = change(_document(entry) or {})
+            document = await call_change(self._scope, change, _document(entry) or {})
             if not isinstance(document, dict):
                 raise invalid("change", f"it must return the new document, not {type(document).__name__}")
             return to_json(document)

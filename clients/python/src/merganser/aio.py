@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-import merganser
+from merganser import _admin, _client, _entry, _keyspace, _scan, _typed
 from merganser._cluster import Cluster
 from merganser._modes import Asyncio
 from merganser._settings import ConnectOptions, Settings
@@ -17,18 +17,20 @@ from merganser._settings import ConnectOptions, Settings
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    Admin = merganser.Admin[Asyncio]
-    Client = merganser.Client[Asyncio]
-    Counter = merganser.Counter[Asyncio]
-    Document = merganser.Document[Asyncio]
-    Entry = merganser.Entry[Asyncio]
-    Keyspace = merganser.Keyspace[Asyncio]
-    Map = merganser.Map[Asyncio]
-    Page = merganser.Page[Asyncio]
-    Scan = merganser.Scan[Asyncio]
-    Set = merganser.Set[Asyncio]
+    Admin = _admin.Admin[Asyncio]
+    Client = _client.Client[Asyncio]
+    Counter = _typed.Counter[Asyncio]
+    Document = _typed.Document[Asyncio]
+    Entry = _entry.Entry[Asyncio]
+    Keyspace = _keyspace.Keyspace[Asyncio]
+    Map = _typed.Map[Asyncio]
+    Page = _scan.Page[Asyncio]
+    Scan = _scan.Scan[Asyncio]
+    Set = _typed.Set[Asyncio]
 else:
-    from merganser import Admin, Client, Counter, Document, Entry, Keyspace, Map, Page, Scan, Set
+    Admin, Client, Entry, Keyspace = _admin.Admin, _client.Client, _entry.Entry, _keyspace.Keyspace
+    Counter, Document, Map, Set = _typed.Counter, _typed.Document, _typed.Map, _typed.Set
+    Page, Scan = _scan.Page, _scan.Scan
 
 __all__ = [
     "Admin",
@@ -46,8 +48,8 @@ __all__ = [
 
 
 def connect(addresses: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Client:
-    """Like `merganser.connect`. The client belongs to the event loop of its first request.
+    """Like `merganser.connect`, and not awaited. The client belongs to the event loop of its first request.
 
     A write whose task is cancelled may still take effect, so prefer the `timeout` option to cancellation.
     """
-    return merganser.Client(Cluster(Settings(addresses, options), blocking=False))
+    return Client(Cluster(Settings(addresses, options), blocking=False))
