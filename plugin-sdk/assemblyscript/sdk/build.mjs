@@ -56,6 +56,6 @@ const { error } = await asc.main(["sdk/abi.ts", "--outFile", "target/unprepared.
   transforms: [/** @type {asc.Transform} */ (transform)],
 });
 if (error) {
-  console.error(`error: ${error.message}`);
+  process.stderr.write(`error: ${error.message}\n`);
   process.exitCode = 1;
 }

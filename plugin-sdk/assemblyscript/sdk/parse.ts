@@ -59,7 +59,7 @@ class Parser {
     if (first === Char.Minus || isDigit(first)) return this.number();
     if (first === Char.OpenArray || first === Char.OpenObject) {
       if (depth === DEPTH_MAX)
-        reject(RejectionKind.TooLarge, `JSON is nested deeper than ${DEPTH_MAX} levels`);
+        reject(RejectionKind.Malformed, `JSON is nested deeper than ${DEPTH_MAX} levels`);
       this.at++;
       this.skipSpace();
       return first === Char.OpenArray ? this.array(depth + 1) : this.object(depth + 1);

@@ -1,4 +1,6 @@
-// Gives QuickJS a `console`, and a `Date` that explains why it cannot tell the time.
+// Gives QuickJS a `console`, text encoding, and clocks that explain why they cannot tell the time.
+
+import { TextDecoder, TextEncoder } from "./encoding.js";
 
 /** @typedef {(level: string, message: string) => void} Write */
 
@@ -47,6 +49,9 @@ Object.assign(globalThis, {
     warn: logger("warn"),
     error: logger("error"),
   },
+  TextDecoder,
+  TextEncoder,
+  performance: { now: noClock },
   Date: new Proxy(Date, {
     apply: noClock,
     construct: (date, parts, target) =>

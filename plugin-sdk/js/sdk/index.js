@@ -1,8 +1,9 @@
 // The SDK for Merganser's merge plugins in JavaScript and TypeScript. Import it as "#sdk".
 //
 // A plugin is a module that exports `merge` or `resolve`, and optionally `validate`, `generate` and `budget`.
-// Nodes run it in QuickJS, in a fresh instance for each call. It has the standard library of the language and
-// `console`, but no clock and no API of Node.js or the web. `Math.random` gives every call the same numbers.
+// Nodes run it in QuickJS, in a fresh instance for each call. It has the standard library of the language,
+// `console`, `TextEncoder` and `TextDecoder`, but no clock and no other API of Node.js or the web.
+// `Math.random` gives every call the same numbers.
 
 export { parseJson, stringifyJson } from "./json.js";
 export { Rejection } from "./rejection.js";

@@ -8,14 +8,15 @@ const ALL_BUT_BRACKETS = /"[^"\\]*(?:\\[^][^"\\]*)*"?|[^"[\]{}]+/g;
 const SURROGATE = /[\ud800-\udfff]/;
 
 /**
- * Parses UTF-8 as `JSON.parse` does. Throws a `Rejection` if it is not JSON, or has more than 128 levels.
+ * Parses UTF-8 as `JSON.parse` does, so it rounds integers above 2^53. Throws a `Rejection` if it is not
+ * JSON, or has more than 128 levels.
  * @param {Uint8Array} bytes
  * @returns {unknown}
  */
 export function parseJson(bytes) {
   const text = decodeText(bytes);
   if (text.length > DEPTH_MAX && isTooDeep(text)) {
-    throw new Rejection("too-large", `JSON is nested deeper than ${DEPTH_MAX} levels`);
+    throw new Rejection("malformed", `JSON is nested deeper than ${DEPTH_MAX} levels`);
   }
   try {
     return JSON.parse(text);

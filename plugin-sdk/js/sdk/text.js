@@ -1,5 +1,5 @@
-// UTF-8, for which QuickJS has no TextEncoder or TextDecoder. Built-in functions do the work here, because a
-// loop over bytes would cost several times the fuel. A "binary string" has one character for each byte.
+// Converts between text and UTF-8. Built-in functions do the work, because a loop over bytes would cost
+// several times the fuel. A "binary string" has one character for each byte.
 
 import { Rejection } from "./rejection.js";
 

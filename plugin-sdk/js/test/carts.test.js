@@ -77,7 +77,7 @@ for (const [language, open] of Object.entries(LANGUAGES)) {
       assert.equal(new Set(generated).size, 3);
       for (const text of [...CARTS, ...generated]) validate(text);
       for (const text of NOT_CARTS) assert.throws(() => validate(text), { kind: "malformed" }, text);
-      assert.throws(() => validate(nested(100_000)), { kind: "too-large" });
+      assert.throws(() => validate(nested(100_000)), { kind: "malformed", message: /nested deeper/ });
     }
   });
 

@@ -5,6 +5,7 @@ import { Rejection, decodeText, encodeText, keep, parseJson, remove, stringifyJs
 import { base, key, siblings } from "#sdk/testing";
 
 import { adapt } from "../sdk/adapter.js";
+import * as encoding from "../sdk/encoding.js";
 import { NOT_UTF8, nested } from "./inputs.js";
 
 const KEY = key("k");
@@ -28,13 +29,30 @@ test("text is encoded and decoded as the platform does it", () => {
     assert.throws(() => decodeText(bytes), { kind: "malformed", message: "not UTF-8" });
 });
 
+test("TextEncoder and TextDecoder agree with the platform's", () => {
+  assert.deepEqual(new encoding.TextEncoder().encode("é🦆"), new TextEncoder().encode("é🦆"));
+  const edges = [0x25, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc1, 0xc2, 0xe0, 0xed, 0xef, 0xf0, 0xf4, 0xf5];
+  const pairs = edges.flatMap((a) => edges.map((b) => [a, b]));
+  const sequences = pairs.flatMap((pair) => [[], [0x80], [0x80, 0x80]].map((tail) => [...pair, ...tail]));
+  const marked = encodeText("\ufeffé");
+  for (const input of [Uint8Array.from(sequences.flat()), marked, marked.buffer, marked.subarray(3)]) {
+    for (const options of [{}, { ignoreBOM: true }]) {
+      const expected = new TextDecoder("utf-8", options).decode(input);
+      assert.equal(new encoding.TextDecoder("utf-8", options).decode(input), expected);
+    }
+  }
+  assert.throws(() => new encoding.TextDecoder("utf8", { fatal: true }).decode(NOT_UTF8[0]), TypeError);
+  assert.throws(() => new encoding.TextDecoder().decode(null), TypeError);
+  assert.throws(() => new encoding.TextDecoder("latin1"), RangeError);
+});
+
 test("nesting is limited, and brackets in strings do not count", () => {
   for (const text of [nested(128), `["\\"${"[".repeat(200)}"]`, `[${"{},".repeat(200)}1]`]) {
     assert.deepEqual(parse(text), JSON.parse(text));
   }
   for (const text of [nested(129), '{"\\\\":'.repeat(100_000)])
-    assert.throws(() => parse(text), { kind: "too-large" });
-  assert.throws(() => parse(`"${'[\\"'.repeat(100_000)}`), { kind: "malformed" });
+    assert.throws(() => parse(text), { message: /nested deeper/ });
+  assert.throws(() => parse(`"${'[\\"'.repeat(100_000)}`), { message: /^not JSON/ });
 });
 
 test("names are sorted by their UTF-8 bytes at every level", () => {
@@ -109,7 +127,7 @@ test("validate and generate are optional", () => {
 });
 
 test("a plugin has a console and no clock", async (context) => {
-  const native = { console, Date };
+  const native = { console, Date, TextDecoder, TextEncoder, performance };
   const now = Date.now;
   context.after(() => Object.assign(Object.assign(globalThis, native).Date, { now }));
   const { connectLog } = await import("../sdk/globals.js");
@@ -119,6 +137,6 @@ test("a plugin has a console and no clock", async (context) => {
   console.log("a", 1, { b: 2n }, null);
   console.warn(Object.assign(new Error("bad"), { stack: "    at f (a.js:1)\n" }));
   assert.deepEqual(lines, ['info: a 1 {"b":"2"} null', "warn: Error: bad at f (a.js:1)"]);
-  for (const clock of [Date.now, Date, () => new Date()]) assert.throws(clock, /no clock/);
+  for (const clock of [Date.now, performance.now, Date, () => new Date()]) assert.throws(clock, /no clock/);
   assert.equal(new Date(1000).toISOString(), "1970-01-01T00:00:01.000Z");
 });
