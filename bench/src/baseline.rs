@@ -130,6 +130,7 @@ fn get_reply(value: Bytes) -> v1::GetReply {
         resolution: None,
         acks: Some(acks()),
         heeds_at_least: true,
+        accepts_base: false,
     }
 }
 

@@ -37,7 +37,7 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
         /// Reset settings to their defaults: siblings-max, delete, durability, write-back-delay, quorums,
-        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget.
+        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget, ancestors.
         #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = crate::args::list_item)]
         reset: Vec<String>,
         /// Apply the change only if the keyspace still has this revision, as `keyspace show` prints it.
@@ -99,9 +99,17 @@ struct Settings {
     /// Replicas that must acknowledge a write [default: a majority].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     w: Option<u32>,
-    /// The conflict policy: siblings, lww, resolver:PLUGIN or lattice:PLUGIN [default: siblings].
+    /// The conflict policy: siblings, lww, or a plugin such as json-merge, also written resolver:PLUGIN or
+    /// lattice:PLUGIN [default: siblings].
     #[arg(long)]
     policy: Option<String>,
+    /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 8
+    /// for a three-way plugin, otherwise 0].
+    #[arg(long, value_name = "COUNT")]
+    ancestors: Option<u32>,
+    /// Attach the policy's plugin even though it failed its law check. Needs the operator right.
+    #[arg(long, requires = "policy")]
+    allow_unlawful_plugin: bool,
     /// A configuration file that is passed to the plugin with each call; at most 64 KiB.
     #[arg(long, value_name = "FILE")]
     plugin_config: Option<PathBuf>,
@@ -211,6 +219,7 @@ impl Settings {
             } as i32,
             ttl_ms: self.ttl.map(|ttl| u64::try_from(ttl.as_millis())).transpose()?,
             key_rate_max: self.key_rate_max.unwrap_or_default(),
+            ancestors: self.ancestors,
             on_unvalidated: match self.on_unvalidated {
                 None => OnUnvalidated::Unspecified,
                 Some(Unvalidated::Keep) => OnUnvalidated::Keep,
@@ -254,9 +263,12 @@ impl Settings {
 
 pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let plugin_flags = match &args.action {
-        Action::Create { settings, .. } | Action::Set { settings, .. } => settings.plugin_flags(),
-        _ => Vec::new(),
+    let (admin, plugin_flags) = match &args.action {
+        Action::Create { settings, .. } | Action::Set { settings, .. } => {
+            let admin = if settings.allow_unlawful_plugin { admin.with_unlawful_plugins() } else { admin };
+            (admin, settings.plugin_flags())
+        }
+        _ => (admin, Vec::new()),
     };
     let keyspace = match args.action {
         Action::Create { name, settings } => {
@@ -265,7 +277,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
             let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
             let settings = settings.into_wire(false, output)?;
-            let attaches_resolver = settings.policy.starts_with("resolver:");
+            let names_policy = !settings.policy.is_empty();
             // In a request an empty configuration means "unchanged".
             if names_config && settings.plugin_config.is_empty() {
                 reset.push("plugin_config".into());
@@ -273,7 +285,8 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
             let keyspace = admin.change_keyspace(&name, update).await?;
-            if attaches_resolver {
+            if names_policy && keyspace.settings.as_ref().is_some_and(|it| it.policy.starts_with("resolver:"))
+            {
                 output.note(
                     "Reads now resolve existing conflicts, but the siblings can stay stored, and \
                      counted, until the key is written again.",
@@ -402,6 +415,9 @@ fn show(keyspace: &proto::Keyspace) -> String {
         };
         rows.push(("write-back", write_back));
     }
+    if let Some(ancestors @ 1..) = settings.ancestors {
+        rows.push(("ancestors", ancestors.to_string()));
+    }
     if let Some(ttl_ms) = settings.ttl_ms.filter(|ttl_ms| *ttl_ms > 0) {
         rows.push(("ttl", format!("{ttl_ms} ms")));
     }
@@ -470,6 +486,7 @@ fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
         "ttl_ms": settings.ttl_ms,
         "key_rate_max": settings.key_rate_max,
         "on_unvalidated": unvalidated_name(settings.on_unvalidated()),
+        "ancestors": settings.ancestors.unwrap_or(0),
         "policy_epoch": keyspace.policy_epoch,
         "plugin_hash": hex(&keyspace.plugin_hash),
         "revision": keyspace.revision,

@@ -27,6 +27,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub struct Admin {
     pub(crate) client: Client,
     pub(crate) timeout: Duration,
+    allow_unlawful_plugin: bool,
 }
 
 /// A change to a keyspace, for [`Admin::change_keyspace`].
@@ -58,7 +59,7 @@ impl Client {
     /// Returns a handle for administrative calls.
     pub fn admin(&self) -> Admin {
         let timeout = self.shared.settings.timeout.max(Duration::from_secs(30));
-        Admin { client: self.clone(), timeout }
+        Admin { client: self.clone(), timeout, allow_unlawful_plugin: false }
     }
 }
 
@@ -70,13 +71,24 @@ impl Admin {
         Admin { timeout, ..self.clone() }
     }
 
+    /// Returns a handle that attaches a plugin to a keyspace even if the plugin failed its law check. That
+    /// requires the `operator` right.
+    #[must_use]
+    pub fn with_unlawful_plugins(&self) -> Admin {
+        Admin { allow_unlawful_plugin: true, ..self.clone() }
+    }
+
     /// Creates a keyspace. Fails with [`Error::AlreadyExists`] if the name is taken.
     pub async fn create_keyspace(
         &self,
         name: &str,
         settings: v1::KeyspaceSettings,
     ) -> Result<v1::Keyspace, Error> {
-        let request = v1::CreateKeyspaceRequest { name: name.into(), settings: Some(settings) };
+        let request = v1::CreateKeyspaceRequest {
+            name: name.into(),
+            settings: Some(settings),
+            allow_unlawful_plugin: self.allow_unlawful_plugin,
+        };
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).create(request).await
         });
@@ -107,6 +119,7 @@ impl Admin {
             if_revision,
             force_lattice_change,
             forget_former_plugins,
+            allow_unlawful_plugin: self.allow_unlawful_plugin,
         };
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).update(request).await

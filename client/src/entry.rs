@@ -188,6 +188,8 @@ pub struct Entry {
     pub(crate) context: Context,
     pub(crate) resolution: Resolution,
     pub(crate) acks: v1::Acks,
+    /// When the value was read, if the keyspace accepts it as the base of the next put.
+    pub(crate) base_since: Option<tokio::time::Instant>,
     /// The last write, if it was uncertain, and its value (`None` for a delete).
     pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,
 }

@@ -369,6 +369,7 @@ impl Keyspace {
             context,
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
+            base_since: reply.accepts_base.then(Instant::now),
             uncertain: None,
         })
     }
@@ -542,7 +543,7 @@ impl Keyspace {
         })
     }
 
-    async fn send(&self, request: Request) -> Result<Written, Error> {
+    pub(crate) async fn send(&self, request: Request) -> Result<Written, Error> {
         self.send_write(&request, None).await
     }
 

@@ -1,13 +1,18 @@
 //! The methods of [`Entry`] that can fail: taking its single value, writing it back and reading it again.
 
 use crate::{
+    basis::Basis,
     context::Context,
     entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written},
     error::Error,
     keyspace::Keyspace,
 };
 use bytes::Bytes;
-use merganser_proto::v1;
+use merganser_proto::v1::{self, pipeline_request::Request};
+use std::time::Duration;
+
+/// A put sends its base if the value was read longer ago than this, because later writes may have displaced it.
+const BASE_AGE: Duration = Duration::from_secs(1);
 
 impl Entry {
     /// Returns the value, or `None` if the key is missing or deleted.
@@ -39,7 +44,7 @@ impl Entry {
         let written = match self.context.is_empty() {
             // The read found no versions, so there is no context to send.
             true => self.keyspace().put_blind(&self.key, value.clone()).await,
-            false => self.keyspace().put(&self.key, value.clone(), &self.context).await,
+            false => self.put_on(Basis::Context(&self.context), value.clone()).await,
         };
         self.record_write(written, Some(value))
     }
@@ -48,7 +53,7 @@ impl Entry {
     /// Otherwise writes nothing and fails with [`Error::Changed`]; call [`Entry::refresh`] and decide again.
     pub async fn put_if_unchanged(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
         let value = value.into();
-        let written = self.keyspace().put_if_unchanged(&self.key, value.clone(), &self.context).await;
+        let written = self.put_on(Basis::Unchanged(&self.context), value.clone()).await;
         self.record_write(written, Some(value))
     }
 
@@ -72,6 +77,17 @@ impl Entry {
         Ok(())
     }
 
+    /// Sends a put, with the entry's value as its base if the node may not have that value.
+    async fn put_on(&self, basis: Basis<'_>, value: Bytes) -> Result<Written, Error> {
+        let keyspace = self.keyspace();
+        let mut put = keyspace.put_request(&self.key, value, basis)?;
+        let is_resolved = matches!(self.resolution, Resolution::Resolved { .. });
+        if self.base_since.is_some_and(|since| is_resolved || since.elapsed() > BASE_AGE) {
+            put.base = self.siblings.first().and_then(Sibling::value).cloned();
+        }
+        keyspace.send(Request::Put(put)).await
+    }
+
     fn keyspace(&self) -> Keyspace {
         Keyspace::from_ref(&self.keyspace)
     }
@@ -89,6 +105,8 @@ impl Entry {
         self.context = written.context.clone();
         self.acks = written.acks.clone();
         self.resolution = Resolution::NoneNeeded;
+        // Only a get says whether its context accepts a base.
+        self.base_since = None;
         (self.state, self.siblings) = match value {
             Some(value) => (State::Found, vec![self.version(value, &written)]),
             None => (State::Deleted, Vec::new()),

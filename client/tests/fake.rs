@@ -506,6 +506,10 @@ impl plugins_server::Plugins for Node {
         Ok(Response::new(v1::ListPluginsReply::default()))
     }
 
+    async fn logs(&self, _: Request<v1::PluginLogsRequest>) -> Result<Response<v1::PluginLogsReply>, Status> {
+        Ok(Response::new(v1::PluginLogsReply::default()))
+    }
+
     async fn remove(
         &self,
         _: Request<v1::RemovePluginRequest>,

@@ -123,6 +123,7 @@ pub(crate) fn plugin(hash: PluginHash, name: &str, world: World) -> PluginEntry 
         built_in: true,
         removed: false,
         revision: Revision { counter: 0, stamp: Stamp::default(), node: NodeId(0) },
+        law_check: None,
     }
 }
 
@@ -580,7 +581,8 @@ impl Cluster {
     }
 
     pub(crate) fn keyspace_with(&mut self, name: &str, settings: Settings) {
-        let request = AdminRequest::CreateKeyspace { name: name.into(), settings };
+        let request =
+            AdminRequest::CreateKeyspace { name: name.into(), settings, allow_unlawful_plugin: false };
         self.queue.push_back((0, Event::Admin { ticket: ClientTicket(0), request }));
         self.run();
         match self.admin.pop() {
@@ -654,7 +656,7 @@ impl Cluster {
         self.request(
             node,
             level,
-            Operation::Put { value, content_type: None, basis, request_id, ttl_ms: None },
+            Operation::Put { value, content_type: None, basis, request_id, ttl_ms: None, base: None },
         )
     }
 

@@ -37,6 +37,22 @@ pub struct Sibling {
     pub content_type: Option<String>,
 }
 
+/// The common ancestor of two siblings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Base {
+    /// Both siblings descend from this value, and from no later one.
+    Value {
+        /// The value.
+        value: Bytes,
+        /// Its content type, if known.
+        content_type: Option<String>,
+    },
+    /// Both started from nothing.
+    None,
+    /// The ancestor is not known.
+    Lost,
+}
+
 /// A range of one actor's dots: the counters above `after`, up to and including `upto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
@@ -83,6 +99,17 @@ pub enum Call {
         key: KeyInfo,
         /// All siblings, ordered by their dots (R1). The host does not check the order.
         siblings: Vec<Sibling>,
+    },
+    /// Merges two siblings with their common ancestor. Supported by the `three-way` world.
+    ThreeWay {
+        /// The key and its keyspace.
+        key: KeyInfo,
+        /// The common ancestor.
+        base: Base,
+        /// The sibling with the lower dots, or the merge of several.
+        left: Sibling,
+        /// The other sibling.
+        right: Sibling,
     },
     /// Merges states. Supported by the `lattice` and `replicated-type` worlds.
     Merge {
@@ -134,6 +161,7 @@ impl Call {
         match self {
             Call::Validate { key, .. }
             | Call::Resolve { key, .. }
+            | Call::ThreeWay { key, .. }
             | Call::Merge { key, .. }
             | Call::Fingerprint { key, .. }
             | Call::Apply { key, .. }
@@ -150,6 +178,10 @@ impl Call {
         let of_call = match self {
             Call::Validate { value, .. } => value.len() as u64,
             Call::Resolve { siblings, .. } => siblings.iter().map(Sibling::input_bytes).sum(),
+            Call::ThreeWay { base, left, right, .. } => {
+                let base = if let Base::Value { value, .. } = base { value.len() as u64 } else { 0 };
+                base + left.input_bytes() + right.input_bytes()
+            }
             Call::Merge { states, .. } => states.iter().map(|state| state.len() as u64).sum(),
             Call::Fingerprint { state, .. } => state.len() as u64,
             Call::Apply { state, operation, .. } => {
@@ -166,7 +198,10 @@ impl Call {
         match self {
             Call::Validate { .. } => true,
             Call::Resolve { .. } => world == World::Resolver,
-            Call::Merge { .. } | Call::Fingerprint { .. } => world != World::Resolver,
+            Call::ThreeWay { .. } => world == World::ThreeWay,
+            Call::Merge { .. } | Call::Fingerprint { .. } => {
+                matches!(world, World::Lattice | World::ReplicatedType)
+            }
             Call::Apply { .. } | Call::Retire { .. } | Call::Query { .. } => world == World::ReplicatedType,
         }
     }

@@ -2,6 +2,7 @@
 //! copy is the one into the guest's memory.
 
 use bytes::Bytes;
+use wasmtime::component::{ComponentType, Lower};
 
 use crate::bindings::exports::merganser::plugin::operations::{Operation, Span};
 use crate::bindings::merganser::plugin::types::{
@@ -34,24 +35,51 @@ pub(crate) fn operation<'a>(operation: &'a call::Operation, seen: Option<&'a [Sp
     }
 }
 
-/// Converts the dots of each sibling, for [`siblings`] to borrow.
-pub(crate) fn dots(siblings: &[call::Sibling]) -> Vec<Vec<Dot>> {
-    siblings.iter().map(|sibling| sibling.dots.iter().copied().map(dot).collect()).collect()
+/// Converts the dots of a sibling, for [`sibling`] to borrow.
+pub(crate) fn dots(sibling: &call::Sibling) -> Vec<Dot> {
+    sibling.dots.iter().copied().map(dot).collect()
 }
 
-pub(crate) fn siblings<'a>(siblings: &'a [call::Sibling], dots: &'a [Vec<Dot>]) -> Vec<Sibling<'a>> {
-    let with_dots = siblings.iter().zip(dots);
-    with_dots
-        .map(|(sibling, dots)| Sibling {
-            dots,
-            at: Stamp { millis: sibling.millis, logical: sibling.logical },
-            content: match &sibling.content {
-                Some(value) => Content::Value(value),
-                None => Content::Tombstone,
-            },
-            content_type: sibling.content_type.as_deref(),
-        })
-        .collect()
+pub(crate) fn sibling<'a>(sibling: &'a call::Sibling, dots: &'a [Dot]) -> Sibling<'a> {
+    Sibling {
+        dots,
+        at: Stamp { millis: sibling.millis, logical: sibling.logical },
+        content: match &sibling.content {
+            Some(value) => Content::Value(value),
+            None => Content::Tombstone,
+        },
+        content_type: sibling.content_type.as_deref(),
+    }
+}
+
+/// The type `base` of `plugin-sdk/wit-three-way/three-way.wit`.
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+pub(crate) enum Base<'a> {
+    #[component(name = "value")]
+    Value(BorrowedKept<'a>),
+    #[component(name = "none")]
+    None,
+    #[component(name = "lost")]
+    Lost,
+}
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+pub(crate) struct BorrowedKept<'a> {
+    value: &'a [u8],
+    #[component(name = "content-type")]
+    content_type: Option<&'a str>,
+}
+
+pub(crate) fn base(base: &call::Base) -> Base<'_> {
+    match base {
+        call::Base::Value { value, content_type } => {
+            Base::Value(BorrowedKept { value, content_type: content_type.as_deref() })
+        }
+        call::Base::None => Base::None,
+        call::Base::Lost => Base::Lost,
+    }
 }
 
 pub(crate) fn verdict(verdict: Verdict) -> Answer {

@@ -14,7 +14,6 @@ use crate::bindings::merganser::plugin::types::{Description, Kept, Rejection, Ve
 use crate::call::{Answer, Call};
 use crate::convert;
 use crate::error::Error;
-use crate::load::ONE_WORLD;
 use crate::plugin::World;
 use crate::revision::Revision;
 use crate::sandbox::Guest;
@@ -42,6 +41,32 @@ enum FirstVerdict {
     Unresolved(String),
 }
 
+/// The short name of the one interface that is not in the package `merganser:plugin`.
+pub(crate) const THREE_WAY: &str = "three-way";
+
+/// Returns the full name of an interface.
+pub(crate) fn interface_name(name: &str) -> String {
+    match name {
+        THREE_WAY => "merganser:three-way/merge@1.0.0".into(),
+        _ => format!("merganser:plugin/{name}@1.0.0"),
+    }
+}
+
+/// Returns the world of a plugin, given a function that tells whether it exports an interface.
+///
+/// A resolver of an earlier release may also export the three-way interface, which that release ignored.
+pub(crate) fn world_of(exports: impl Fn(&str) -> bool) -> Result<World, Error> {
+    match ["resolve", "merge", "operations", THREE_WAY].map(|name| exports(&interface_name(name))) {
+        [true, false, false, _] => Ok(World::Resolver),
+        [false, true, false, _] => Ok(World::Lattice),
+        [false, true, true, _] => Ok(World::ReplicatedType),
+        [false, false, false, true] => Ok(World::ThreeWay),
+        _ => Err(Error::WrongExports(
+            "exports must be those of one world: resolve, or merge, or merge and operations, or the three-way merge".into(),
+        )),
+    }
+}
+
 /// An exported function, or `None` if the plugin's world or revision lacks it.
 type Function = Option<ComponentExportIndex>;
 
@@ -53,6 +78,7 @@ pub(crate) struct Exports {
     validate: Function,
     generate: Function,
     resolve: Function,
+    three_way: Function,
     merge: Function,
     fingerprint: Function,
     apply: Function,
@@ -64,14 +90,14 @@ pub(crate) struct Exports {
 impl Exports {
     /// Looks up all functions of the component's world. Admission has checked that they are of one revision.
     pub(crate) fn find(component: &Component) -> Result<Exports, Error> {
-        let interface =
-            |name: &str| component.get_export_index(None, format!("merganser:plugin/{name}@1.0.0").as_str());
+        let interface = |name: &str| component.get_export_index(None, interface_name(name).as_str());
         let function = |of: &str, name: &str| {
             let Some(interface) = interface(of) else { return Ok(None) };
             match component.get_export(Some(&interface), name) {
                 Some((ComponentItem::ComponentFunc(function), index)) => Ok(Some((function, index))),
                 _ => Err(Error::WrongExports(format!(
-                    "interface merganser:plugin/{of}@1 has no function `{name}`"
+                    "interface {} has no function `{name}`",
+                    interface_name(of)
                 ))),
             }
         };
@@ -86,12 +112,7 @@ impl Exports {
             }
             _ => Revision::First,
         };
-        let world = match ["resolve", "merge", "operations"].map(|name| interface(name).is_some()) {
-            [true, false, false] => World::Resolver,
-            [false, true, false] => World::Lattice,
-            [false, true, true] => World::ReplicatedType,
-            _ => return Err(Error::WrongExports(ONE_WORLD.into())),
-        };
+        let world = world_of(|name| component.get_export_index(None, name).is_some())?;
         Ok(Exports {
             world,
             revision,
@@ -99,6 +120,7 @@ impl Exports {
             validate: index("plugin", "validate")?,
             generate: index("plugin", "generate")?,
             resolve: index("resolve", "resolve")?,
+            three_way: index(THREE_WAY, "merge")?,
             merge: index("merge", "merge")?,
             fingerprint: index("merge", "fingerprint")?,
             apply: index("operations", "apply")?,
@@ -144,8 +166,12 @@ impl Running<'_> {
                 Ok(answer.map_or_else(convert::rejected, |()| Answer::Valid))
             }
             Call::Resolve { siblings, .. } => {
-                let dots = convert::dots(siblings);
-                let siblings = convert::siblings(siblings, &dots);
+                let dots: Vec<_> = siblings.iter().map(convert::dots).collect();
+                let siblings: Vec<_> = siblings
+                    .iter()
+                    .zip(&dots)
+                    .map(|(sibling, dots)| convert::sibling(sibling, dots))
+                    .collect();
                 let arguments = (key, &siblings[..]);
                 Ok(convert::verdict(match exports.revision {
                     Revision::First => match self.call(exports.resolve, arguments)? {
@@ -155,6 +181,12 @@ impl Running<'_> {
                     },
                     Revision::Second => self.call(exports.resolve, arguments)?,
                 }))
+            }
+            Call::ThreeWay { base, left, right, .. } => {
+                let (left_dots, right_dots) = (convert::dots(left), convert::dots(right));
+                let (left, right) =
+                    (convert::sibling(left, &left_dots), convert::sibling(right, &right_dots));
+                self.call(exports.three_way, (key, convert::base(base), left, right)).map(convert::verdict)
             }
             Call::Merge { states, .. } => {
                 let states: Vec<&[u8]> = states.iter().map(|state| &state[..]).collect();

@@ -155,6 +155,11 @@ impl Host {
         self.find(plugin).map(|plugin| plugin.loaded.clone())
     }
 
+    /// Returns the world of a loaded plugin.
+    pub fn world(&self, plugin: &PluginHash) -> Option<World> {
+        self.find(plugin).map(|plugin| plugin.loaded.world)
+    }
+
     /// Removes a plugin from memory and from the cache, and returns whether it was loaded. Running calls
     /// finish normally.
     pub fn unload(&self, plugin: &PluginHash) -> bool {

@@ -36,7 +36,7 @@ mod text;
 
 pub use breaker::{Breaker, BreakerOptions, Change, Permit};
 pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_7e2c27e};
-pub use call::{Answer, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats};
+pub use call::{Answer, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats};
 pub use compile::{Cache, Compiler, Priority, admit, child_main};
 pub use error::Error;
 pub use host::Host;

@@ -2,7 +2,7 @@
 //! code afterwards.
 //!
 //! Uploads are untrusted, while native code is fully trusted. A loaded component is known to import only the
-//! log and to implement one of the three worlds. Plain core modules, as built by `cargo build --target
+//! log and to implement one of the four worlds. Plain core modules, as built by `cargo build --target
 //! wasm32-unknown-unknown`, are wrapped here, so that authors need no tool besides the compiler. There is no
 //! WASI adapter: a module that imports a clock or files is rejected with the name of the import.
 
@@ -17,10 +17,10 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wit_component::StringEncoding;
 
 use crate::error::Error;
-use crate::exports::Exports;
+use crate::exports::{Exports, world_of};
 use crate::log_rate::LogRate;
 use crate::plugin::World;
-use crate::revision::Revision;
+use crate::revision::{Revision, THREE_WAY_WIT};
 use crate::sandbox::{self, Guest};
 use crate::text::printable;
 
@@ -49,9 +49,6 @@ pub(crate) fn import_allowed(name: &str) -> Result<(), Error> {
         false => Err(forbidden(name)),
     }
 }
-
-pub(crate) const ONE_WORLD: &str =
-    "exports must be those of one world: resolve, or merge, or merge and operations";
 
 /// A component that is ready to be instantiated, and its exported functions.
 pub(crate) struct Compiled {
@@ -117,21 +114,17 @@ pub(crate) fn is_core_module(wasm: &[u8]) -> Result<bool, Error> {
 /// gets our own encoding of `revision` instead, for the world that the module's exports imply.
 pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> {
     let (mut bare, exports) = strip_module(module)?;
-    let exports_of = |interface: &str| {
-        let prefix = format!("merganser:plugin/{interface}@1.0.0#");
-        exports.iter().any(|name| name.starts_with(&prefix))
-    };
-    let world = match (exports_of("resolve"), exports_of("merge"), exports_of("operations")) {
-        (true, false, false) => World::Resolver,
-        (false, true, false) => World::Lattice,
-        (false, true, true) => World::ReplicatedType,
-        _ => return Err(Error::WrongExports(ONE_WORLD.into())),
-    };
+    let world = world_of(|interface| {
+        exports.iter().any(|name| name.split_once('#').is_some_and(|(of, _)| of == interface))
+    })?;
 
     // The encoder is designed as a build tool, so a valid but unusual module may make it panic.
     let wrapped = catch_unwind(AssertUnwindSafe(|| {
         let mut wit = wit_parser::Resolve::default();
-        let package = wit.push_str("plugin.wit", revision.wit())?;
+        let mut package = wit.push_str("plugin.wit", revision.wit())?;
+        if world == World::ThreeWay {
+            package = wit.push_str("three-way.wit", THREE_WAY_WIT)?;
+        }
         let world = wit.select_world(&[package], Some(world.name()))?;
         wit_component::embed_component_metadata(&mut bare, &wit, world, StringEncoding::UTF8)?;
         wit_component::ComponentEncoder::default().validate(true).module(&bare)?.encode()

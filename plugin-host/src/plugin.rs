@@ -63,6 +63,8 @@ pub enum World {
     Lattice,
     /// A lattice with operations and queries.
     ReplicatedType,
+    /// A resolver that merges two siblings with their common ancestor.
+    ThreeWay,
 }
 
 impl World {
@@ -72,6 +74,7 @@ impl World {
             World::Resolver => "resolver",
             World::Lattice => "lattice",
             World::ReplicatedType => "replicated-type",
+            World::ThreeWay => "three-way",
         }
     }
 }

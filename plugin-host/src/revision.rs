@@ -13,11 +13,16 @@ use wit_component::StringEncoding;
 
 use crate::admission;
 use crate::error::Error;
+use crate::exports::{THREE_WAY, interface_name, world_of};
 use crate::load::{REASON_BYTES_MAX, malformed};
+use crate::plugin::World;
 use crate::text::printable;
 
 /// The prefix of the name of every interface of the contract.
 const PACKAGE: &str = "merganser:plugin/";
+
+/// The three-way package, which builds on the second revision.
+pub(crate) const THREE_WAY_WIT: &str = include_str!("../../plugin-sdk/wit-three-way/three-way.wit");
 
 /// The SDK embeds seven metadata sections at most.
 const METADATA_SECTIONS_MAX: usize = 64;
@@ -43,10 +48,18 @@ impl Revision {
 
     /// Returns the functions of all worlds. Types are comparable only if they come from the same validator.
     fn functions(self, validator: &mut Validator) -> Result<Functions, Error> {
-        let every = "world every { include replicated-type; export resolve; }";
+        let three_way = if self == Revision::Second { "export merganser:three-way/merge@1.0.0;" } else { "" };
+        let every = format!(
+            "package merganser:host; world every {{ include merganser:plugin/replicated-type@1.0.0; export \
+             merganser:plugin/resolve@1.0.0; {three_way} }}"
+        );
         let encode = || {
             let mut wit = wit_parser::Resolve::default();
-            let package = wit.push_str("plugin.wit", &format!("{}{every}", self.wit()))?;
+            wit.push_str("plugin.wit", self.wit())?;
+            if self == Revision::Second {
+                wit.push_str("three-way.wit", THREE_WAY_WIT)?;
+            }
+            let package = wit.push_str("every.wit", &every)?;
             let world = wit.select_world(&[package], Some("every"))?;
             wit_component::metadata::encode(&wit, world, StringEncoding::UTF8, None)
         };
@@ -72,7 +85,16 @@ pub(crate) fn validate(wasm: &[u8], is_core_module: bool) -> Result<Revision, Er
         Ok::<_, Error>(declared.iter().find_map(|functions| functions.mismatch(&contract)))
     };
     let retires = outline.exports.contains(&"merganser:plugin/operations@1.0.0#retire");
+    let exports =
+        |interface: &str| outline.exports.iter().any(|name| name.split('#').next() == Some(interface));
+    let is_three_way = matches!(world_of(exports), Ok(World::ThreeWay));
     match (mismatch(Revision::First)?, mismatch(Revision::Second)?) {
+        (_, None) if is_three_way => Ok(Revision::Second),
+        (_, Some(function)) if is_three_way => {
+            let reason =
+                format!("the type of `{function}` is not that of the world merganser:three-way@1.0.0");
+            Err(Error::WrongExports(printable(&reason, REASON_BYTES_MAX)))
+        }
         (None, Some(_)) => Ok(Revision::First),
         (Some(_), None) => Ok(Revision::Second),
         (None, None) if retires => Ok(Revision::Second),
@@ -217,8 +239,10 @@ fn functions_of(
     name: &str,
     instance: ComponentInstanceTypeId,
 ) -> Vec<(String, ComponentEntityType)> {
-    let Some((interface, _)) = name.strip_prefix(PACKAGE).and_then(|name| name.split_once("@1.")) else {
-        return Vec::new();
+    let interface = match name.strip_prefix(PACKAGE).and_then(|name| name.split_once("@1.")) {
+        Some((interface, _)) => interface,
+        None if name == interface_name(THREE_WAY) => THREE_WAY,
+        None => return Vec::new(),
     };
     let functions =
         types[instance].exports.iter().filter(|(_, item)| matches!(item.ty, ComponentEntityType::Func(_)));

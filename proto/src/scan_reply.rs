@@ -270,6 +270,7 @@ mod tests {
             resolution: Some(Resolution::default()),
             acks: None,
             heeds_at_least: true,
+            accepts_base: false,
         };
         ScanItem {
             key: item.key.to_vec().into(),

@@ -103,6 +103,7 @@ fn as_pushed(plugin: &BuiltIn) -> (PluginEntry, Bytes) {
         built_in: false,
         removed: false,
         revision: Revision { counter: 0, stamp: Stamp::default(), node: NodeId(0) },
+        law_check: None,
     };
     (entry, Bytes::from_static(plugin.wasm))
 }

@@ -343,6 +343,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            ancestry: None,
         };
         let register = Register::of(Dot { actor: ActorId(1), counter: millis }, version);
         op(event::WriteOp::Merge { key: key.clone(), record: codec::record(&KeyState::Lww(register)) })

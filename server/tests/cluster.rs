@@ -99,7 +99,11 @@ impl Cluster {
     pub(crate) async fn keyspace(&self, name: &str, policy: &str, n: u32) {
         let mut keyspaces = KeyspacesClient::new(self.channel(0).await);
         let settings = KeyspaceSettings { policy: policy.into(), n, ..Default::default() };
-        let request = CreateKeyspaceRequest { name: name.into(), settings: Some(settings) };
+        let request = CreateKeyspaceRequest {
+            name: name.into(),
+            settings: Some(settings),
+            allow_unlawful_plugin: false,
+        };
         keyspaces.create(request).await.unwrap();
         for node in 0..self.members.len() {
             self.wait(node, |topology| topology.keyspaces.iter().any(|keyspace| keyspace.name == name)).await;

@@ -71,7 +71,11 @@ async fn status_shows_shares_links_and_metrics() {
 async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field() {
     let cluster = single("siblings").await;
     let mut keyspaces = KeyspacesClient::new(cluster.channel(0).await);
-    let create = |name: &str, settings| CreateKeyspaceRequest { name: name.into(), settings: Some(settings) };
+    let create = |name: &str, settings| CreateKeyspaceRequest {
+        name: name.into(),
+        settings: Some(settings),
+        allow_unlawful_plugin: false,
+    };
     let settings = |policy: &str| KeyspaceSettings { policy: policy.into(), n: 1, ..Default::default() };
     let taken = keyspaces.create(create("k", settings("siblings"))).await.unwrap_err();
     assert_eq!(taken.code(), Code::AlreadyExists);

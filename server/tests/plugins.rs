@@ -39,7 +39,7 @@ async fn with(on_unvalidated: OnUnvalidated) -> Cluster {
     PluginsClient::new(cluster.channel(0).await).upload(tokio_stream::iter(parts)).await.unwrap();
     let (policy, on_unvalidated) = ("lattice:traps".into(), on_unvalidated.into());
     let settings = Some(KeyspaceSettings { policy, n: 1, on_unvalidated, ..Default::default() });
-    let create = CreateKeyspaceRequest { name: "k".into(), settings };
+    let create = CreateKeyspaceRequest { name: "k".into(), settings, allow_unlawful_plugin: false };
     KeyspacesClient::new(cluster.channel(0).await).create(create).await.unwrap();
     cluster
 }

@@ -74,6 +74,7 @@ fn state(number: u32, again: bool) -> KeyState {
         request: None,
         receipt: None,
         expires_at: None,
+        ancestry: None,
     };
     let (first, second) = (2 * u64::from(number) + 1, 2 * u64::from(number) + 2);
     let mut siblings = Siblings::default();

@@ -47,7 +47,7 @@ fn version(dot: Dot, stamp: Stamp, tombstone: bool) -> Version {
     let content = if tombstone { Content::Tombstone } else { Content::Value(value) };
     // Some versions expire, so that some replicas drop their bytes.
     let expires_at = (!tombstone && dot.counter.is_multiple_of(3)).then_some(Millis(dot.counter));
-    Version { content, stamp, content_type: None, request: None, receipt: None, expires_at }
+    Version { content, stamp, content_type: None, request: None, receipt: None, expires_at, ancestry: None }
 }
 
 fn ids(value: &Bytes) -> BTreeSet<u8> {

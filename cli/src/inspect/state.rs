@@ -212,6 +212,7 @@ mod tests {
                 request: None,
                 receipt: None,
                 expires_at: None,
+                ancestry: None,
             };
             siblings.write(&DotSet::new(), dot, 0, version);
         }

@@ -133,7 +133,7 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     output.result(
         || {
             let policy = match plugin.world() {
-                proto::World::Resolver => "resolver",
+                proto::World::Resolver | proto::World::ThreeWay => "resolver",
                 _ => "lattice",
             };
             let mut text = format!(
@@ -247,5 +247,6 @@ fn world_name(world: proto::World) -> &'static str {
         proto::World::Resolver => "resolver",
         proto::World::Lattice => "lattice",
         proto::World::ReplicatedType => "replicated-type",
+        proto::World::ThreeWay => "three-way",
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Counters {
     pub(crate) probes: u64,
     pub(crate) views: u64,
     pub(crate) view_hits: u64,
+    pub(crate) bases: u64,
+    pub(crate) bases_lost: u64,
     pub(crate) joins: u64,
     pub(crate) plugin_failures: u64,
     pub(crate) unvalidated: u64,

@@ -216,6 +216,12 @@ pub enum Mutant {
     RaceUnreported,
     /// An outdated data directory is set aside whatever the other replicas hold.
     SetsAsideLastCopy,
+    /// An older common ancestor serves as the base if the latest is no longer kept.
+    OlderBaseServes,
+    /// A version's lineage is its client's causal context.
+    LineageIsContext,
+    /// A lineage also covers the dots that its coordinator issued before the key was garbage collected.
+    LineageSpansCollection,
 }
 
 impl Mutant {
@@ -226,7 +232,7 @@ impl Mutant {
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, and `SetsAsideLastCopy` in `membership/last_copies_test`.
-    pub const ALL: [Mutant; 77] = [
+    pub const ALL: [Mutant; 80] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -304,5 +310,8 @@ impl Mutant {
         Mutant::DropKeepsActor,
         Mutant::LostNodeVotes,
         Mutant::ImportBeneathLoadedKey,
+        Mutant::OlderBaseServes,
+        Mutant::LineageIsContext,
+        Mutant::LineageSpansCollection,
     ];
 }

@@ -11,7 +11,7 @@ use crate::model::request::{
 };
 use crate::model::target::Target;
 use crate::model::version::{
-    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Siblings, Stamp, expiry,
+    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings, Stamp, expiry,
 };
 use crate::runtime::plugin_calls::{key_info, reason, within_limit};
 use bytes::Bytes;
@@ -26,6 +26,17 @@ pub(crate) struct View {
     pub(crate) presence: Presence,
     pub(crate) siblings: Vec<SiblingView>,
     pub(crate) resolution: Resolution,
+}
+
+impl View {
+    /// Identifies the one value that the reader gets, if there is at most one.
+    pub(crate) fn shown(&self) -> Shown {
+        match &self.siblings[..] {
+            [] => Shown::Nothing,
+            [one] => Shown::of(one.content.as_deref()),
+            _ => Shown::Unknown,
+        }
+    }
 }
 
 /// A finished view, or the plugin call that is needed first.
@@ -202,7 +213,7 @@ fn causal(target: &Target, siblings: &Siblings, want: Want) -> ViewStep {
                     content_type: sibling.content_type,
                 })
                 .collect();
-            ViewStep::CallPlugin(PluginCall::Resolve { key: key_info(target), siblings })
+            ViewStep::CallPlugin(PluginCall::Resolve { key: key_info(target), siblings, bases: Vec::new() })
         }
         _ => ViewStep::Ready(View {
             presence: Presence::Found,

@@ -20,4 +20,5 @@ pub mod request;
 pub(crate) mod slot_range;
 pub mod storage_key;
 pub(crate) mod target;
+pub mod three_way;
 pub mod version;

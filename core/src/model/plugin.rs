@@ -4,6 +4,7 @@
 //! limits and caches compiled modules.
 
 use crate::base::id::{ActorId, Dot};
+use crate::model::three_way::Base;
 use crate::model::version::{DotSet, Stamp};
 use bytes::Bytes;
 
@@ -19,6 +20,38 @@ pub enum World {
     Lattice,
     /// A lattice with operations and queries.
     ReplicatedType,
+    /// A resolver that merges two siblings with their common ancestor.
+    ThreeWay,
+}
+
+impl World {
+    /// Returns whether plugins of this world serve the `resolver` policy. The others serve `lattice`.
+    pub fn resolves(self) -> bool {
+        matches!(self, World::Resolver | World::ThreeWay)
+    }
+}
+
+/// The longest report of a law check that the catalog keeps.
+pub const LAW_REPORT_BYTES_MAX: usize = 4 << 10;
+
+/// The result of checking a module against the plugin laws when it was uploaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LawCheck {
+    /// Whether the module obeys the binding laws.
+    pub outcome: LawOutcome,
+    /// The report for people, whose first line is a summary. At most [`LAW_REPORT_BYTES_MAX`] bytes are kept.
+    pub report: String,
+}
+
+/// The outcome of a [`LawCheck`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LawOutcome {
+    /// All laws were tried, and no binding one is broken.
+    Passed,
+    /// No binding law was found broken, but some could not be tried.
+    Incomplete,
+    /// A binding law is broken, so the module is attached only if an operator insists.
+    Failed,
 }
 
 /// A module's self-description, obtained when it is loaded.
@@ -96,6 +129,9 @@ pub enum PluginCall {
         key: KeyInfo,
         /// Two or more siblings, in dot order.
         siblings: Vec<PluginSibling>,
+        /// For a three-way plugin, the base for merging in each sibling after the first (see
+        /// [`fold`](crate::model::three_way::fold)). Empty if the keyspace keeps no ancestors.
+        bases: Vec<Base>,
     },
     /// Computes the least upper bound of lattice states.
     Merge {

@@ -21,6 +21,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Returns the result of `make` if the key's keyspace keeps ancestors.
+    pub(crate) fn if_ancestors<T>(&self, make: impl FnOnce() -> T) -> Option<T> {
+        (self.entry.settings.ancestors > 0).then(make)
+    }
+
     /// Creates the target for a nonempty key.
     pub(crate) fn new(entry: Arc<KeyspaceEntry>, key: &[u8]) -> Target {
         let token = token(entry.id, key);

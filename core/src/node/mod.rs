@@ -190,6 +190,7 @@ impl Node {
         if from != self.node_services.config.node && !self.membership.accepts_message(from, &message) {
             return;
         }
+        self.membership.note_message(from, now);
         if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
             self.node_services.client_work.note(now);
         }

@@ -114,6 +114,7 @@ fn one_request_id_for_two_keys_means_two_writes() {
             basis: Basis::Blind,
             request_id: id,
             ttl_ms: None,
+            base: None,
         },
     };
     let ticket = ClientTicket(1_000);

@@ -76,6 +76,7 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, looked, answer)
                     })
                 }
+                Action::Shown(shown, value) => self.writes.shown_values.insert(shown, value),
                 Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
                 Action::ProcessOperands(target) => self.enter_replica(now, effects, |component, ctx, _| {
                     component.schedule_operands(ctx, &target)

@@ -82,6 +82,8 @@ impl Node {
                 "size of cached plugin results, in bytes",
                 self.reads.view_cache_bytes() as u64,
             ),
+            ("merge_bases", "common ancestors that were looked up to merge two siblings", c.bases),
+            ("merge_bases_lost", "common ancestors that were looked up but are no longer kept", c.bases_lost),
             ("joins", "lattice states joined by a plugin", c.joins),
             ("plugin_failures", "failed plugin calls; the siblings were kept", c.plugin_failures),
             (

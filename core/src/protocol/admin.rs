@@ -8,6 +8,7 @@ use crate::model::catalog::{
     AccessToken, Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings,
 };
 use crate::model::layout::{ChangeId, Edit, Forecast, Head, Layout, PlanDigest};
+use crate::model::plugin::LawCheck;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -20,6 +21,8 @@ pub enum AdminRequest {
         name: String,
         /// The initial settings.
         settings: Settings,
+        /// Whether to attach a plugin that failed its law check.
+        allow_unlawful_plugin: bool,
     },
     /// Changes a keyspace's settings. Changing the policy starts a new epoch.
     UpdateKeyspace {
@@ -62,6 +65,8 @@ pub enum AdminRequest {
         name: String,
         /// The Wasm module.
         module: Bytes,
+        /// The result of checking the module against the plugin laws.
+        law_check: Option<LawCheck>,
     },
     /// Returns one plugin.
     GetPlugin {

@@ -9,7 +9,7 @@ use crate::model::catalog::Protocol;
 use crate::model::config::Config;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::{Context, KeyState};
+use crate::model::version::{Context, KeyState, Shown};
 use crate::services::tombstone_gc::GcMarkers;
 use bytes::Bytes;
 
@@ -77,7 +77,7 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the context token that covers everything that a state has seen.
     pub(crate) fn context_token_for_state(&self, target: &Target, state: &KeyState) -> Bytes {
-        self.context_token(target, &Context::of(&state.seen(), state))
+        self.context_token(target, &Context::of_state(state, target.if_ancestors(|| Shown::Unknown)))
     }
 
     /// Verifies a client's context token and returns its context.

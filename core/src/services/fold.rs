@@ -108,6 +108,7 @@ mod tests {
             request: kind.is_multiple_of(2).then_some(RequestMark([kind as u8; 16])),
             receipt: None,
             expires_at,
+            ancestry: None,
         };
         Register::of(dot, version)
     }
@@ -157,6 +158,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
+            ancestry: None,
         };
         for (expiries, expected) in [
             (vec![Some(70)], Some(70)),

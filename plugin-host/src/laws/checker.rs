@@ -273,6 +273,7 @@ fn name_of(call: &Call) -> &'static str {
     match call {
         Call::Validate { .. } => "`validate` failed",
         Call::Resolve { .. } => "`resolve` failed",
+        Call::ThreeWay { .. } => "`merge` failed",
         Call::Merge { .. } => "`merge` failed",
         Call::Fingerprint { .. } => "`fingerprint` failed",
         Call::Apply { .. } => "`apply` failed",

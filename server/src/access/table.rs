@@ -55,6 +55,8 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Plugins/Upload", PUBLISH),
     ("merganser.v1.Plugins/Get", Principal),
     ("merganser.v1.Plugins/List", Principal),
+    // Entries are shown only to requesters that may read their keyspace.
+    ("merganser.v1.Plugins/Logs", Principal),
     ("merganser.v1.Plugins/Remove", PUBLISH),
     ("merganser.v1.Principals/Add", OPERATOR),
     ("merganser.v1.Principals/Update", OPERATOR),

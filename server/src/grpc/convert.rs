@@ -51,6 +51,7 @@ pub(crate) fn put(put: v1::PutRequest, ids: &RequestIds) -> Result<Request, Prob
         content_type: (!put.content_type.is_empty()).then(|| Bytes::from(put.content_type)),
         value: put.value,
         ttl_ms: put.ttl_ms,
+        base: put.base,
     };
     request(
         put.keyspace,
@@ -240,6 +241,7 @@ fn got_of(reply: GetReply) -> v1::GetReply {
     v1::GetReply {
         state: state(reply.presence),
         siblings: reply.siblings.into_iter().map(sibling).collect(),
+        accepts_base: merganser_core::model::version::Context::names_value(&reply.context),
         context: reply.context,
         resolution: Some(resolution(reply.resolution)),
         acks: None,

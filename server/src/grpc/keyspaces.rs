@@ -8,8 +8,9 @@ use super::{Shared, node_stopping, problem};
 use crate::access::Requester;
 use bytes::Bytes;
 use merganser_core::model::catalog::{
-    Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
+    ANCESTORS_DEFAULT, Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
 };
+use merganser_core::model::plugin::World;
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
 use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::keyspaces_server::Keyspaces;
@@ -55,36 +56,28 @@ impl KeyspacesService {
         }
     }
 
-    /// Parses a policy: `siblings`, `lww`, `resolver:<plugin>` or `lattice:<plugin>`, in any letter case.
+    /// Parses a policy, in any letter case: `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, or a
+    /// plugin's name. The name of its world may also precede a plugin.
     async fn policy(&self, text: &str) -> Result<Policy, Status> {
         let lower = text.to_ascii_lowercase();
-        let (kind, plugin) =
-            lower.split_once(':').map_or((lower.as_str(), None), |(kind, name)| (kind, Some(name.trim())));
-        match (kind.trim(), plugin) {
-            ("siblings", None) => Ok(Policy::Siblings),
-            ("lww", None) => Ok(Policy::Lww),
-            ("resolver" | "lattice", Some(plugin)) if !plugin.is_empty() => {
-                let view = self.plugin(plugin).await?;
-                let plugin = PluginRef { name: view.entry.name, hash: view.entry.hash };
-                Ok(if kind == "lattice" { Policy::Lattice(plugin) } else { Policy::Resolver(plugin) })
+        let unknown = || {
+            let known = "siblings, lww, a plugin's name, resolver:<plugin> or lattice:<plugin>";
+            problem::invalid("policy", format!("{text:?} is not a policy; use {known}"))
+        };
+        let (resolves, entry) = match lower.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())) {
+            None if lower.trim() == "siblings" => return Ok(Policy::Siblings),
+            None if lower.trim() == "lww" => return Ok(Policy::Lww),
+            None => {
+                let entry = self.plugin(lower.trim()).await.map_err(|_| unknown())?.entry;
+                (entry.world.resolves(), entry)
             }
-            _ => {
-                let reason = match self.plugin(lower.trim()).await.map(|view| view.entry) {
-                    Ok(plugin) => {
-                        let is_resolver = plugin.world == merganser_core::model::plugin::World::Resolver;
-                        let kind = if is_resolver { "resolver" } else { "lattice" };
-                        format!("{text:?} is a plugin; use {kind}:{}", plugin.name)
-                    }
-                    Err(_) => {
-                        format!(
-                            "{text:?} is not a policy; use siblings, lww, resolver:<plugin> or \
-                             lattice:<plugin>"
-                        )
-                    }
-                };
-                Err(problem::invalid("policy", reason))
-            }
-        }
+            Some((_, "")) => return Err(unknown()),
+            Some(("resolver" | "three-way", name)) => (true, self.plugin(name).await?.entry),
+            Some(("lattice" | "replicated-type", name)) => (false, self.plugin(name).await?.entry),
+            Some(_) => return Err(unknown()),
+        };
+        let plugin = PluginRef { name: entry.name, hash: entry.hash };
+        Ok(if resolves { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) })
     }
 
     /// Returns a change that contains only the fields that were set.
@@ -140,6 +133,8 @@ impl KeyspacesService {
             key_rate_max: some(given.key_rate_max).map(Some),
             sloppy,
             on_unvalidated,
+            ancestors: given.ancestors,
+            allow_unlawful_plugin: false,
             force_lattice_change: false,
             forget_former_plugins: false,
         })
@@ -152,6 +147,11 @@ impl KeyspacesService {
         if let Some(n) = change.n {
             // R and W that were not given follow N.
             (base.r, base.w) = (n / 2 + 1, n / 2 + 1);
+        }
+        if let Some(Policy::Resolver(plugin)) = &change.policy
+            && self.plugin(&plugin.hash.to_string()).await?.entry.world == World::ThreeWay
+        {
+            base.ancestors = ANCESTORS_DEFAULT;
         }
         Ok(change.apply(base))
     }
@@ -237,6 +237,7 @@ fn settings(settings: Settings) -> KeyspaceSettings {
         quorums: if settings.sloppy { v1::Quorums::Sloppy } else { v1::Quorums::Strict }.into(),
         ttl_ms: Some(settings.ttl_ms.unwrap_or(0)),
         key_rate_max: settings.key_rate_max.unwrap_or(0),
+        ancestors: Some(settings.ancestors),
         on_unvalidated: match settings.on_unvalidated {
             OnUnvalidated::Keep => v1::OnUnvalidated::Keep,
             OnUnvalidated::Refuse => v1::OnUnvalidated::Refuse,
@@ -263,8 +264,9 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
             "ttl_ms" => set(&mut change.ttl_ms, default.ttl_ms),
             "key_rate_max" => set(&mut change.key_rate_max, default.key_rate_max),
             "on_unvalidated" => set(&mut change.on_unvalidated, default.on_unvalidated),
+            "ancestors" => set(&mut change.ancestors, default.ancestors),
             other => {
-                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated";
+                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated, ancestors";
                 return Err(problem::invalid(
                     "reset",
                     format!("cannot reset {other:?}; the fields that can be reset are {known}"),
@@ -275,18 +277,26 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks that the requester has the keyspace's `admin` right, and also `attach` if the policy names a
-/// plugin.
-fn may_set(requester: &Requester, name: &str, settings: &KeyspaceSettings) -> Result<(), Status> {
+/// Checks that the requester has the keyspace's `admin` right, `attach` if the policy names a plugin, and
+/// `operator` to override a law check.
+fn may_set(
+    requester: &Requester,
+    name: &str,
+    settings: &KeyspaceSettings,
+    allows_unlawful: bool,
+) -> Result<(), Status> {
     requester.must(Right::Admin, name)?;
-    match settings.policy.contains(':') {
-        true => requester.must(Right::Attach, name),
-        false => Ok(()),
+    if allows_unlawful {
+        requester.must(Right::Operator, name)?;
+    }
+    match settings.policy.trim().to_ascii_lowercase().as_str() {
+        "" | "siblings" | "lww" => Ok(()),
+        _ => requester.must(Right::Attach, name),
     }
 }
 
 /// Returns the settings that were set, for the audit log.
-fn audited_settings(given: &KeyspaceSettings) -> Value {
+fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: bool) -> Value {
     let config = (!given.plugin_config.is_empty()).then(|| blake3::hash(&given.plugin_config).to_string());
     let all = json!({
         "n": given.n,
@@ -304,6 +314,8 @@ fn audited_settings(given: &KeyspaceSettings) -> Value {
         "ttl_ms": given.ttl_ms,
         "key_rate_max": given.key_rate_max,
         "on_unvalidated": given.on_unvalidated,
+        "ancestors": given.ancestors,
+        "allow_unlawful_plugin": allow_unlawful_plugin,
     });
     let Value::Object(all) = all else { return all };
     let is_given = |value: &Value| !(value.is_null() || *value == 0 || *value == "" || *value == false);
@@ -333,13 +345,14 @@ impl Keyspaces for KeyspacesService {
         request: Request<v1::CreateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
         let requester = Requester::of(&request)?;
-        let v1::CreateKeyspaceRequest { name, settings } = request.into_inner();
+        let v1::CreateKeyspaceRequest { name, settings, allow_unlawful_plugin } = request.into_inner();
         let settings = settings.unwrap_or_default();
-        may_set(&requester, &name, &settings)?;
-        let what = json!({ "keyspace": name, "settings": audited_settings(&settings) });
+        may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
+        let what =
+            json!({ "keyspace": name, "settings": audited_settings(&settings, allow_unlawful_plugin) });
         let change = async {
             let settings = self.initial_settings(settings).await?;
-            self.one(&requester, AdminRequest::CreateKeyspace { name, settings }).await
+            self.one(&requester, AdminRequest::CreateKeyspace { name, settings, allow_unlawful_plugin }).await
         };
         requester.change(what, change).await
     }
@@ -356,10 +369,11 @@ impl Keyspaces for KeyspacesService {
             if_revision,
             force_lattice_change,
             forget_former_plugins,
+            allow_unlawful_plugin,
         } = request.into_inner();
         let settings = settings.unwrap_or_default();
-        may_set(&requester, &name, &settings)?;
-        let what = json!({ "keyspace": name, "settings": audited_settings(&settings), "reset": reset });
+        may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
+        let what = json!({ "keyspace": name, "settings": audited_settings(&settings, allow_unlawful_plugin), "reset": reset });
         let if_revision = match if_revision.is_empty() {
             true => None,
             false => Some(
@@ -371,6 +385,7 @@ impl Keyspaces for KeyspacesService {
         let change = async {
             let mut change = self.change(settings).await?;
             reset_fields(&mut change, &reset)?;
+            change.allow_unlawful_plugin = allow_unlawful_plugin;
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
             self.one(&requester, AdminRequest::UpdateKeyspace { name, change, if_revision }).await

@@ -8,7 +8,7 @@ use super::{Shared, body_timeout, node_stopping, problem};
 use crate::access::Requester;
 use crate::resolve::MODULE_BYTES_MAX;
 use bytes::{Bytes, BytesMut};
-use merganser_core::model::plugin::World;
+use merganser_core::model::plugin::{LawOutcome, World};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host::PluginHash;
 use merganser_proto::v1::plugins_server::Plugins;
@@ -123,12 +123,22 @@ impl PluginsService {
                 World::Resolver => v1::World::Resolver,
                 World::Lattice => v1::World::Lattice,
                 World::ReplicatedType => v1::World::ReplicatedType,
+                World::ThreeWay => v1::World::ThreeWay,
             }
             .into(),
             size_bytes: entry.size_bytes,
             built_in: entry.built_in,
             keyspaces: view.keyspaces.clone(),
             former_keyspaces: view.former_keyspaces.clone(),
+            law_check: entry.law_check.as_ref().map(|check| v1::LawCheck {
+                outcome: match check.outcome {
+                    LawOutcome::Passed => v1::law_check::Outcome::Passed,
+                    LawOutcome::Incomplete => v1::law_check::Outcome::Incomplete,
+                    LawOutcome::Failed => v1::law_check::Outcome::Failed,
+                }
+                .into(),
+                report: check.report.clone(),
+            }),
         }
     }
 }
@@ -166,7 +176,7 @@ impl Plugins for PluginsService {
         let (name, module) = (upload.name.clone(), upload.module.clone());
         let hash = blake3::hash(&module).to_string();
         let what = json!({ "plugin": name, "hash": hash });
-        let taken_in = self.one(&requester, AdminRequest::UploadPlugin { name, module });
+        let taken_in = self.one(&requester, AdminRequest::UploadPlugin { name, module, law_check: None });
         let view = requester.change(what, self.shared.throttle.upload(taken_in)).await?;
         let directory = &self.shared.directory;
         Ok(Response::new(UploadReply {
@@ -194,6 +204,10 @@ impl Plugins for PluginsService {
         Ok(Response::new(v1::ListPluginsReply {
             plugins: views.iter().map(|view| self.to_proto(view)).collect(),
         }))
+    }
+
+    async fn logs(&self, _: Request<v1::PluginLogsRequest>) -> Result<Response<v1::PluginLogsReply>, Status> {
+        Err(Status::unimplemented("this node keeps no plugin logs"))
     }
 
     async fn remove(

@@ -15,9 +15,9 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 use tonic::{Code, Status};
 
-/// Maximum size of one request. It admits a slightly oversized value, so that core can refuse it with a
-/// specific error.
-pub(crate) const CALL_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of one request. It admits a put with the largest value, base and context. A slightly oversized
+/// value fits too, so that core can refuse it with a specific error.
+pub(crate) const CALL_BYTES_MAX: usize = (2 << 20) + (128 << 10);
 /// Maximum size of a batch of writes.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of one reply, which is the default limit of client libraries. Larger replies need

@@ -13,7 +13,7 @@ pub(super) fn hash(hash: PluginHash) -> host::PluginHash {
 pub(super) fn call(call: PluginCall) -> Call {
     match call {
         PluginCall::Validate { key, value } => Call::Validate { key: key_info(key), value },
-        PluginCall::Resolve { key, siblings } => {
+        PluginCall::Resolve { key, siblings, .. } => {
             Call::Resolve { key: key_info(key), siblings: siblings.into_iter().map(sibling).collect() }
         }
         PluginCall::Merge { key, states } => Call::Merge { key: key_info(key), states },
@@ -45,15 +45,19 @@ fn operation(operation: core::PluginOperation) -> host::Operation {
     }
 }
 
-fn sibling(sibling: core::PluginSibling) -> host::Sibling {
+pub(super) fn sibling(sibling: core::PluginSibling) -> host::Sibling {
     host::Sibling {
         dots: sibling.dots.iter().map(|dot| (dot.actor.0, dot.counter)).collect(),
         millis: sibling.stamp.millis,
         logical: sibling.stamp.logical,
         content: sibling.content,
-        // The content type arrived as text, so this conversion is lossless.
-        content_type: sibling.content_type.map(|text| String::from_utf8_lossy(&text).into_owned()),
+        content_type: content_type(sibling.content_type),
     }
+}
+
+/// A content type arrived as text, so this conversion is lossless.
+pub(super) fn content_type(text: Option<bytes::Bytes>) -> Option<String> {
+    text.map(|text| String::from_utf8_lossy(&text).into_owned())
 }
 
 pub(super) fn answer(outcome: Result<Answer, Failure>) -> PluginAnswer {
@@ -100,6 +104,7 @@ pub(super) fn built_in(built_in: &BuiltIn) -> PluginEntry {
         summary: "ships with every node".into(),
         world: super::world(built_in.world),
         size_bytes: built_in.wasm.len() as u64,
+        law_check: None,
         built_in: true,
         removed: false,
         revision: Revision { counter: 0, stamp: Stamp::default(), node: NodeId(0) },

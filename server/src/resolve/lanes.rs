@@ -9,6 +9,7 @@
 
 use super::Lane;
 use super::poison::Subject;
+use super::three_way::Conflict;
 use merganser_core::base::id::Ticket;
 use merganser_plugin_host::Call;
 use parking_lot::{Condvar, Mutex};
@@ -25,6 +26,10 @@ const PACES_MAX: usize = 1_024;
 pub(super) struct Job {
     pub(super) ticket: Ticket,
     pub(super) call: Call,
+    /// What a three-way plugin gets instead of `call`.
+    pub(super) conflict: Option<Conflict>,
+    /// The size of the input.
+    pub(super) bytes: usize,
     pub(super) subject: Subject,
     /// Its outcome decides whether a breaker closes.
     pub(super) is_probe: bool,
@@ -71,21 +76,21 @@ impl Lanes {
         Lanes { state: Mutex::default(), arrived: Condvar::new(), running_max, bytes_max }
     }
 
-    /// Returns whether the call fits in the queue. It always fits in an empty queue.
-    pub(super) fn has_capacity(&self, lane: &Lane, call: &Call) -> bool {
+    /// Returns whether a call of this size fits in the queue. It always fits in an empty queue.
+    pub(super) fn has_capacity(&self, lane: &Lane, bytes: usize) -> bool {
         let state = self.state.lock();
         let of_lane = state.lanes.get(lane).map_or(0, |waiting| waiting.bytes);
         state.bytes == 0
-            || (state.bytes + size(call) <= self.bytes_max
-                && (of_lane == 0 || of_lane + size(call) <= self.bytes_max / 2))
+            || (state.bytes + bytes <= self.bytes_max
+                && (of_lane == 0 || of_lane + bytes <= self.bytes_max / 2))
     }
 
     pub(super) fn push(&self, lane: Lane, job: Job) {
         let mut state = self.state.lock();
-        state.bytes += size(&job.call);
+        state.bytes += job.bytes;
         let waiting = state.lanes.entry(lane.clone()).or_default();
         let first = waiting.jobs.is_empty();
-        waiting.bytes += size(&job.call);
+        waiting.bytes += job.bytes;
         waiting.jobs.push_back(job);
         if first {
             state.ready.push_back(lane);
@@ -127,12 +132,12 @@ impl Lanes {
         let waiting = state.lanes.get_mut(&lane)?;
         let job = waiting.jobs.pop_front()?;
         waiting.running += 1;
-        waiting.bytes -= size(&job.call);
+        waiting.bytes -= job.bytes;
         if !waiting.jobs.is_empty() {
             state.ready.push_back(lane.clone());
         }
         state.slow_running += usize::from(slow);
-        state.bytes -= size(&job.call);
+        state.bytes -= job.bytes;
         Some(Taken { lane, job, slow })
     }
 
@@ -170,10 +175,6 @@ impl Lanes {
     }
 }
 
-fn size(call: &Call) -> usize {
-    call.input_bytes() as usize
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,7 +189,17 @@ mod tests {
     fn push(lanes: &Lanes, keyspace: &str, ticket: u64) {
         let call = Call::Validate { key: KeyInfo::default(), value: Bytes::from(vec![0; 10]) };
         let subject = Subject::of(&call);
-        lanes.push(lane(keyspace), Job { ticket: Ticket(ticket), call, subject, is_probe: false });
+        lanes.push(
+            lane(keyspace),
+            Job {
+                ticket: Ticket(ticket),
+                bytes: call.input_bytes() as usize,
+                call,
+                conflict: None,
+                subject,
+                is_probe: false,
+            },
+        );
     }
 
     fn next(lanes: &Lanes) -> Option<u64> {
@@ -219,25 +230,24 @@ mod tests {
     #[test]
     fn what_waits_is_bounded_in_bytes_but_one_call_always_fits() {
         let lanes = Lanes::new(1, 15);
-        let large = Call::Validate { key: KeyInfo::default(), value: Bytes::from(vec![0; 99]) };
-        assert!(lanes.has_capacity(&lane("a"), &large));
+        let large = 99;
+        assert!(lanes.has_capacity(&lane("a"), large));
         push(&lanes, "a", 1);
-        assert!(!lanes.has_capacity(&lane("a"), &large));
+        assert!(!lanes.has_capacity(&lane("a"), large));
         assert_eq!(next(&lanes), Some(1));
-        assert!(lanes.has_capacity(&lane("a"), &large));
+        assert!(lanes.has_capacity(&lane("a"), large));
     }
 
     #[test]
     fn one_lane_leaves_half_of_the_bytes_to_the_others() {
         let lanes = Lanes::new(2, 100);
-        let call = Call::Validate { key: KeyInfo::default(), value: Bytes::from(vec![0; 10]) };
         let mut pushed = 0;
-        while lanes.has_capacity(&lane("flood"), &call) {
+        while lanes.has_capacity(&lane("flood"), 10) {
             push(&lanes, "flood", pushed);
             pushed += 1;
         }
         assert_eq!(pushed, 5);
-        assert!(lanes.has_capacity(&lane("other"), &call));
+        assert!(lanes.has_capacity(&lane("other"), 10));
     }
 
     #[test]

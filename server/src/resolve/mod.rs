@@ -16,6 +16,7 @@ mod lanes;
 mod loads;
 mod poison;
 mod priority;
+mod three_way;
 mod worker;
 
 use crate::driver::{DriverHandle, Input};
@@ -39,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
+use three_way::Conflict;
 use worker::Next;
 
 /// The size limit for modules, whether uploaded, received from peers or compiled.
@@ -110,6 +112,7 @@ impl Plugins {
             self.shared.metrics.plugin_calls_refused.add(1);
             Some(Event::PluginDone { ticket, answer: PluginAnswer::Failed(reason.into()) })
         };
+        let conflict = Conflict::of(&call);
         let call = convert::call(call);
         let lane = (call.key().keyspace.clone(), plugin);
         let subject = Subject::of(&call);
@@ -117,14 +120,17 @@ impl Plugins {
             return refused(&reason);
         }
         // Check the queue first, because a probe that the breaker grants must be run.
-        if !self.shared.lanes.has_capacity(&lane, &call) {
+        let bytes = call.input_bytes() as usize + conflict.as_ref().map_or(0, Conflict::base_bytes);
+        if !self.shared.lanes.has_capacity(&lane, bytes) {
             return refused("too many plugin calls are queued on this node");
         }
         let permit = self.shared.breaker(&lane, |breaker, now| breaker.permit(&call.key().key, now));
         if let Permit::No { .. } = permit {
             return refused("plugin suspended: it failed for too many keys and will be retried soon");
         }
-        self.shared.lanes.push(lane, Job { ticket, call, subject, is_probe: permit == Permit::Probe });
+        self.shared
+            .lanes
+            .push(lane, Job { ticket, call, conflict, bytes, subject, is_probe: permit == Permit::Probe });
         None
     }
 
@@ -199,7 +205,12 @@ impl Shared {
         if !self.host.contains(&plugin) {
             self.load_built_in(&plugin);
         }
-        let (outcome, stats) = self.host.call(&plugin, job.call);
+        let (outcome, stats) = match job.conflict {
+            Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
+                conflict.merge(&self.host, &plugin, job.call.key())
+            }
+            _ => self.host.call(&plugin, job.call),
+        };
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
         let change = match self.record_outcome(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
             true => self.breaker(&lane, |breaker, now| breaker.record(&outcome, stats.micros, now)),
@@ -364,5 +375,6 @@ pub(crate) fn world(world: host::World) -> World {
         host::World::Resolver => World::Resolver,
         host::World::Lattice => World::Lattice,
         host::World::ReplicatedType => World::ReplicatedType,
+        host::World::ThreeWay => World::ThreeWay,
     }
 }

@@ -31,7 +31,7 @@ impl Subject {
     pub(super) fn of(call: &Call) -> Subject {
         let kind = match call {
             Call::Validate { .. } => 0,
-            Call::Resolve { .. } => 1,
+            Call::Resolve { .. } | Call::ThreeWay { .. } => 1,
             Call::Merge { .. } => 2,
             Call::Fingerprint { .. } => 3,
             Call::Apply { .. } => 4,

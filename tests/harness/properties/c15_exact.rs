@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 /// Records a plugin call in the model and checks its answer.
 pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Check {
-    if let (PluginCall::Resolve { key, siblings }, PluginAnswer::Keep { value, .. }) = (call, answer) {
+    if let (PluginCall::Resolve { key, siblings, .. }, PluginAnswer::Keep { value, .. }) = (call, answer) {
         return resolved(history, key, siblings.iter().filter_map(|sibling| sibling.content.as_ref()), value);
     }
     if plugin.world() != World::ReplicatedType {

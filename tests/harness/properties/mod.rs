@@ -1,9 +1,9 @@
 //! The properties that the simulator checks, one per file, independent of the code under test.
 //!
 //! ```text
-//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24
+//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34
 //!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
-//!   on_call      every plugin call                                  c11 c15
+//!   on_call      every plugin call                                  c11 c15 c34
 //!   on_received  every message that arrives                         c27
 //!   on_page      every page of a listing                            c28
 //!   on_stored    a node stores its own resolution                   c21
@@ -43,6 +43,7 @@ pub mod c30_sessions;
 pub mod c31_one_metadata_log;
 pub mod c32_moves;
 pub mod c33_unnoticed;
+pub mod c34_ancestors;
 pub mod c3_dot_uniqueness;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;

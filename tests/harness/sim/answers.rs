@@ -216,7 +216,8 @@ impl World {
         if reply.acks.is_sloppy() {
             self.count("wrote with fallbacks");
         }
-        Ok(Memory { token: reply.context.clone(), seen })
+        self.note_write(key, reply.dot, &reply.context, &context);
+        Ok(Memory { token: reply.context.clone(), seen, base: None })
     }
 
     /// Checks C30 for a read that had to cover its client's earlier context.
@@ -380,7 +381,7 @@ impl World {
                 seen.dots.push(dot);
             }
         }
-        Ok(Memory { token: reply.context.clone(), seen })
+        Ok(Memory { token: reply.context.clone(), seen, base: self.note_read(key, reply, &context) })
     }
 
     /// Checks that a reply's presence matches its siblings.
@@ -413,7 +414,7 @@ impl World {
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
             violated("C9", format!("op {op} returns {:?}, which no plugin produced", reply.result))?;
         }
-        Ok(Memory { token: reply.context.clone(), seen: Seen::default() })
+        Ok(Memory { token: reply.context.clone(), seen: Seen::default(), base: None })
     }
 
     /// Records a failed request. Returns whether the client may retry, because the outcome is unknown or the

@@ -160,6 +160,7 @@ impl World {
                 basis: plan.basis,
                 request_id,
                 ttl_ms: plan.ttl_ms,
+                base: plan.base,
             },
             What::Delete => Operation::Delete { basis: plan.basis, request_id },
             What::Apply(op) => Operation::Apply { op: op.bytes(), context: None, request_id },

@@ -237,6 +237,7 @@ impl World {
     }
 
     fn call(&mut self, plugin: Plugin, call: &PluginCall) -> Result<PluginAnswer, properties::Violation> {
+        self.check_bases(call)?;
         let answer = plugin.answer(call);
         c11_plugins::on_call(plugin, call, &answer)?;
         c15_exact::on_call(&mut self.history, plugin, call, &answer)?;

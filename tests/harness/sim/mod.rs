@@ -14,6 +14,7 @@
 //! seed.
 
 mod absence;
+mod ancestors;
 mod answers;
 mod arcs;
 pub mod bug;

@@ -63,7 +63,7 @@ pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
             Ok(()) => PluginAnswer::Valid,
             Err(rejection) => rejected(&rejection),
         },
-        PluginCall::Resolve { key: of, siblings } => {
+        PluginCall::Resolve { key: of, siblings, .. } => {
             let siblings: Vec<Sibling> = siblings.iter().map(sibling).collect();
             match R::resolve(&key(of), &siblings) {
                 Verdict::Keep(Kept { value, content_type }) => {

@@ -85,7 +85,7 @@ impl World {
                 let mut settings =
                     Settings::new(if number.is_multiple_of(2) { Policy::Siblings } else { Policy::Lww });
                 (settings.siblings_max, settings.key_rate_max) = (number, Some(number));
-                AdminRequest::CreateKeyspace { name: name.to_owned(), settings }
+                AdminRequest::CreateKeyspace { name: name.to_owned(), settings, allow_unlawful_plugin: false }
             }
             ChangeKind::Drop => AdminRequest::DropKeyspace { name: name.to_owned(), keep_ms: 0 },
             ChangeKind::Set(setting) => {

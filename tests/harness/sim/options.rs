@@ -164,6 +164,8 @@ options! {
     /// The number of clients that are plain gRPC stubs. They send neither `until` nor a request id, and keep
     /// using a drained node.
     stubs,
+    /// How many ancestors the keyspaces with siblings keep.
+    ancestors,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -190,11 +192,13 @@ pub enum Profile {
     /// Some clients are plain gRPC stubs, and nodes pause for longer than the clients' timeouts. In some runs
     /// members join and leave.
     Stubs,
+    /// Clients edit few keys of resolver keyspaces that keep ancestors. In some runs members join and leave.
+    Ancestors,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 9] = [
+    pub const ALL: [Profile; 10] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -204,6 +208,7 @@ impl Profile {
         Profile::Scopes,
         Profile::Calm,
         Profile::Stubs,
+        Profile::Ancestors,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -229,6 +234,12 @@ impl Profile {
             Profile::Stubs => {
                 options.tune_for_stubs(rng);
                 if rng.chance(400) {
+                    options.tune_for_moves(rng);
+                }
+            }
+            Profile::Ancestors => {
+                options.tune_for_ancestors(rng);
+                if rng.chance(300) {
                     options.tune_for_moves(rng);
                 }
             }
@@ -262,6 +273,9 @@ impl Options {
         let (mut options, rng) = (Options::of_fixed_members(seed, ops), &mut SeededRng::new(seed).fork(10));
         if rng.chance(400) {
             options.tune_for_moves(rng);
+        }
+        if rng.chance(500) {
+            options.ancestors = rng.between(1, 8);
         }
         options
     }
@@ -427,6 +441,12 @@ impl Options {
         }
         self.fault_us_max = rng.between(500_000, 2_000_000);
         self.fault_period_us = rng.between(100_000, 600_000);
+    }
+
+    /// Uses one or two resolver keyspaces that keep ancestors.
+    pub(super) fn tune_for_ancestors(&mut self, rng: &mut SeededRng) {
+        (self.keyspaces, self.keys) = (rng.between(1, 3) << 1, self.keys.min(2));
+        (self.ancestors, self.upgrade) = ([1, 2, 8][rng.below(3) as usize], 0);
     }
 
     /// Adds nodes so that at least one or two are outside each key's scope.

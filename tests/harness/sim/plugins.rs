@@ -96,6 +96,7 @@ impl Plugin {
             built_in: true,
             removed: false,
             revision: Revision { counter: 0, stamp: Stamp::default(), node: NodeId(0) },
+            law_check: None,
         }
     }
 
@@ -148,7 +149,7 @@ impl Plugin {
             }
         }
         let key = KeyInfo { keyspace: String::new(), key: Bytes::new(), config: Bytes::new(), budget: None };
-        self.answer(&PluginCall::Resolve { key, siblings })
+        self.answer(&PluginCall::Resolve { key, siblings, bases: Vec::new() })
     }
 }
 

@@ -135,7 +135,7 @@ impl Script {
         let basis = memory.map_or(Basis::Blind, |memory| Basis::Context(memory.token.clone()));
         let operation = match what {
             What::Put(value, _) => {
-                Operation::Put { value, content_type: None, ttl_ms: None, basis, request_id }
+                Operation::Put { value, content_type: None, ttl_ms: None, basis, request_id, base: None }
             }
             What::Delete => Operation::Delete { basis, request_id },
             _ => Operation::Get { want: Want::Siblings, at_least: Vec::new() },

@@ -217,7 +217,8 @@ impl World {
         properties::on_state(&mut self.history, key, &state).map_err(|mut violation| {
             violation.text = format!("{} (at {name}, key {key})", violation.text);
             violation
-        })
+        })?;
+        self.check_lineages(key, &state)
     }
 
     /// Checks C21 for a new resolution, which always appears first on the node that stores it.

@@ -14,7 +14,7 @@ use merganser_core::model::catalog::{Catalog, DeleteSemantics, KeyspaceEntry, Po
 use merganser_core::model::plugin::World;
 use merganser_core::model::request::{Basis, Level, Sloppiness};
 use merganser_core::model::storage_key;
-use merganser_core::model::version::Stamp;
+use merganser_core::model::version::{Kind, Stamp};
 use merganser_core::protocol::event::Durability;
 
 /// The kinds of keyspaces, by their bit in `Options::keyspaces`.
@@ -47,6 +47,10 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         _ if options.none_keyspaces >> bit & 1 == 1 => Durability::None,
         _ => Durability::Sync,
     };
+    // The older release has no ancestors.
+    if settings.policy.kind() == Kind::Causal && options.upgrade != 1 {
+        settings.ancestors = options.ancestors as u32;
+    }
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
         "resets" => settings.delete_semantics = DeleteSemantics::DeleteWins,
@@ -100,6 +104,8 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
 pub(super) struct Memory {
     pub(super) token: Bytes,
     pub(super) seen: Seen,
+    /// The value that a put may send as its base.
+    pub(super) base: Option<Bytes>,
 }
 
 /// A planned request.
@@ -109,6 +115,7 @@ pub(super) struct Plan {
     /// The time to live of a put.
     pub(super) ttl_ms: Option<u64>,
     pub(super) basis: Basis,
+    pub(super) base: Option<Bytes>,
     pub(super) seen: Seen,
     /// The context tokens that a read must cover.
     pub(super) at_least: Vec<Bytes>,
@@ -169,7 +176,9 @@ pub(super) fn plan(
     let is_read = matches!(what, What::Get | What::Query);
     let in_session = is_read && options.session_permille > 0 && rng.chance(options.session_permille);
     let at_least = memory.filter(|_| in_session).map(|memory| memory.token.clone()).into_iter().collect();
-    Plan { key: index, what, ttl_ms, basis, seen, at_least, level, sloppiness, siblings }
+    let has_context = matches!(basis, Basis::Context(_) | Basis::Unchanged(_));
+    let base = memory.and_then(|memory| memory.base.clone()).filter(|_| has_context && rng.chance(300));
+    Plan { key: index, what, ttl_ms, basis, base, seen, at_least, level, sloppiness, siblings }
 }
 
 /// Decides whether a write is conditional. Only writes to shared keys are, because a key's only client knows

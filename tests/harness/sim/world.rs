@@ -24,6 +24,7 @@ use super::workload;
 use crate::history::{History, KeyIndex};
 use crate::properties::c25_one_kind::Kinds;
 use crate::properties::c31_one_metadata_log::MetadataLog;
+use crate::properties::c34_ancestors::Descents;
 use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
@@ -127,6 +128,8 @@ pub(super) struct World {
     pub(super) attempts: Vec<Attempt>,
     pub(super) ops_left: u64,
     pub(super) history: History,
+    /// The true descent of values, in keyspaces that keep ancestors.
+    pub(super) descents: Descents,
     pub(super) signer: TokenSigner,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
@@ -207,6 +210,7 @@ impl World {
             attempts: Vec::new(),
             ops_left: options.ops,
             history: History::of(keys),
+            descents: Descents::default(),
             signer: TokenSigner::new(&[ContextKey::of_secret(SECRET)], ""),
             trace: Trace::new(lines),
             coverage: Coverage::new(),

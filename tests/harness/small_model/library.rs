@@ -80,7 +80,15 @@ fn mask(set: &DotSet) -> Dots {
 fn version(bit: u8, delete: bool) -> Version {
     let content = if delete { Content::Tombstone } else { Content::Value(Bytes::copy_from_slice(&[bit])) };
     let stamp = Stamp::default();
-    Version { content, stamp, content_type: None, expires_at: None, request: None, receipt: None }
+    Version {
+        content,
+        stamp,
+        content_type: None,
+        expires_at: None,
+        request: None,
+        receipt: None,
+        ancestry: None,
+    }
 }
 
 /// A summary of a state: the dots that it has seen, the live ones, and the live deletes.

@@ -47,6 +47,7 @@ fn put(level: Level, until: Option<Uptime>) -> Request {
             basis: Basis::Blind,
             request_id: RequestId([9; 16]),
             ttl_ms: None,
+            base: None,
         },
     }
 }

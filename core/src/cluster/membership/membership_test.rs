@@ -417,7 +417,11 @@ fn what_a_catalog_needs_is_known_to_all_after_a_lost_message_too() {
     cluster.keyspace("first", Policy::Siblings);
     cluster.blocked_links.extend([(0, 4), (4, 0)]);
     let settings = crate::model::catalog::Settings::new(Policy::Siblings);
-    let request = crate::protocol::admin::AdminRequest::CreateKeyspace { name: "k".into(), settings };
+    let request = crate::protocol::admin::AdminRequest::CreateKeyspace {
+        name: "k".into(),
+        settings,
+        allow_unlawful_plugin: false,
+    };
     let ticket = crate::base::id::ClientTicket(0);
     cluster.queue.push_back((0, Event::Admin { ticket, request }));
     cluster.run();

@@ -156,6 +156,8 @@ struct Peer {
     clock: Option<clocks::ClockEstimate>,
     /// The highest timestamp of any register that the member has stored, in milliseconds.
     stamped_ms: u64,
+    /// When a message from the member itself last arrived.
+    last_message: Option<Millis>,
     /// The latest heartbeat of the boot in `entry`.
     beat: u64,
     detector: Detector,

@@ -2,7 +2,7 @@
 //! `clocks`.
 
 use super::{BootInfo, MemberState, Membership};
-use crate::base::id::{ActorId, DiskId, NodeId, PluginHash};
+use crate::base::id::{ActorId, DiskId, Millis, NodeId, PluginHash};
 use crate::model::catalog::{CatalogDigest, Protocol};
 use crate::model::config::Config;
 
@@ -29,6 +29,19 @@ impl Membership {
         let is_heard =
             || self.peers.get(&node).is_some_and(|peer| peer.detector.state() != MemberState::Down);
         node == self.own.node || (self.is_serving() && self.is_linked(node) && is_heard())
+    }
+
+    /// Records that a message from a member has arrived.
+    pub(crate) fn note_message(&mut self, from: NodeId, now: Millis) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.last_message = Some(now);
+        }
+    }
+
+    /// Returns the wall clock time of the last message from a member, or 0 if there was none in this boot.
+    pub(crate) fn last_message_at(&self, node: NodeId, now: Millis) -> Millis {
+        let at = self.peers.get(&node).and_then(|peer| peer.last_message);
+        at.map_or(Millis(0), |at| Millis(self.wall_time(now).0.saturating_sub(now.since(at))))
     }
 
     /// Returns this node's boot id.

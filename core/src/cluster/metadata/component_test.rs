@@ -14,7 +14,7 @@ fn asked_to_create(members: u64) -> (Fixture, Membership, MetadataService, Effec
     let (mut membership, mut service) =
         (alone.booted(), MetadataService::new(ledger, &alone.node_services.config));
     let settings = Settings { r: 1, w: 1, ..Settings::new(Policy::Siblings) };
-    let request = AdminRequest::CreateKeyspace { name: "k".into(), settings };
+    let request = AdminRequest::CreateKeyspace { name: "k".into(), settings, allow_unlawful_plugin: false };
     let effects = alone.step(|ctx, _| service.admin(ctx, &mut membership, ClientTicket(1), request));
     (alone, membership, service, effects)
 }

@@ -22,9 +22,11 @@ impl Protocol {
     pub const OLDEST: Protocol = Protocol(3);
     /// Adds principals, context keys, scans, conditional writes, dropped keyspaces and membership changes.
     pub const V4: Protocol = Protocol(4);
+    /// Adds ancestors, three-way plugins and stored law checks.
+    pub const V5: Protocol = Protocol(5);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.
-    pub const NEWEST: Protocol = Protocol::V4;
+    pub const NEWEST: Protocol = Protocol::V5;
 }
 
 impl Default for Protocol {

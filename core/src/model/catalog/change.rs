@@ -35,6 +35,10 @@ pub struct Change {
     pub sloppy: Option<bool>,
     /// How to handle a put whose value the plugin could not validate.
     pub on_unvalidated: Option<OnUnvalidated>,
+    /// How many earlier values each version keeps.
+    pub ancestors: Option<u32>,
+    /// Allows attaching a plugin that failed its law check.
+    pub allow_unlawful_plugin: bool,
     /// Allows a switch to another lattice module, although states of the current one may be stored.
     pub force_lattice_change: bool,
     /// Stops keeping the keyspace's former modules, which rules out a rollback.
@@ -63,6 +67,7 @@ impl Change {
         set(&mut settings.key_rate_max, &self.key_rate_max);
         set(&mut settings.sloppy, &self.sloppy);
         set(&mut settings.on_unvalidated, &self.on_unvalidated);
+        set(&mut settings.ancestors, &self.ancestors);
         settings
     }
 }

@@ -11,8 +11,11 @@ use super::{
 use crate::base::id::{NodeId, PluginHash};
 use crate::base::record::Durability;
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::plugin::World;
+use crate::model::plugin::{LawCheck, LawOutcome, World};
 use bytes::{BufMut, Bytes, BytesMut};
+
+/// Set in the kind of a policy or world if the entry has the fields of protocol 5 after that byte.
+const EXTENDED: u8 = 16;
 
 pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {
     b.varint(revision.counter);
@@ -34,12 +37,16 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     let settings = &entry.settings;
     b.bytes(entry.name.as_bytes());
     [settings.n, settings.r, settings.w, settings.siblings_max].iter().for_each(|n| b.varint(u64::from(*n)));
-    b.put_u8(match settings.policy {
+    let kind = match settings.policy {
         Policy::Siblings => 0,
         Policy::Lww => 1,
         Policy::Resolver(_) => 2,
         Policy::Lattice(_) => 3,
-    });
+    };
+    match settings.ancestors {
+        0 => b.put_u8(kind),
+        ancestors => b.put_slice(&[kind | EXTENDED, ancestors as u8]),
+    }
     if let Some(plugin) = settings.policy.plugin() {
         put_plugin_ref(b, plugin);
     }
@@ -84,7 +91,9 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
     for number in &mut numbers {
         *number = u32::try_from(r.varint("settings")?).map_err(|_| Malformed("settings"))?;
     }
-    let policy = match r.u8("policy")? {
+    let kind = r.u8("policy")?;
+    let ancestors = if kind & EXTENDED != 0 { u32::from(r.u8("ancestors")?) } else { 0 };
+    let policy = match kind & !EXTENDED {
         0 => Policy::Siblings,
         1 => Policy::Lww,
         kind @ (2 | 3) => {
@@ -142,6 +151,7 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
         key_rate_max,
         sloppy,
         on_unvalidated,
+        ancestors,
     };
     settings.check().map_err(|_| Malformed("settings"))?;
     let id = KeyspaceEntry::id_of(&name);
@@ -154,26 +164,44 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
 pub(super) fn put_plugin(b: &mut BytesMut, entry: &PluginEntry) {
     b.put_slice(&entry.hash.0);
     [&entry.name, &entry.version, &entry.summary].iter().for_each(|text| b.bytes(text.as_bytes()));
-    b.put_u8(match entry.world {
+    let kind = match entry.world {
         World::Resolver => 0,
         World::Lattice => 1,
         World::ReplicatedType => 2,
-    });
+        World::ThreeWay => 3,
+    };
+    match &entry.law_check {
+        None => b.put_u8(kind),
+        Some(LawCheck { outcome, report }) => {
+            let outcome = match outcome {
+                LawOutcome::Passed => 0,
+                LawOutcome::Incomplete => 1,
+                LawOutcome::Failed => 2,
+            };
+            b.put_slice(&[kind | EXTENDED, outcome]);
+            b.bytes(report.as_bytes());
+        }
+    }
     b.varint(entry.size_bytes);
     b.put_u8(u8::from(entry.removed));
     put_revision(b, entry.revision);
 }
 
 pub(super) fn read_plugin(r: &mut Reader) -> Result<PluginEntry, Malformed> {
+    let (hash, name) = (PluginHash(r.array("plugin hash")?), r.string("plugin name")?);
+    let (version, summary) = (r.string("plugin version")?, r.string("plugin summary")?);
+    let kind = r.u8("plugin world")?;
     Ok(PluginEntry {
-        hash: PluginHash(r.array("plugin hash")?),
-        name: r.string("plugin name")?,
-        version: r.string("plugin version")?,
-        summary: r.string("plugin summary")?,
-        world: match r.u8("plugin world")? {
+        hash,
+        name,
+        version,
+        summary,
+        law_check: if kind & EXTENDED != 0 { Some(read_law_check(r)?) } else { None },
+        world: match kind & !EXTENDED {
             0 => World::Resolver,
             1 => World::Lattice,
             2 => World::ReplicatedType,
+            3 => World::ThreeWay,
             _ => return Err(Malformed("plugin world")),
         },
         size_bytes: r.varint("plugin size")?,
@@ -181,6 +209,16 @@ pub(super) fn read_plugin(r: &mut Reader) -> Result<PluginEntry, Malformed> {
         removed: r.u8("plugin removed")? != 0,
         revision: read_revision(r)?,
     })
+}
+
+fn read_law_check(r: &mut Reader) -> Result<LawCheck, Malformed> {
+    let outcome = match r.u8("law check")? {
+        0 => LawOutcome::Passed,
+        1 => LawOutcome::Incomplete,
+        2 => LawOutcome::Failed,
+        _ => return Err(Malformed("law check")),
+    };
+    Ok(LawCheck { outcome, report: r.string("law report")? })
 }
 
 pub(super) fn put_principals(b: &mut BytesMut, principals: &Principals) {

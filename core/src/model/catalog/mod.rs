@@ -22,13 +22,14 @@ pub use principal::{
 };
 pub use revision::Revision;
 pub use settings::{
-    DeleteSemantics, N_MAX, OnUnvalidated, PLUGIN_BUDGET_MAX, PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy,
-    SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX, WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
+    ANCESTORS_DEFAULT, ANCESTORS_MAX, DeleteSemantics, N_MAX, OnUnvalidated, PLUGIN_BUDGET_MAX,
+    PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy, SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX,
+    WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
 };
 
 use crate::base::id::{DiskId, KeyspaceId, NodeId, PluginHash};
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::plugin::World;
+use crate::model::plugin::{LawCheck, World};
 use bytes::{BufMut, Bytes, BytesMut};
 use codec::{put_keyspace, put_plugin, put_principals, read_keyspace, read_plugin, read_principals};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,8 @@ pub struct PluginEntry {
     pub world: World,
     /// Size of the module.
     pub size_bytes: u64,
+    /// The result of the law check at upload, which only clusters of protocol 5 keep.
+    pub law_check: Option<LawCheck>,
     /// Whether the plugin ships with every node. Such plugins are not stored in the catalog.
     pub built_in: bool,
     /// Whether this name has been removed.

@@ -15,6 +15,10 @@ pub const PLUGIN_BUDGET_MAX: u32 = 200;
 pub const SIBLINGS_MAX_DEFAULT: u32 = 64;
 /// Default delay between the last client write and the owner's write-back (R3).
 pub const WRITE_BACK_DELAY_MS_DEFAULT: u32 = 5_000;
+/// How many earlier values a version keeps for a three-way plugin, unless the keyspace says otherwise.
+pub const ANCESTORS_DEFAULT: u32 = 8;
+/// Maximum of [`Settings::ancestors`].
+pub const ANCESTORS_MAX: u32 = 32;
 /// Maximum time to live: 100 years.
 pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
 /// Maximum number of replicas of a key.
@@ -117,6 +121,8 @@ pub struct Settings {
     pub sloppy: bool,
     /// How to handle a put whose value the plugin could not validate.
     pub on_unvalidated: OnUnvalidated,
+    /// How many earlier values each version keeps for three-way merges (R20).
+    pub ancestors: u32,
 }
 
 impl Settings {
@@ -138,6 +144,7 @@ impl Settings {
             key_rate_max: None,
             sloppy: true,
             on_unvalidated: OnUnvalidated::Keep,
+            ancestors: 0,
         }
     }
 
@@ -159,6 +166,12 @@ impl Settings {
                 "write_back_delay_ms",
                 format!("must be at most {WRITE_BACK_DELAY_MS_MAX}, is {delay}"),
             ));
+        }
+        if self.ancestors > ANCESTORS_MAX {
+            return Err(("ancestors", format!("must be at most {ANCESTORS_MAX}, is {}", self.ancestors)));
+        }
+        if self.ancestors > 0 && self.policy.kind() != Kind::Causal {
+            return Err(("ancestors", "needs a siblings or resolver policy".into()));
         }
         if self.siblings_max == 0 {
             return Err(("siblings_max", "must be at least 1".into()));

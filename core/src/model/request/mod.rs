@@ -104,6 +104,8 @@ pub enum Operation {
         /// The time to live. 0 means no expiry, and `None` uses the keyspace's default. Not supported in
         /// lattice keyspaces.
         ttl_ms: Option<u64>,
+        /// The value that was returned with the context, to be kept as an ancestor.
+        base: Option<Bytes>,
     },
     /// Deletes the versions that the client has seen.
     Delete {

@@ -2,7 +2,7 @@
 //! size, and signed so that they cannot be forged.
 //!
 //! ```text
-//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ MAC 16 B
+//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ lineage? │ value hash? │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
 //!
@@ -11,7 +11,8 @@
 //! key from the cluster secret. Tokens are not encrypted, because their contents are not secret.
 
 use super::fill::squeezed;
-use super::{DotSet, KeyState, Kind, Span, Stamp};
+use super::lineage::LINEAGE_SPANS_MAX;
+use super::{DotSet, KeyState, Kind, Lineage, Parent, Shown, Span, Stamp};
 use crate::base::id::{ActorId, KeyspaceId};
 use crate::base::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -25,12 +26,17 @@ pub const CONTEXT_BYTES_MAX: usize = 64 << 10;
 pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
-const _: () = assert!(2 + 5 + 3 + SPANS_MAX * SPAN_BYTES_MAX + 15 + MAC_BYTES <= CONTEXT_BYTES_MAX);
+/// The rest of a token has less than 100 bytes.
+const _: () = assert!((SPANS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 100 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.
 const FORMAT_OF_SECRET: u8 = 1;
 /// The format of tokens that name their signing key.
 const FORMAT: u8 = 2;
 const HAS_STAMP: u8 = 1;
+/// This flag and the two below it are set only in keyspaces that keep ancestors, since protocol 5.
+const HAS_LINEAGE: u8 = 2;
+const SHOWS_NOTHING: u8 = 4;
+const SHOWS_VALUE: u8 = 8;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
 const SHORT_BYTES_MAX: usize = 192;
@@ -42,6 +48,8 @@ pub struct Context {
     pub seen: DotSet,
     /// In `lww` keyspaces, the highest timestamp seen, so that a write wins over what its client read.
     pub stamp: Option<Stamp>,
+    /// In keyspaces that keep ancestors, what the client's next write descends from.
+    pub parent: Option<Box<Parent>>,
 }
 
 impl Context {
@@ -50,7 +58,28 @@ impl Context {
     pub fn of(seen: &DotSet, state: &KeyState) -> Context {
         let seen = squeezed(seen, state.live_dots().into_iter(), SPANS_MAX);
         let stamp = (state.kind() == Kind::Lww).then(|| state.stamp());
-        Context { seen, stamp }
+        Context { seen, stamp, parent: None }
+    }
+
+    /// Returns the context for a client that has seen all of `state`. `shown` identifies the value that it was
+    /// given, and is `None` if the keyspace keeps no ancestors.
+    pub(crate) fn of_state(state: &KeyState, shown: Option<Shown>) -> Context {
+        let parent = match (state, shown) {
+            (KeyState::Causal(siblings), Some(shown)) if !siblings.is_empty() => {
+                Some(Box::new(Parent { lineage: Lineage::of_siblings(siblings), shown }))
+            }
+            _ => None,
+        };
+        Context { parent, ..Context::of(&state.seen(), state) }
+    }
+
+    /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
+    /// verified.
+    pub fn names_value(token: &Bytes) -> bool {
+        let mut reader = Reader::new(token.clone());
+        read_key_id(&mut reader)
+            .and_then(|_| reader.u8("context flags"))
+            .is_ok_and(|flags| flags & SHOWS_VALUE != 0)
     }
 
     /// Returns whether `state` contains or supersedes everything in this context.
@@ -116,7 +145,9 @@ impl TokenSigner {
     pub fn sign(&self, keyspace: KeyspaceId, key: &[u8], context: &Context) -> Bytes {
         assert!(context.seen.spans().len() <= SPANS_MAX, "every issued token must be accepted back");
         let mut token = BytesMut::with_capacity(3 + context.seen.spans().len() * 14 + 12 + MAC_BYTES);
-        self.key().append(&mut token, keyspace, key, context.stamp, |token| put_dots(token, &context.seen));
+        let (stamp, parent) = (context.stamp, context.parent.as_deref());
+        self.key()
+            .append_with(&mut token, (keyspace, key), stamp, parent, |token| put_dots(token, &context.seen));
         token.freeze()
     }
 
@@ -205,16 +236,40 @@ impl SigningKey {
         stamp: Option<Stamp>,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
+        self.append_with(tokens, (keyspace, key), stamp, None, put_seen);
+    }
+
+    #[inline(always)]
+    fn append_with(
+        &self,
+        tokens: &mut BytesMut,
+        (keyspace, key): (KeyspaceId, &[u8]),
+        stamp: Option<Stamp>,
+        parent: Option<&Parent>,
+        put_seen: impl FnOnce(&mut BytesMut),
+    ) {
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
             tokens.varint(u64::from(*id));
         }
-        tokens.extend_from_slice(&[if stamp.is_some() { HAS_STAMP } else { 0 }]);
+        let parent_flags = match parent.map(|parent| parent.shown) {
+            None => 0,
+            Some(Shown::Unknown) => HAS_LINEAGE,
+            Some(Shown::Nothing) => HAS_LINEAGE | SHOWS_NOTHING,
+            Some(Shown::Value(_)) => HAS_LINEAGE | SHOWS_VALUE,
+        };
+        tokens.extend_from_slice(&[parent_flags | if stamp.is_some() { HAS_STAMP } else { 0 }]);
         put_seen(tokens);
         if let Some(stamp) = stamp {
             tokens.varint(stamp.millis);
             tokens.varint(u64::from(stamp.logical));
+        }
+        if let Some(Parent { lineage, shown }) = parent {
+            lineage.put(tokens);
+            if let Shown::Value(hash) = shown {
+                tokens.extend_from_slice(hash);
+            }
         }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
@@ -255,8 +310,14 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let flags = reader.u8("context flags")?;
     let seen = read_dots(&mut reader)?;
     let stamp = if flags & HAS_STAMP != 0 { Some(read_stamp(&mut reader)?) } else { None };
+    let lineage = if flags & HAS_LINEAGE != 0 { Some(Lineage::read(&mut reader)?) } else { None };
+    let shown = match flags & (SHOWS_NOTHING | SHOWS_VALUE) {
+        0 => Shown::Unknown,
+        SHOWS_NOTHING => Shown::Nothing,
+        _ => Shown::Value(reader.array("value hash")?),
+    };
     reader.end("context")?;
-    Ok(Context { seen, stamp })
+    Ok(Context { seen, stamp, parent: lineage.map(|lineage| Box::new(Parent { lineage, shown })) })
 }
 
 /// Encodes a set of dots. States use the same encoding.
@@ -306,7 +367,7 @@ mod tests {
     fn context(actors: u64) -> Context {
         let mut seen = DotSet::new();
         (1..=actors).for_each(|i| seen.issue(Dot { actor: ActorId((i << 40) | 7), counter: i * 1000 }));
-        Context { seen, stamp: Some(Stamp { millis: 1_790_000_000_000, logical: 3 }) }
+        Context { seen, stamp: Some(Stamp { millis: 1_790_000_000_000, logical: 3 }), parent: None }
     }
 
     fn key(id: u32) -> ContextKey {
@@ -413,6 +474,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            ancestry: None,
         };
         let state = Siblings::from_parts(seen.clone(), vec![(last, version)]).expect("its dot was seen");
         let context = Context::of(&seen, &KeyState::Causal(state));

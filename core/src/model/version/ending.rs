@@ -61,6 +61,7 @@ impl KeyState {
             },
             content_type: None,
             receipt: None,
+            ancestry: None,
             ..version.clone()
         };
         match self {
@@ -138,7 +139,15 @@ mod tests {
     fn version(content: Content, expires_at: Option<u64>) -> Version {
         let stamp = Stamp { millis: 1, logical: 0 };
         let expires_at = expires_at.map(Millis);
-        Version { content, stamp, content_type: None, request: None, receipt: None, expires_at }
+        Version {
+            content,
+            stamp,
+            content_type: None,
+            request: None,
+            receipt: None,
+            expires_at,
+            ancestry: None,
+        }
     }
 
     fn dot(actor: u64, counter: u64) -> Dot {

@@ -9,6 +9,7 @@
 
 use super::{Content, KeyState, Register, Siblings, Version};
 use crate::base::id::Millis;
+use bytes::Bytes;
 use std::borrow::Cow;
 
 /// How long the bytes of an expired version are kept, for readers whose clocks are behind.
@@ -40,6 +41,7 @@ impl Version {
         if self.content == Content::Tombstone && self.expires_at.is_some() && self.is_same_write(other) {
             self.content.clone_from(&other.content);
             self.content_type.clone_from(&other.content_type);
+            self.ancestry.clone_from(&other.ancestry);
         }
     }
 
@@ -51,6 +53,9 @@ impl Version {
         }
         self.content = Content::Tombstone;
         self.content_type = None;
+        if let Some(ancestry) = &mut self.ancestry {
+            ancestry.past = Bytes::new();
+        }
         true
     }
 }
@@ -143,6 +148,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
+            ancestry: None,
         }
     }
 

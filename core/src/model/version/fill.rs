@@ -83,6 +83,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            ancestry: None,
         }
     }
 

@@ -67,8 +67,13 @@ impl Siblings {
         live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns the total size of the values that `gone` does not cover, counting identical ones once.
+    /// Returns the total size of the versions that `gone` does not cover, counting identical values once.
     pub fn size_bytes(&self, gone: &DotSet) -> usize {
+        let left = self.versions.iter().filter(|(dot, _)| !gone.contains(*dot));
+        left.map(|(_, version)| version.past().len()).sum::<usize>() + self.value_bytes(gone)
+    }
+
+    fn value_bytes(&self, gone: &DotSet) -> usize {
         if self.versions.len() <= 1 {
             let left = self.versions.iter().filter(|(dot, _)| !gone.contains(*dot));
             return left.map(|(_, version)| version.content.size_bytes()).sum();

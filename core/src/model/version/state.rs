@@ -1,6 +1,6 @@
 //! [`KeyState`], which dispatches to the three kinds of state, and the types that states are built from.
 
-use super::{DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
+use super::{Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
 use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::limits::RECORD_BYTES_MAX;
 use bytes::Bytes;
@@ -68,6 +68,8 @@ pub struct Version {
     pub receipt: Option<Receipt>,
     /// When the version expires, by each reader's own clock (see `expiry`).
     pub expires_at: Option<Millis>,
+    /// The version's lineage and earlier values, if its keyspace kept ancestors when it was written.
+    pub ancestry: Option<Box<Ancestry>>,
 }
 
 /// A hash of a state's causal metadata, not of its values. States that have seen and hold the same dots have
@@ -186,7 +188,7 @@ impl KeyState {
     pub(crate) fn may_be_too_large(&self) -> bool {
         let size_bytes: usize = match self {
             KeyState::Causal(siblings) => {
-                siblings.iter().map(|(_, version)| version.content.size_bytes()).sum()
+                siblings.iter().map(|(_, version)| version.content.size_bytes() + version.past().len()).sum()
             }
             KeyState::Lww(_) => 0,
             KeyState::Lattice(fragments) => fragments.iter().map(|fragment| fragment.value.len()).sum(),

@@ -37,13 +37,16 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.put_u8(u8::from(*want == Want::Siblings));
             put_contexts(b, at_least);
         }
-        Operation::Put { value, content_type, basis, request_id, ttl_ms } => {
-            b.put_u8(2);
+        Operation::Put { value, content_type, basis, request_id, ttl_ms, base } => {
+            b.put_u8(if base.is_some() { 11 } else { 2 });
             b.bytes(value);
             put_optional(b, content_type.as_ref());
             put_basis(b, basis);
             b.put_slice(&request_id.0);
             b.varint(ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
+            if let Some(base) = base {
+                b.bytes(base);
+            }
         }
         Operation::Delete { basis, request_id } => {
             b.put_u8(3);
@@ -114,12 +117,13 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
     let operation = match r.u8("operation")? {
         1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
-        2 => Operation::Put {
+        kind @ (2 | 11) => Operation::Put {
             value: r.bytes("value")?,
             content_type: read_optional(r)?,
             basis: read_basis(r)?,
             request_id: RequestId(r.array("request id")?),
             ttl_ms: r.varint("ttl")?.checked_sub(1),
+            base: if kind == 11 { Some(r.bytes("base")?) } else { None },
         },
         3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
         4 => Operation::Apply {

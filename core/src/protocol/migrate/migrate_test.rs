@@ -115,7 +115,10 @@ fn a_node_that_proposes_late_adds_its_entries_and_undoes_no_change() {
     cluster.boot(2);
     let settings = Settings { siblings_max: 9, ..Settings::new(Policy::Siblings) };
     cluster.run_for(500);
-    cluster.admin_request(0, AdminRequest::CreateKeyspace { name: "k".into(), settings });
+    cluster.admin_request(
+        0,
+        AdminRequest::CreateKeyspace { name: "k".into(), settings, allow_unlawful_plugin: false },
+    );
     cluster.run_for(10_000);
     boot(&mut cluster, 2);
     cluster.run_for(10_000);

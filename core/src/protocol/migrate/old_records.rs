@@ -115,5 +115,6 @@ fn plugin(r: &mut Reader) -> Result<PluginEntry, Malformed> {
         built_in: false,
         removed: r.flag("plugin removed")?,
         revision: revision(r)?,
+        law_check: None,
     })
 }

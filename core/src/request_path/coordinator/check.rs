@@ -21,7 +21,8 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     match &request.operation {
         Operation::Scan(_) | Operation::GetOutcome(_) => {}
         Operation::Get { at_least, .. } => check_contexts(at_least)?,
-        Operation::Put { value, content_type, basis, ttl_ms, .. } => {
+        Operation::Put { value, content_type, basis, ttl_ms, base, .. } => {
+            limit("base", base.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
             limit("value", value.len(), VALUE_BYTES_MAX)?;
             limit("content type", content_type.as_ref().map_or(0, Bytes::len), CONTENT_TYPE_BYTES_MAX)?;
             check_basis(basis)?;

@@ -93,7 +93,7 @@ impl Coordinator {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         origin: Origin,
-        request: Request,
+        mut request: Request,
         deadline: Millis,
     ) -> Result<(), Problem> {
         let Some(entry) = cluster_view.keyspaces.by_name(&request.keyspace) else {
@@ -103,6 +103,10 @@ impl Coordinator {
                 request.keyspace,
             ));
         };
+        if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
+            // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
+            *base = None;
+        }
         let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
             let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";

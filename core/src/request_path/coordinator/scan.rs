@@ -22,6 +22,7 @@ use crate::model::request::{
 };
 use crate::model::storage_key;
 use crate::model::target::Target;
+use crate::model::version::Context;
 use crate::model::version::{BadToken, KeyState};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
@@ -296,12 +297,12 @@ impl Coordinator {
         if matches!(state, KeyState::Lattice(fragments) if fragments.unjoined().next().is_some()) {
             return None;
         }
-        let ViewStep::Ready(View { presence, siblings, resolution }) =
-            view::view(target, &state.live_at(wall), Want::Resolved)
-        else {
+        let ViewStep::Ready(view) = view::view(target, &state.live_at(wall), Want::Resolved) else {
             return None;
         };
-        let context = cluster_view.context_token_for_state(target, state);
+        let context = Context::of_state(state, target.if_ancestors(|| view.shown()));
+        let (context, View { presence, siblings, resolution }) =
+            (cluster_view.context_token(target, &context), view);
         Some(GetReply { presence, siblings, context, resolution, acks: Acks::default() })
     }
 

@@ -58,6 +58,8 @@ pub(crate) enum Action {
     Resolved(PreReadResult, PluginAnswer),
     /// A key has siblings, the latest of which has this timestamp.
     Conflict(Target, Stamp),
+    /// A client was given a plugin's result, which its next put will descend from.
+    Shown(crate::model::version::Shown, bytes::Bytes),
     /// A key has operands that still need to be validated or joined.
     ProcessOperands(Target),
 }

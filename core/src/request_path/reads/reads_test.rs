@@ -30,6 +30,7 @@ fn put(bytes: usize) -> Operation {
         basis: Basis::Blind,
         request_id: RequestId([9; 16]),
         ttl_ms: None,
+        base: None,
     }
 }
 

@@ -8,11 +8,13 @@
 
 use super::{Action, Awaits, Read, Reads, Task, view_cache};
 use crate::base::id::{OpId, Ticket};
+use crate::base::mutant::MutantSource;
 use crate::cluster::view::{self, View, ViewStep};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
     GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
 };
+use crate::model::three_way::{self, Base};
 use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::Goal;
@@ -45,7 +47,7 @@ impl Reads {
             Goal::Query { .. } | Goal::WriteBack => Want::Resolved,
         };
         let shown = view::view(&read.target, &read.live(), want);
-        let call = match shown {
+        let mut call = match shown {
             ViewStep::Ready(view) => return self.on_immediate_view(ctx, cluster_view, op, view),
             ViewStep::CallPlugin(call) => call,
         };
@@ -60,6 +62,14 @@ impl Reads {
                 return self.view_done(ctx, cluster_view, op, answer);
             }
             read.call = id;
+        }
+        if let (PluginCall::Resolve { siblings, bases, .. }, 1..) =
+            (&mut call, read.target.entry.settings.ancestors)
+            && let KeyState::Causal(state) = read.live().as_ref()
+        {
+            *bases = three_way::bases(state, siblings, ctx.active_mutant());
+            ctx.counters.bases += bases.len() as u64;
+            ctx.counters.bases_lost += bases.iter().filter(|base| **base == Base::Lost).count() as u64;
         }
         ctx.counters.views += 1;
         self.call_plugin(ctx, op, call);
@@ -164,12 +174,16 @@ impl Reads {
         if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {
             self.actions.push(Action::Conflict(read.target.clone(), read.merged.stamp()));
         }
+        let shown = read.target.if_ancestors(|| view.shown());
         let View { presence, mut siblings, resolution } = view;
         self.operands_seen(cluster_view, &read, &mut siblings);
-        let (context, acks) = (
-            cluster_view.context_token_for_state(&read.target, &read.merged),
-            read.quorum.tracker.into_acks(),
-        );
+        if let (Some(shown), Resolution::Resolved { .. }, [SiblingView { content: Some(value), .. }]) =
+            (shown, &resolution, &siblings[..])
+        {
+            self.actions.push(Action::Shown(shown, value.clone()));
+        }
+        let context = cluster_view.context_token(&read.target, &Context::of_state(&read.merged, shown));
+        let acks = read.quorum.tracker.into_acks();
         self.answer(&read.waiters, Outcome::Got(GetReply { presence, siblings, context, resolution, acks }));
     }
 

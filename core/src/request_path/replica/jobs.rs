@@ -135,6 +135,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            ancestry: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(counter), counter: 1 }, 0, version);
         let completions = vec![Completion::Peer { to: NodeId(1), op: OpId(counter) }];

@@ -2,6 +2,7 @@
 //!
 //! Operations and checkpoints need the plugin, and continue in `operation`.
 
+use super::shown_values::ShownValues;
 use super::{AppliedWrite, Awaits, Change, DotIssuer, LastDots, LocalRegisters, Write, Writes};
 use crate::base::id::{Dot, Millis, OpId};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
@@ -10,7 +11,10 @@ use crate::cluster::view::distinct;
 use crate::model::catalog::DeleteSemantics;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
-use crate::model::version::{Done, DotSet, KeyState, Kind, Register, ValidationStatus, Version, filled};
+use crate::model::version::{
+    Ancestry, Done, DotSet, KeyState, Kind, Parent, Past, Register, Shown, Siblings, ValidationStatus,
+    Version, filled,
+};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
@@ -49,7 +53,9 @@ impl Writes {
             Ok(None) if state.kind() == Kind::Lww => {
                 write.apply_to_register(ctx, issuer, &mut self.local_registers, draft, op)
             }
-            Ok(None) => write.apply(ctx, issuer, &mut self.last_dots, draft, op, applying),
+            Ok(None) => {
+                write.apply(ctx, issuer, (&mut self.last_dots, &self.shown_values), draft, op, applying)
+            }
             Err(problem) => Err(problem),
         };
         applied.unwrap_or_else(|problem| {
@@ -70,14 +76,16 @@ impl Writes {
         let (Some(write), Some(state)) = (self.writes.get_mut(&op), draft.state()) else { return };
         if !state.covers(issued.dot, issued.stamp) {
             // The first attempt was replicated but not stored here, so its outcome is unknown.
-            let applied_write = AppliedWrite { issued, seen: DotSet::new(), siblings: 0 };
+            let applied_write = AppliedWrite { issued, seen: DotSet::new(), parent: None, siblings: 0 };
             write.awaits = Awaits::Replicas { applied_write, replication: None };
             return self.give_up(ctx, cluster_view, op);
         }
         let mut seen = write.seen();
         seen.join(&issued.claim());
+        let mut parent = None;
         if let KeyState::Causal(siblings) = state {
             seen = filled(&seen, siblings);
+            parent = write.target.if_ancestors(|| written_earlier(siblings, issued.dot)).flatten();
         }
         let siblings = distinct(cluster_view.membership.wall_time(ctx.now), state) as u32;
         if draft.destination != Destination::Object {
@@ -85,7 +93,7 @@ impl Writes {
             // meanwhile.
             draft.store_again();
         }
-        write.attach_to(draft, op, AppliedWrite { issued, seen, siblings });
+        write.attach_to(draft, op, AppliedWrite { issued, seen, parent, siblings });
     }
 }
 
@@ -137,7 +145,11 @@ impl Write {
             let register = Register::of(issued.dot, version);
             local_registers.record(&self.target.storage_key, &register);
             draft.replace(KeyState::Lww(register), None);
-            self.attach_to(draft, op, AppliedWrite { issued, seen: issued.claim(), siblings: 1 });
+            self.attach_to(
+                draft,
+                op,
+                AppliedWrite { issued, seen: issued.claim(), parent: None, siblings: 1 },
+            );
         }
         Ok(Applied::Done)
     }
@@ -148,7 +160,7 @@ impl Write {
         &mut self,
         ctx: &mut StepContext,
         issuer: &mut DotIssuer,
-        last_dots: &mut LastDots,
+        (last_dots, shown_values): (&mut LastDots, &ShownValues),
         draft: &mut Draft,
         op: OpId,
         applying: Option<&Applying>,
@@ -186,9 +198,12 @@ impl Write {
             return Ok(Applied::NoDot);
         };
         let is_lattice = state.kind() == Kind::Lattice;
-        let applied_write = match is_lattice {
-            true => self.change_operands(ctx, issuer.gc_markers, draft, issued, seen, &known),
-            false => self.add_sibling(ctx, wall, draft, issued, seen, &known),
+        let applied_write = match state {
+            KeyState::Causal(siblings) => {
+                let ancestry = self.ancestry(ctx, issuer.membership, shown_values, siblings, issued);
+                self.add_sibling(ctx, wall, draft, (issued, ancestry), seen, &known)
+            }
+            _ => self.change_operands(ctx, issuer.gc_markers, draft, issued, seen, &known),
         };
         let Some(applied_write) = applied_write else { return Ok(Applied::Done) };
         draft.changed(None);
@@ -202,7 +217,7 @@ impl Write {
         ctx: &mut StepContext,
         wall: Millis,
         draft: &mut Draft,
-        issued: Issued,
+        (issued, ancestry): (Issued, Option<Box<Ancestry>>),
         seen: DotSet,
         known: &DotSet,
     ) -> Option<AppliedWrite> {
@@ -212,7 +227,11 @@ impl Write {
             (true, _) => &DotSet::new(),
             (_, true) => known,
         };
-        let version = self.change.take_version(issued.stamp, self.mark())?;
+        let version = Version { ancestry, ..self.change.take_version(issued.stamp, self.mark())? };
+        let parent = version.ancestry.as_ref().map(|ancestry| {
+            let shown = Shown::of(version.content.value().map(|value| &value[..]));
+            Box::new(Parent { lineage: ancestry.lineage.clone().shortened(), shown })
+        });
         siblings.write(superseded, issued.dot, issued.previous, version);
         let spans = siblings.seen().spans().len();
         if spans >= SPANS_ALERT {
@@ -224,7 +243,7 @@ impl Write {
             }
         }
         let seen = filled(&seen_after(ctx, seen, known, issued), siblings);
-        Some(AppliedWrite { issued, seen, siblings: siblings.len_distinct(wall) as u32 })
+        Some(AppliedWrite { issued, seen, parent, siblings: siblings.len_distinct(wall) as u32 })
     }
 
     /// Applies a lattice write. A put adds an operand, and a delete removes the operands that its client saw.
@@ -261,9 +280,21 @@ impl Write {
         Some(AppliedWrite {
             issued,
             seen: seen_after(ctx, seen, known, issued),
+            parent: None,
             siblings: fragments.len() as u32,
         })
     }
+}
+
+/// Returns the parent for the reply to a retry, if the version of the first attempt is live or kept as an
+/// ancestor.
+fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
+    siblings.iter().find_map(|(live, version)| {
+        let mut past = Past::of(*live, version);
+        let index = past.ancestors().iter().position(|ancestor| ancestor.dot == Some(dot))?;
+        let shown = past.value(index).map_or(Shown::Unknown, |value| Shown::of(Some(&value)));
+        Some(Box::new(Parent { lineage: past.ancestors()[index].lineage.clone().shortened(), shown }))
+    })
 }
 
 /// Returns what a client has seen after its write: its earlier context plus the write, but not what else the

@@ -3,7 +3,7 @@
 //! A put whose value the plugin does not validate in time is stored as *unvalidated*, unless its keyspace is
 //! configured to reject it (R7).
 
-use super::change::{context_of, expiry};
+use super::change::{check_base, context_of, expiry};
 use super::{Awaits, Change, Condition, RETRY_AFTER_MS, Task, Write, Writes};
 use crate::base::id::{ActorId, OpId, Ticket};
 use crate::base::mutant::mutant;
@@ -94,10 +94,10 @@ impl Writes {
         request: Request,
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
-            Operation::Put { value, content_type, basis, request_id, ttl_ms } => {
+            Operation::Put { value, content_type, basis, request_id, ttl_ms, base } => {
                 let expires_at =
                     expiry(cluster_view.membership.wall_time(ctx.now), &admitted.target, ttl_ms)?;
-                (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at })
+                (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at, base })
             }
             Operation::Delete { basis, request_id } => (basis, request_id, Change::Delete { receipt: None }),
             Operation::Apply { op, context, request_id } => {
@@ -109,6 +109,7 @@ impl Writes {
             | Operation::GetOutcome(_) => return Ok(()),
         };
         let context = context_of(cluster_view, &admitted.target, &basis, &change)?;
+        check_base(context.as_ref(), &change)?;
         ctx.counters.writes += 1;
         let mut write = Write {
             request_id: Some(request_id),

@@ -4,7 +4,7 @@ use crate::base::id::{ActorId, Millis};
 use crate::model::catalog::Policy;
 use crate::model::request::{Basis, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Stamp, Version};
+use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
 use bytes::Bytes;
@@ -13,8 +13,14 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// What a write does to a key.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// Stores a value.
-    Put { value: Bytes, content_type: Option<Bytes>, receipt: Option<Receipt>, expires_at: Option<Millis> },
+    /// Stores a value. `base` is the value that the client had read, if it sent that.
+    Put {
+        value: Bytes,
+        content_type: Option<Bytes>,
+        receipt: Option<Receipt>,
+        expires_at: Option<Millis>,
+        base: Option<Bytes>,
+    },
     /// Stores a tombstone. It has a receipt if it comes from a resolution.
     Delete { receipt: Option<Receipt> },
     /// Applies an operation to a replicated type.
@@ -49,13 +55,13 @@ impl Change {
     /// Returns the version that a put or delete stores, and moves the value into it.
     pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Option<Version> {
         let (content, content_type, receipt, expires_at) = match self {
-            Change::Put { value, content_type, receipt, expires_at } => {
+            Change::Put { value, content_type, receipt, expires_at, .. } => {
                 (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
             }
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
             Change::Op(_) | Change::Checkpoint { .. } | Change::Retry(_) => return None,
         };
-        Some(Version { content, stamp, content_type, request, receipt, expires_at })
+        Some(Version { content, stamp, content_type, request, receipt, expires_at, ancestry: None })
     }
 }
 
@@ -101,6 +107,17 @@ pub(super) fn context_of(
         Basis::Unsaid if !is_delete && matches!(policy, Policy::Lattice(_)) => Ok(None),
         Basis::Blind | Basis::Unsaid => Err(Problem::ContextRequired),
     }
+}
+
+/// Checks that a put's base is the value that its context was issued with.
+pub(super) fn check_base(context: Option<&Context>, change: &Change) -> Result<(), Problem> {
+    let Change::Put { base: Some(base), .. } = change else { return Ok(()) };
+    let reason = match context.and_then(|context| context.parent.as_ref()).map(|parent| parent.shown) {
+        Some(shown) if shown == Shown::of(Some(base)) => return Ok(()),
+        Some(Shown::Value(_)) => "is not the value that was returned with the context",
+        _ => "needs the context of a get that returned exactly one value and set accepts_base",
+    };
+    Err(Problem::InvalidArgument { field: "base", reason: reason.to_owned() })
 }
 
 /// Returns when the value of a put made at `now` expires.

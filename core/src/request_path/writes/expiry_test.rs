@@ -13,7 +13,11 @@ use bytes::Bytes;
 fn put(cluster: &mut Cluster, value: &str, basis: Basis, ttl_ms: Option<u64>) -> Outcome {
     let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
     let value = Bytes::copy_from_slice(value.as_bytes());
-    cluster.request(0, Level::All, Operation::Put { value, content_type: None, basis, request_id, ttl_ms })
+    cluster.request(
+        0,
+        Level::All,
+        Operation::Put { value, content_type: None, basis, request_id, ttl_ms, base: None },
+    )
 }
 
 fn siblings(cluster: &mut Cluster) -> GetReply {

@@ -11,6 +11,9 @@
 //! [`Problem::Uncertain`](crate::model::request::Problem::Uncertain). `quorum` decides which acknowledgements count,
 //! and `replica` reads and stores drafts.
 
+mod ancestors;
+#[cfg(test)]
+mod ancestors_test;
 mod apply;
 mod begin;
 mod change;
@@ -25,6 +28,7 @@ mod race;
 mod replication;
 #[cfg(test)]
 mod retry_test;
+mod shown_values;
 mod write_back;
 
 pub(crate) use issue::DotIssuer;
@@ -35,7 +39,7 @@ use crate::model::quorum::Need;
 use crate::model::recent::Recent;
 use crate::model::request::{Acks, Request};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, KeyState, RequestMark};
+use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Issued};
@@ -46,6 +50,7 @@ use condition::Condition;
 use issue::LastDots;
 use race::LocalRegisters;
 use replication::Replication;
+use shown_values::ShownValues;
 use write_back::WriteBacks;
 
 /// The retry delay for a write that is shed.
@@ -89,6 +94,7 @@ pub(crate) struct Writes {
     last_dots: LastDots,
     local_registers: LocalRegisters,
     tasks: Tasks<Task>,
+    pub(crate) shown_values: ShownValues,
     pub(crate) write_backs: WriteBacks,
     pub(crate) actions: Actions<Action>,
 }
@@ -139,6 +145,8 @@ struct AppliedWrite {
     issued: Issued,
     /// What the client has seen after the write.
     seen: DotSet,
+    /// What the client's next write descends from, if the keyspace keeps ancestors.
+    parent: Option<Box<Parent>>,
     siblings: u32,
 }
 

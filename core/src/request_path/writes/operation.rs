@@ -162,7 +162,7 @@ impl Write {
         }
         let siblings = fragments.len() as u32;
         draft.changed(None);
-        self.attach_to(draft, applying.op, AppliedWrite { issued, seen, siblings });
+        self.attach_to(draft, applying.op, AppliedWrite { issued, seen, siblings, parent: None });
     }
 }
 

@@ -151,10 +151,9 @@ impl Write {
     fn context_token(&self, cluster_view: &ClusterView, applied_write: &AppliedWrite) -> Bytes {
         let is_register = self.target.entry.settings.policy == Policy::Lww;
         let seen = squeezed(&applied_write.seen, [applied_write.issued.dot].into_iter(), SPANS_MAX);
-        cluster_view.context_token(
-            &self.target,
-            &Context { seen, stamp: is_register.then_some(applied_write.issued.stamp) },
-        )
+        let stamp = is_register.then_some(applied_write.issued.stamp);
+        cluster_view
+            .context_token(&self.target, &Context { seen, stamp, parent: applied_write.parent.clone() })
     }
 
     /// Clears the write's timers and replies to all of its origins.

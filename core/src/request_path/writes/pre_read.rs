@@ -73,7 +73,7 @@ impl Write {
         let read_first = |need, sloppy, deadline, seen| {
             let (target, primaries) = (self.target.clone(), self.primaries.clone());
             let admitted = Admitted { origin: Origin::Owner, target, need, sloppy, deadline, primaries };
-            Ok(Action::PreRead { write: op, admitted, at_least: Context { seen, stamp: None } })
+            Ok(Action::PreRead { write: op, admitted, at_least: Context { seen, ..Context::default() } })
         };
         // The read times out just before the write would, so that the client gets the specific reason.
         let just_in_time = Millis(self.deadline.0.saturating_sub(1)).max(ctx.now);

@@ -15,8 +15,14 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
     let ticket = ClientTicket(cluster.next_ticket);
     cluster.next_ticket += 1;
     let value = Bytes::copy_from_slice(value.as_bytes());
-    let operation =
-        Operation::Put { value, content_type: None, basis: Basis::Blind, request_id: ID, ttl_ms: None };
+    let operation = Operation::Put {
+        value,
+        content_type: None,
+        basis: Basis::Blind,
+        request_id: ID,
+        ttl_ms: None,
+        base: None,
+    };
     let request = Request {
         keyspace: "k".to_owned(),
         key: Bytes::from_static(b"key"),

@@ -48,7 +48,9 @@ pub(crate) fn cost(operation: &Operation) -> u32 {
     let cost = match operation {
         Operation::Get { .. } | Operation::GetOutcome(_) => GET_COST,
         Operation::Query { path, .. } => QUERY_COST + path.len(),
-        Operation::Put { value, .. } => WRITE_COST + value.len(),
+        Operation::Put { value, base, .. } => {
+            WRITE_COST + value.len() + base.as_ref().map_or(0, |base| base.len())
+        }
         Operation::Delete { .. } => WRITE_COST,
         Operation::Apply { op, .. } => APPLY_COST + op.len(),
         Operation::Scan(scan) => match scan.show {
@@ -137,6 +139,7 @@ mod tests {
             basis: Basis::Blind,
             request_id: RequestId([0; 16]),
             ttl_ms: None,
+            base: None,
         };
         let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
         assert!(cost(&get) < cost(&put(0)));

@@ -35,6 +35,7 @@ impl Cluster {
                 basis: Basis::Blind,
                 request_id,
                 ttl_ms: None,
+                base: None,
             },
         };
         self.queue.push_back((node, Event::Client { ticket, request }));

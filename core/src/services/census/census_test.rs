@@ -176,8 +176,14 @@ fn what_has_expired_counts_until_it_is_collected_also_where_storage_let_go_of_it
     let mut cluster = filled(3, Policy::Siblings);
     let before = exact(&mut cluster);
     let (value, request_id) = ("short".into(), RequestId([8; 16]));
-    let put =
-        Operation::Put { value, content_type: None, basis: Basis::Blind, request_id, ttl_ms: Some(1_000) };
+    let put = Operation::Put {
+        value,
+        content_type: None,
+        basis: Basis::Blind,
+        request_id,
+        ttl_ms: Some(1_000),
+        base: None,
+    };
     assert!(matches!(at(&mut cluster, KEYS).request(0, Level::All, put), Outcome::Wrote(_)));
     let place = storage_key::object(KeyspaceEntry::id_of("k"), &cluster.key);
     // Nothing is collected while a member is down.

@@ -164,6 +164,7 @@ fn put(value: &'static str) -> Operation {
         basis: Basis::Blind,
         request_id: RequestId([7; 16]),
         ttl_ms: None,
+        base: None,
     }
 }
 
@@ -423,6 +424,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         request: None,
         receipt: None,
         expires_at: None,
+        ancestry: None,
     };
     let record = codec::record(&KeyState::Lww(Register::of(dot, version)));
     let (from, op) = (scene.id(0), OpId(77));

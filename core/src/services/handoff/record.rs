@@ -121,8 +121,15 @@ mod tests {
         let mut siblings = Siblings::default();
         let content = Content::Value(Bytes::from(format!("value of {actor}")));
         let stamp = Stamp::default();
-        let version =
-            Version { content, stamp, content_type: None, request: None, receipt: None, expires_at: None };
+        let version = Version {
+            content,
+            stamp,
+            content_type: None,
+            request: None,
+            receipt: None,
+            expires_at: None,
+            ancestry: None,
+        };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(actor), counter: 3 }, 2, version);
         KeyState::Causal(siblings)
     }

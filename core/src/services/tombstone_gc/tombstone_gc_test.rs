@@ -435,8 +435,14 @@ fn many_keys_are_collected_in_few_rounds() {
         };
         let ticket = crate::base::id::ClientTicket(1_000_000);
         let (value, request_id) = (Bytes::from_static(b"v"), RequestId([7; 16]));
-        let operation =
-            Operation::Put { value, content_type: None, basis: Basis::Blind, request_id, ttl_ms: Some(10) };
+        let operation = Operation::Put {
+            value,
+            content_type: None,
+            basis: Basis::Blind,
+            request_id,
+            ttl_ms: Some(10),
+            base: None,
+        };
         cluster.queue.push_back((0, Event::Client { ticket, request: request(operation) }));
         cluster.run();
         assert!(matches!(cluster.outcomes.remove(&ticket), Some(Outcome::Wrote(_))));

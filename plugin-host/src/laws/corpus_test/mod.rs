@@ -71,6 +71,7 @@ impl Subject for Native {
             }
             Call::Retire { state, actors, .. } => value(Some((self.retire)(text(state), actors))),
             Call::Query { state, path, .. } => value(Some((self.query)(text(state), path))),
+            Call::ThreeWay { .. } => rejected(),
         }));
         // About what parsing costs in Wasm. The checker limits its work by fuel.
         let stats = Stats { fuel: 10_000 + 300 * call.input_bytes(), ..Stats::default() };

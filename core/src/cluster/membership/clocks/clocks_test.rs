@@ -62,6 +62,7 @@ fn put(value: &'static str, ttl_ms: Option<u64>, id: u8) -> Operation {
         basis: Basis::Blind,
         request_id: RequestId([id; 16]),
         ttl_ms,
+        base: None,
     }
 }
 

@@ -142,6 +142,11 @@ impl Membership {
         self.identity.held.insert(active);
     }
 
+    /// Returns the highest counter of this node's actor in any key that it has garbage collected.
+    pub(crate) fn collected_counter(&self) -> u64 {
+        self.identity.now.collected
+    }
+
     /// Checks incoming dots of a key against the stored ones. If they include a later dot of this node's
     /// actor, the node has lost data, and switches to a new actor (riak_kv#679, PR#1094, PR#1643).
     pub(crate) fn observe(&mut self, ctx: &mut StepContext, incoming: &DotSet, known: &DotSet) {

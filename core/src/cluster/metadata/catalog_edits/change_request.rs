@@ -3,18 +3,19 @@
 //! Planning a request yields either a [`Plan`] with the entries to write, or the reason for a refusal. A
 //! request is planned again whenever the metadata changes before its decree is chosen.
 
+use super::attaching::check_protocol;
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash};
 use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, RingArc};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::{
-    CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
-    PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
+    ANCESTORS_DEFAULT, CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry,
+    PLUGIN_BYTES_MAX, PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use crate::model::config::Config;
 use crate::model::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, VoteConditions};
-use crate::model::plugin::{PluginFacts, World};
+use crate::model::plugin::{LAW_REPORT_BYTES_MAX, LawCheck, PluginFacts};
 use crate::protocol::admin::{AdminProblem, ChangeControl, Invitation, PrincipalChange, When};
 
 /// Maximum number of unused plugins that a plugin limit error suggests for removal.
@@ -27,6 +28,7 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
     Create {
         name: String,
         settings: Settings,
+        allow_unlawful_plugin: bool,
         at: Millis,
     },
     /// Updates a keyspace, provided that its revision is still `seen`.
@@ -52,6 +54,7 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
         hash: PluginHash,
         name: String,
         facts: PluginFacts,
+        law_check: Option<LawCheck>,
     },
     Remove {
         plugin: String,
@@ -135,9 +138,11 @@ impl MetadataService {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let founding = self.initial_cluster_settings(config, membership, revision);
+        let protocol = founding.as_ref().map_or(self.catalog().protocol(), |basics| basics.protocol);
         let now = Millis(revision.stamp.millis);
         let mut plan = match change_request {
-            ChangeRequest::Create { name, settings, at } => {
+            ChangeRequest::Create { name, settings, allow_unlawful_plugin, at } => {
+                self.check_laws(&settings.policy, *allow_unlawful_plugin)?;
                 self.plan_creation(name, settings.clone(), *at, revision)
             }
             ChangeRequest::Update { name, change, seen } => {
@@ -146,7 +151,10 @@ impl MetadataService {
             ChangeRequest::Drop { name, until } => self.plan_drop(name, *until, revision),
             ChangeRequest::Restore { name, at } => self.plan_restoration(name, *at, revision),
             ChangeRequest::Truncate { name } => self.plan_truncation(name, revision),
-            ChangeRequest::Push { hash, name, facts } => self.plan_push(*hash, name, facts, revision),
+            ChangeRequest::Push { hash, name, facts, law_check } => {
+                let law_check = law_check.as_ref().filter(|_| protocol >= Protocol::V5);
+                self.plan_push(*hash, name, facts, law_check, revision)
+            }
             ChangeRequest::Remove { plugin } => self.plan_removal(plugin, revision),
             ChangeRequest::Principal { .. } if founding.is_none() && self.catalog().basics.is_none() => {
                 let reason = "older releases cannot read users and rights; once no node will be rolled back, run \
@@ -175,6 +183,7 @@ impl MetadataService {
             ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
+        check_protocol(&plan.entries, protocol)?;
         if plan.entries != Catalog::default() {
             plan.entries.basics = plan.entries.basics.or(founding);
         }
@@ -217,7 +226,7 @@ impl MetadataService {
         let id = self.new_id(name, revision);
         within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
-        self.check_plugin(&settings.policy)?;
+        self.check_plugin(&settings)?;
         within(
             "bytes of the catalog",
             self.ledger.size_bytes() + entry_bytes(name, &settings),
@@ -248,6 +257,9 @@ impl MetadataService {
         if mutant!(config, SetMovesPin) {
             settings.policy = self.pinned_anew(settings.policy);
         }
+        if change.ancestors.is_none() && settings.ancestors == 0 && self.is_three_way(&settings.policy) {
+            settings.ancestors = ANCESTORS_DEFAULT;
+        }
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         if settings.policy.kind() != before.policy.kind() {
             let reason = "cannot change between siblings/resolver, lww and lattice: the stored states differ; create \
@@ -263,8 +275,11 @@ impl MetadataService {
             return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
-        if change.policy.is_some() {
-            self.check_plugin(&settings.policy)?;
+        if change.policy.is_some() || self.is_three_way(&settings.policy) {
+            self.check_plugin(&settings)?;
+        }
+        if hash_of(&settings) != hash_of(before) {
+            self.check_laws(&settings.policy, change.allow_unlawful_plugin)?;
         }
         let is_lattice = matches!(settings.policy, Policy::Lattice(_));
         if is_lattice && hash_of(&settings) != hash_of(before) && !change.force_lattice_change {
@@ -292,6 +307,7 @@ impl MetadataService {
         hash: PluginHash,
         name: &str,
         facts: &PluginFacts,
+        law_check: Option<&LawCheck>,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         PluginEntry::check_name(name)
@@ -301,7 +317,13 @@ impl MetadataService {
             return Err(AdminProblem::Refused(reason));
         }
         self.check_plugin_capacity(hash, facts.size_bytes)?;
+        let law_check = law_check.map(|LawCheck { outcome, report }| LawCheck {
+            outcome: *outcome,
+            report: report[..report.floor_char_boundary(LAW_REPORT_BYTES_MAX)].to_owned(),
+        });
+        let report_bytes = law_check.as_ref().map_or(0, |check| check.report.len());
         let entry = PluginEntry {
+            law_check,
             hash,
             name: name.to_owned(),
             version: facts.version.clone(),
@@ -312,7 +334,7 @@ impl MetadataService {
             removed: false,
             revision,
         };
-        let bytes = 128 + name.len() + entry.version.len() + entry.summary.len();
+        let bytes = 128 + name.len() + entry.version.len() + entry.summary.len() + report_bytes;
         within("bytes of the catalog", self.ledger.size_bytes() + bytes, CATALOG_BYTES_MAX)?;
         let mut entries = Catalog::default();
         entries.plugins.insert((hash, name.to_owned()), entry);
@@ -350,6 +372,7 @@ impl MetadataService {
             revision,
             version: String::new(),
             summary: String::new(),
+            law_check: None,
             ..entry.clone()
         });
         let plugins = gone.map(|entry| ((entry.hash, entry.name.clone()), entry)).collect();
@@ -386,22 +409,6 @@ impl MetadataService {
         unused.sort_by_key(|plugin| plugin.revision.counter);
         let named = |plugin: &&PluginEntry| format!("{} ({})", &plugin.hash.to_string()[..12], plugin.name);
         unused.iter().take(UNUSED_NAMED_MAX).map(named).collect()
-    }
-
-    /// Checks that a policy's module exists and suits the kind of policy.
-    pub(in crate::cluster::metadata) fn check_plugin(&self, policy: &Policy) -> Result<(), AdminProblem> {
-        let Some(pinned) = policy.plugin() else { return Ok(()) };
-        let Some(plugin) = self.plugin_of_hash(pinned.hash) else {
-            return Err(AdminProblem::NotFound { what: "plugin", name: pinned.name.clone() });
-        };
-        match (policy, plugin.world) {
-            (Policy::Resolver(_), World::Resolver)
-            | (Policy::Lattice(_), World::Lattice | World::ReplicatedType) => Ok(()),
-            (_, world) => {
-                let reason = format!("{:?} is a {world:?}; use the policy of its kind", pinned.name);
-                Err(AdminProblem::InvalidArgument { field: "policy", reason })
-            }
-        }
     }
 
     /// Pins the policy to the module that its plugin name points to now. Only a mutant does this.

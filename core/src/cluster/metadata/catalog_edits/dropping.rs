@@ -88,7 +88,7 @@ impl MetadataService {
             return Err(AdminProblem::NotFound { what, name: name.to_owned() });
         };
         let entry = KeyspaceEntry { revision, ..dropped.entry.clone() };
-        self.check_plugin(&entry.settings.policy)?;
+        self.check_plugin(&entry.settings)?;
         let keyspaces = [(name.to_owned(), entry)].into();
         Ok(Plan::new(Catalog { keyspaces, ..Catalog::default() }))
     }

@@ -33,7 +33,7 @@ pub(in crate::cluster::metadata) fn ask(
 }
 
 pub(in crate::cluster::metadata) fn create(name: &str, settings: Settings) -> AdminRequest {
-    AdminRequest::CreateKeyspace { name: name.into(), settings }
+    AdminRequest::CreateKeyspace { name: name.into(), settings, allow_unlawful_plugin: false }
 }
 
 pub(in crate::cluster::metadata) fn update(name: &str, change: Change) -> AdminRequest {
@@ -65,7 +65,7 @@ pub(in crate::cluster::metadata) fn push(
     cluster.module_facts = Some(facts(World::Resolver));
     let hash = PluginHash(*blake3::hash(module).as_bytes());
     let module = Bytes::from_static(module);
-    let reply = ask(cluster, node, AdminRequest::UploadPlugin { name: name.into(), module });
+    let reply = ask(cluster, node, AdminRequest::UploadPlugin { name: name.into(), module, law_check: None });
     assert!(matches!(&reply, AdminReply::Plugins(views) if views[0].waiting.is_empty()), "{reply:?}");
     hash
 }
@@ -328,7 +328,7 @@ fn whoever_waits_for_a_plugin_that_vanishes_is_told() {
     let mut cluster = Cluster::new(3);
     let module = Bytes::from_static(b"v1");
     let hash = PluginHash(*blake3::hash(&module).as_bytes());
-    send(&mut cluster, 0, AdminRequest::UploadPlugin { name: "q".into(), module });
+    send(&mut cluster, 0, AdminRequest::UploadPlugin { name: "q".into(), module, law_check: None });
     cluster.run();
     // Compiled on one node alone: the operator waits for the others.
     let result = Ok(facts(World::Resolver));
@@ -349,7 +349,8 @@ fn another_lattice_on_live_data_wants_to_be_forced() {
     cluster.module_facts = Some(facts(World::Lattice));
     let module = Bytes::from_static(b"l2");
     let hash = PluginHash(*blake3::hash(&module).as_bytes());
-    let pushed = ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "other".into(), module });
+    let pushed =
+        ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "other".into(), module, law_check: None });
     assert!(is_done(&pushed), "{pushed:?}");
     let policy = Some(Policy::Lattice(PluginRef { name: "other".into(), hash }));
     let change = Change { policy, ..Change::default() };

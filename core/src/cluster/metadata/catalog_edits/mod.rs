@@ -3,7 +3,8 @@
 //! `operators` receives admin requests and replies once the members have applied the change. `change_request`
 //! validates a request against the current catalog and computes the entries that `consensus` then proposes.
 
-pub(super) mod basics;
+pub(super) mod attaching;
+mod basics;
 #[cfg(test)]
 mod basics_test;
 pub(super) mod change_request;

@@ -9,9 +9,10 @@ use crate::base::id::{ClientTicket, Millis, NodeId, PluginHash};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::plugin_distribution::fetch::Loading;
-use crate::model::catalog::{Catalog, ClusterSettings, KeyspaceEntry, PluginEntry, Principals};
+use crate::model::catalog::{Catalog, ClusterSettings, KeyspaceEntry, PluginEntry, Principals, Protocol};
 use crate::model::config::Config;
 use crate::model::layout::{ChangeId, HISTORY_MAX};
+use crate::model::plugin::LawCheck;
 use crate::protocol::admin::{
     AdminProblem, AdminReply, AdminRequest, KeyspaceView, PluginView, PrincipalsView,
 };
@@ -55,13 +56,13 @@ impl MetadataService {
         request: AdminRequest,
     ) {
         let reply = match request {
-            AdminRequest::CreateKeyspace { name, settings } => {
+            AdminRequest::CreateKeyspace { name, settings, allow_unlawful_plugin } => {
                 let at = membership.wall_time(ctx.now);
                 return self.propose(
                     ctx,
                     membership,
                     Some(ticket),
-                    ChangeRequest::Create { name, settings, at },
+                    ChangeRequest::Create { name, settings, allow_unlawful_plugin, at },
                 );
             }
             AdminRequest::UpdateKeyspace { name, change, if_revision } => {
@@ -108,8 +109,8 @@ impl MetadataService {
                         .collect(),
                 )
             }
-            AdminRequest::UploadPlugin { name, module } => {
-                return self.upload(ctx, membership, ticket, name, module);
+            AdminRequest::UploadPlugin { name, module, law_check } => {
+                return self.upload(ctx, membership, ticket, name, module, law_check);
             }
             AdminRequest::GetPlugin { plugin } => match self.plugin(&plugin) {
                 Ok(entry) => {
@@ -188,13 +189,18 @@ impl MetadataService {
         ticket: ClientTicket,
         name: String,
         module: Bytes,
+        law_check: Option<LawCheck>,
     ) {
         let hash = PluginHash(*blake3::hash(&module).as_bytes());
         let is_same = |plugin: &PluginEntry| plugin.hash == hash && (name.is_empty() || name == plugin.name);
-        let is_named = self.plugins().any(is_same);
+        let is_named = self.plugins().any(&is_same);
         let means_it = |plugin: &PluginEntry| plugin.hash == hash;
         let is_latest = name.is_empty() || self.plugin(&name).is_ok_and(means_it);
-        if is_named && is_latest && self.ready.contains(&hash) {
+        let is_checked = |plugin: &PluginEntry| plugin.built_in || plugin.law_check.is_some();
+        let adds_check = law_check.is_some()
+            && self.catalog().protocol() >= Protocol::V5
+            && !self.plugins().filter(|plugin| is_same(plugin)).any(is_checked);
+        if is_named && is_latest && !adds_check && self.ready.contains(&hash) {
             // The same module was already pushed under this name.
             return self.wait(ctx, membership, ticket, Awaited::Plugin(hash));
         }
@@ -204,7 +210,7 @@ impl MetadataService {
         let loading = self.loading.entry(hash).or_insert_with(|| Loading::new(true));
         loading.module = Some(module.clone());
         (loading.local, loading.refused) = (true, false);
-        loading.uploads.push((ticket, name));
+        loading.uploads.push((ticket, name, law_check));
         ctx.effects.push(Effect::LoadPlugin { hash, module });
     }
 

@@ -5,7 +5,7 @@ use crate::base::id::{ClientTicket, NodeId, PluginHash};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::catalog_edits::change_request::ChangeRequest;
 use crate::cluster::metadata::{MetadataService, Task};
-use crate::model::plugin::{MODULE_BYTES_MAX, PluginFacts};
+use crate::model::plugin::{LawCheck, MODULE_BYTES_MAX, PluginFacts};
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply};
 use crate::protocol::event::{Durability, Effect, Record, StorageFailure, WriteOp};
@@ -22,8 +22,8 @@ pub(in crate::cluster::metadata) struct Loading {
     /// Whether the module is being read from disk or compiled. If not, it is fetched from peers.
     pub(in crate::cluster::metadata) local: bool,
     bytes: BytesMut,
-    /// The operators' pending uploads of the module, each with its name.
-    pub(in crate::cluster::metadata) uploads: Vec<(ClientTicket, String)>,
+    /// The operators' pending uploads of the module, each with its name and law check.
+    pub(in crate::cluster::metadata) uploads: Vec<(ClientTicket, String, Option<LawCheck>)>,
     pub(in crate::cluster::metadata) module: Option<Bytes>,
     /// Whether compilation failed on this node. It is not retried unless the module is uploaded again.
     pub(in crate::cluster::metadata) refused: bool,
@@ -158,8 +158,10 @@ impl MetadataService {
                 let is_new = self.ready.insert(hash);
                 // It may have been removed meanwhile, or be refused now.
                 self.may_have_unused_modules = true;
-                for (ticket, name) in uploads.unwrap_or_default() {
-                    self.uploaded(ctx, membership, ticket, hash, name, &facts);
+                for (ticket, name, law_check) in uploads.unwrap_or_default() {
+                    let name = if name.is_empty() { facts.name.clone() } else { name };
+                    let push = ChangeRequest::Push { hash, name, facts: facts.clone(), law_check };
+                    self.uploaded(ctx, membership, ticket, hash, push);
                 }
                 if is_new {
                     // An announcement carries the whole list. While more modules are loading, as at startup,
@@ -183,7 +185,7 @@ impl MetadataService {
                 if !self.is_loading() {
                     self.announce_catalog(ctx, membership);
                 }
-                for (ticket, _) in uploads.unwrap_or_default() {
+                for (ticket, ..) in uploads.unwrap_or_default() {
                     let problem = AdminProblem::InvalidArgument { field: "module", reason: reason.clone() };
                     ctx.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
                 }
@@ -197,15 +199,12 @@ impl MetadataService {
         membership: &mut Membership,
         ticket: ClientTicket,
         hash: PluginHash,
-        name: String,
-        facts: &PluginFacts,
+        push: ChangeRequest,
     ) {
-        let name = if name.is_empty() { facts.name.clone() } else { name };
-        let change_request = ChangeRequest::Push { hash, name, facts: facts.clone() };
         if let Some(module) = self.loading.get(&hash).and_then(|loading| loading.module.clone()) {
             ctx.write(vec![module_op(hash, &module)], Durability::Sync);
         }
-        self.propose(ctx, membership, Some(ticket), change_request);
+        self.propose(ctx, membership, Some(ticket), push);
     }
 }
 

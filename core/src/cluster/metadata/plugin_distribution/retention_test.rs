@@ -76,7 +76,11 @@ fn a_module_that_was_refused_leaves_nothing_behind() {
     cluster.module_facts = Some(facts(World::Resolver));
     let module = Bytes::from_static(b"v1");
     let hash = PluginHash(*blake3::hash(&module).as_bytes());
-    let refused = ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "no good name".into(), module });
+    let refused = ask(
+        &mut cluster,
+        0,
+        AdminRequest::UploadPlugin { name: "no good name".into(), module, law_check: None },
+    );
     assert!(
         matches!(&refused, AdminReply::Failed(AdminProblem::InvalidArgument { field: "name", .. })),
         "{refused:?}"
@@ -138,7 +142,14 @@ fn where_plugins_weigh_too_much_together_those_that_nobody_uses_are_named() {
     let push_large = |cluster: &mut Cluster, index: u64| {
         let module = Bytes::from(index.to_be_bytes().to_vec());
         let hash = PluginHash(*blake3::hash(&module).as_bytes());
-        (hash, ask(cluster, 0, AdminRequest::UploadPlugin { name: format!("p{index}"), module }))
+        (
+            hash,
+            ask(
+                cluster,
+                0,
+                AdminRequest::UploadPlugin { name: format!("p{index}"), module, law_check: None },
+            ),
+        )
     };
     let most = PLUGIN_BYTES_MAX / MODULE_BYTES_MAX;
     let hashes: Vec<PluginHash> = (0..most)
@@ -187,7 +198,7 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
     let refused = ask(
         &mut cluster,
         0,
-        AdminRequest::UploadPlugin { name: "m".into(), module: Bytes::from_static(b"m") },
+        AdminRequest::UploadPlugin { name: "m".into(), module: Bytes::from_static(b"m"), law_check: None },
     );
     assert!(
         matches!(refused, AdminReply::Failed(AdminProblem::LimitReached { what: "plugins", .. })),
@@ -243,7 +254,7 @@ fn a_module_that_does_not_compile_here_holds_back_no_news_of_others() {
     send(
         &mut cluster,
         0,
-        AdminRequest::UploadPlugin { name: "next".into(), module: Bytes::from_static(b"3") },
+        AdminRequest::UploadPlugin { name: "next".into(), module: Bytes::from_static(b"3"), law_check: None },
     );
     cluster.module_facts = Some(facts(World::Resolver));
     cluster.run();

@@ -28,8 +28,8 @@ pub(crate) struct Lone<'a> {
 const SEEN_AT: usize = 2;
 
 impl<'a> Lone<'a> {
-    /// Decodes a head. Returns `None` if it is malformed, or holds siblings, a delete, a resolution or a
-    /// lattice.
+    /// Decodes a head. Returns `None` if it is malformed, or holds siblings, a delete, a resolution, a
+    /// lineage or a lattice.
     #[inline(always)]
     pub(crate) fn of(whole: &'a [u8]) -> Option<Lone<'a>> {
         let head = &mut &whole[..];
@@ -140,6 +140,7 @@ mod tests {
             request: random.random::<bool>().then(|| RequestMark(random.random())),
             receipt: None,
             expires_at: random.random::<bool>().then(|| Millis(random.random_range(0..200))),
+            ancestry: None,
         }
     }
 

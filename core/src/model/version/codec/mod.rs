@@ -7,9 +7,9 @@
 //!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, validation status,
 //!              length, value digest
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
-//!                 │ expires at?
+//!                 │ expires at? │ lineage? │ length and digest of the past?
 //!   requests done  count │ per request of a replaced version: stamp, dot, request
-//!   body  the values one after another
+//!   body  the values one after another, each followed by its version's past
 //! ```
 //!
 //! The causal context can therefore be read without the values. Identical siblings share one copy of their
@@ -19,8 +19,8 @@
 use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
-    Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, RequestMark, Siblings,
-    Stamp, ValidationStatus, Version,
+    Ancestry, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage, Receipt, Register,
+    RequestMark, Siblings, Stamp, ValidationStatus, Version,
 };
 use crate::base::id::{ActorId, Dot, Millis, PluginHash};
 use crate::base::record::Record;
@@ -45,6 +45,10 @@ const TYPED: u8 = 4;
 const REQUESTED: u8 = 8;
 const RECEIPT: u8 = 16;
 const EXPIRES: u8 = 32;
+/// Since protocol 5.
+const LINEAGE: u8 = 64;
+/// Only together with `LINEAGE`.
+const PAST: u8 = 128;
 
 const UNVALIDATED: u8 = 0;
 const VALID: u8 = 1;
@@ -95,9 +99,7 @@ pub fn record(state: &KeyState) -> Record {
                 put_dots(&mut head, &fragment.claim);
                 put_dots(&mut head, &fragment.hollow);
                 put_validation_status(&mut head, &fragment.validation_status);
-                head.varint(fragment.value.len() as u64);
-                head.put_slice(&value_digest(&fragment.value));
-                values.push(fragment.value.clone());
+                put_value(&mut head, &mut values, &fragment.value);
             }
         }
     }
@@ -160,7 +162,8 @@ pub fn sized_bytes(state: &KeyState) -> u64 {
         KeyState::Causal(siblings) => {
             let values: std::collections::BTreeSet<&Bytes> =
                 siblings.iter().filter_map(|(_, version)| version.content.value()).collect();
-            values.into_iter().map(size).sum()
+            let pasts = siblings.iter().map(|(_, version)| version.past()).filter(|past| !past.is_empty());
+            values.into_iter().chain(pasts).map(size).sum()
         }
         KeyState::Lww(register) => {
             register.winner.iter().filter_map(|(_, version)| version.content.value()).map(size).sum()
@@ -434,15 +437,13 @@ fn put_version(
     flags |= if version.request.is_some() { REQUESTED } else { 0 };
     flags |= if version.receipt.is_some() { RECEIPT } else { 0 };
     flags |= if version.expires_at.is_some() { EXPIRES } else { 0 };
+    flags |= if version.ancestry.is_some() { LINEAGE } else { 0 };
+    flags |= if version.past().is_empty() { 0 } else { PAST };
     head.put_u8(flags);
     put_stamp(head, version.stamp);
     match (&version.content, shared) {
         (_, Some(index)) => head.varint(index as u64),
-        (Content::Value(value), None) => {
-            head.varint(value.len() as u64);
-            head.put_slice(&value_digest(value));
-            values.push(value.clone());
-        }
+        (Content::Value(value), None) => put_value(head, values, value),
         (Content::Tombstone, None) => {}
     }
     if let Some(content_type) = &version.content_type {
@@ -457,6 +458,18 @@ fn put_version(
     if let Some(at) = version.expires_at {
         head.varint(at.0);
     }
+    if let Some(ancestry) = &version.ancestry {
+        ancestry.lineage.put(head);
+    }
+    if flags & PAST != 0 {
+        put_value(head, values, version.past());
+    }
+}
+
+fn put_value(head: &mut BytesMut, values: &mut Vec<Bytes>, value: &Bytes) {
+    head.varint(value.len() as u64);
+    head.put_slice(&value_digest(value));
+    values.push(value.clone());
 }
 
 fn put_validation_status(head: &mut BytesMut, validation_status: &ValidationStatus) {
@@ -513,7 +526,7 @@ fn read_version(
 ) -> Result<(Dot, Version), Malformed> {
     let dot = read_dot(head)?;
     let flags = head.u8("version flags")?;
-    if flags & !(TOMBSTONE | SHARED | TYPED | REQUESTED | RECEIPT | EXPIRES) != 0 {
+    if flags & (LINEAGE | PAST) == PAST {
         return Err(Malformed("version flags"));
     }
     let stamp = read_stamp(head)?;
@@ -529,7 +542,10 @@ fn read_version(
     let request = if flags & REQUESTED != 0 { Some(RequestMark(head.array("request")?)) } else { None };
     let receipt = if flags & RECEIPT != 0 { Some(read_receipt(head)?) } else { None };
     let expires_at = if flags & EXPIRES != 0 { Some(Millis(head.varint("expiry")?)) } else { None };
-    Ok((dot, Version { content, stamp, content_type, request, receipt, expires_at }))
+    let lineage = if flags & LINEAGE != 0 { Some(Lineage::read(head)?) } else { None };
+    let past = if flags & PAST != 0 { read_value(head, values)? } else { Bytes::new() };
+    let ancestry = lineage.map(|lineage| Box::new(Ancestry { lineage, past }));
+    Ok((dot, Version { content, stamp, content_type, request, receipt, expires_at, ancestry }))
 }
 
 pub(crate) fn put_receipt(buffer: &mut BytesMut, receipt: &Receipt) {

@@ -97,6 +97,7 @@ fn the_cache_key_changes_with_every_plugin_input() {
         let call = PluginCall::Resolve {
             key: KeyInfo { keyspace: "k".into(), key: Bytes::new(), config: Bytes::new(), budget: None },
             siblings: siblings.to_vec(),
+            bases: Vec::new(),
         };
         call_id(&target, &KeyState::Causal(Siblings::default()), &call).expect("has a plugin")
     };

@@ -19,7 +19,7 @@
 use super::Write;
 use crate::base::id::Millis;
 use crate::model::request::{Basis, Problem};
-use crate::model::version::{Context, KeyState, Version};
+use crate::model::version::{Context, KeyState, Shown, Version};
 use crate::request_path::admitted::PreReadResult;
 use crate::request_path::cluster_view::ClusterView;
 
@@ -93,7 +93,7 @@ impl Write {
         }
         if condition == Condition::Absent {
             // The write supersedes the deletes that were found.
-            *context = Context::of(&found.seen(), found);
+            *context = Context::of_state(found, pre_read.target.if_ancestors(|| Shown::Nothing));
         }
         Ok(())
     }

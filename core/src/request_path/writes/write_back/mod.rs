@@ -23,7 +23,7 @@ use crate::model::catalog::Policy;
 use crate::model::plugin::PluginAnswer;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::{Context, KeyState, Receipt, Siblings, Stamp, expiry};
+use crate::model::version::{Context, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Admitted, PreReadResult};
 use crate::request_path::cluster_view::ClusterView;
@@ -250,13 +250,17 @@ impl Writes {
         let change = match view::resolved_value(answer, &view::canonical_siblings(siblings)) {
             Ok((value, content_type)) => {
                 let expires_at = expiry::of_resolution(siblings.iter().map(|(_, version)| version));
-                Change::Put { value, content_type, receipt, expires_at }
+                Change::Put { value, content_type, receipt, expires_at, base: None }
             }
             Err(PluginAnswer::Delete) => Change::Delete { receipt },
             // The plugin declined or failed, so the siblings stay (R7).
             Err(_) => return,
         };
-        let context = Context { seen: pre_read.state.seen(), stamp: None };
+        let shown = pre_read.target.if_ancestors(|| match &change {
+            Change::Put { value, .. } => Shown::of(Some(value)),
+            _ => Shown::Nothing,
+        });
+        let context = Context { seen: pre_read.state.seen(), ..Context::of_state(&pre_read.state, shown) };
         self.begin_internal(ctx, cluster_view, Origin::Owner, pre_read.target, context, change);
     }
 }

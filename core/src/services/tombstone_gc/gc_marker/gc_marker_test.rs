@@ -13,7 +13,15 @@ fn version(millis: u64, value: Option<&'static str>) -> Version {
     let content =
         value.map_or(Content::Tombstone, |value| Content::Value(Bytes::from_static(value.as_bytes())));
     let stamp = Stamp { millis, logical: 0 };
-    Version { content, stamp, content_type: None, request: None, receipt: None, expires_at: None::<Millis> }
+    Version {
+        content,
+        stamp,
+        content_type: None,
+        request: None,
+        receipt: None,
+        expires_at: None::<Millis>,
+        ancestry: None,
+    }
 }
 
 fn gc_marker(state: KeyState, fate: GcAction) -> GcMarker {

@@ -1,0 +1,56 @@
+//! Checks that a plugin may be attached to a keyspace, and that the cluster's protocol supports it.
+
+use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::{Catalog, Policy, Protocol, Settings};
+use crate::model::plugin::{LawOutcome, World};
+use crate::protocol::admin::AdminProblem;
+
+impl MetadataService {
+    /// Checks that the module of a keyspace's policy exists and suits the settings.
+    pub(super) fn check_plugin(&self, settings: &Settings) -> Result<(), AdminProblem> {
+        let Some(pinned) = settings.policy.plugin() else { return Ok(()) };
+        let Some(plugin) = self.plugin_of_hash(pinned.hash) else {
+            return Err(AdminProblem::NotFound { what: "plugin", name: pinned.name.clone() });
+        };
+        let (name, world) = (&pinned.name, plugin.world);
+        if world.resolves() != matches!(settings.policy, Policy::Resolver(_)) {
+            let kind = if world.resolves() { "resolver" } else { "lattice" };
+            let reason = format!("{name:?} is a plugin of another kind; use {kind}:{name}");
+            return Err(AdminProblem::InvalidArgument { field: "policy", reason });
+        }
+        if world == World::ThreeWay && settings.ancestors == 0 {
+            let reason = format!("must be at least 1, because {name:?} merges with a common ancestor");
+            return Err(AdminProblem::InvalidArgument { field: "ancestors", reason });
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_three_way(&self, policy: &Policy) -> bool {
+        let plugin = policy.plugin().and_then(|pinned| self.plugin_of_hash(pinned.hash));
+        plugin.is_some_and(|plugin| plugin.world == World::ThreeWay)
+    }
+
+    /// Refuses a module that failed its law check under any of its names, unless that `is_allowed`.
+    pub(super) fn check_laws(&self, policy: &Policy, is_allowed: bool) -> Result<(), AdminProblem> {
+        let Some(pinned) = policy.plugin().filter(|_| !is_allowed) else { return Ok(()) };
+        let mut checks = self.catalog().names_of(pinned.hash).filter_map(|entry| entry.law_check.as_ref());
+        let Some(failed) = checks.find(|check| check.outcome == LawOutcome::Failed) else { return Ok(()) };
+        let (name, summary) = (&pinned.name, failed.report.lines().next().unwrap_or_default());
+        Err(AdminProblem::Refused(format!(
+            "{name:?} failed its law check ({summary}), so it may lose data or keep replicas from converging; see \
+             `merganser plugin show {name}`, or attach it anyway with --allow-unlawful-plugin"
+        )))
+    }
+}
+
+/// Refuses entries that a release without protocol 5 could not read, while nodes may still go back to one.
+pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<(), AdminProblem> {
+    let is_new = entries.keyspaces.values().any(|entry| entry.settings.ancestors > 0)
+        || entries.plugins.values().any(|entry| entry.world == World::ThreeWay);
+    if is_new && protocol < Protocol::V5 {
+        let reason = "ancestors and three-way plugins need protocol 5; once all nodes are upgraded and none will \
+            be rolled back, run `merganser cluster finalize`";
+        return Err(AdminProblem::Refused(reason.to_owned()));
+    }
+    Ok(())
+}

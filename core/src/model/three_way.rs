@@ -1,0 +1,196 @@
+//! Three-way merges: finds the common ancestors of siblings, and merges the siblings two at a time.
+//!
+//! [`bases`] depends only on the live versions, so every replica finds the same ones. It accepts a value only if
+//! its lineage *equals* the intersection of the two sides' lineages, so a base may be missing but is never wrong
+//! (R20). [`fold`] runs wherever plugins are called.
+
+use crate::base::id::{ActorId, Dot};
+use crate::base::mutant::{Mutant, mutant};
+use crate::model::plugin::{PluginAnswer, PluginSibling};
+use crate::model::version::{Ancestor, Lineage, Past, Siblings};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The maximum number of plugin calls that one read spends on merging ancestors.
+const INNER_CALLS_MAX: usize = 64;
+/// Once this many bytes of earlier values have been restored for one read, further bases are lost.
+const RESTORED_BYTES_MAX: usize = 32 << 20;
+
+/// The common ancestor of the two sides of a merge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Base {
+    /// Both sides descend from this value, and from no later one.
+    Value {
+        /// The value.
+        value: Bytes,
+        /// Its content type, if known.
+        content_type: Option<Bytes>,
+    },
+    /// Both sides descend from several concurrent values, whose merge is the base. [`fold`] computes it, so a
+    /// plugin never gets this variant.
+    Merged {
+        /// Two or more values.
+        siblings: Vec<PluginSibling>,
+        /// The base for merging in each value after the first.
+        bases: Vec<Base>,
+    },
+    /// Both sides started from nothing.
+    None,
+    /// The ancestor is not known.
+    Lost,
+}
+
+impl Base {
+    /// Returns the total size of the values in it.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Base::Value { value, .. } => value.len(),
+            Base::Merged { siblings, bases } => {
+                let values = siblings.iter().filter_map(|sibling| sibling.content.as_ref());
+                values.map(Bytes::len).chain(bases.iter().map(Base::size_bytes)).sum()
+            }
+            Base::None | Base::Lost => 0,
+        }
+    }
+}
+
+/// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
+pub(crate) fn bases(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Vec<Base> {
+    let pasts: Vec<Past> = state.iter().map(|(dot, version)| Past::of(*dot, version)).collect();
+    let lineage_of = |sibling: &PluginSibling| {
+        let versions = state.iter().zip(&pasts).filter(|((dot, _), _)| sibling.dots.contains(dot));
+        Lineage::union(versions.map(|(_, past)| past.ancestors()[0].lineage.clone()).collect())
+    };
+    let lineages = shown.iter().map(lineage_of).collect();
+    let mut places: BTreeMap<Lineage, Vec<Place>> = BTreeMap::new();
+    for (version, past) in pasts.iter().enumerate() {
+        for (index, ancestor) in past.ancestors().iter().enumerate().skip(1) {
+            places.entry(ancestor.lineage.clone()).or_default().push((version, index));
+        }
+    }
+    Search { pasts, places: &places, calls_left: INNER_CALLS_MAX, mutant }.bases(lineages)
+}
+
+/// The index of a version, and of an ancestor in its past.
+type Place = (usize, usize);
+
+struct Search<'a> {
+    pasts: Vec<Past>,
+    /// Where the value of each lineage is kept.
+    places: &'a BTreeMap<Lineage, Vec<Place>>,
+    calls_left: usize,
+    mutant: Option<Mutant>,
+}
+
+impl Search<'_> {
+    fn bases(&mut self, lineages: Vec<Lineage>) -> Vec<Base> {
+        let mut lineages = lineages.into_iter();
+        let mut left = lineages.next().unwrap_or_default();
+        let mut bases = Vec::new();
+        for right in lineages {
+            bases.push(left.intersection(&right).and_then(|common| self.base(&common)).unwrap_or(Base::Lost));
+            left = Lineage::union(vec![left, right]);
+        }
+        bases
+    }
+
+    /// Returns the value with this lineage, or `None` if it is lost.
+    fn base(&mut self, common: &Lineage) -> Option<Base> {
+        if *common == Lineage::default() {
+            return Some(Base::None);
+        }
+        let kept: Vec<&Lineage> = self.places.keys().collect();
+        let latest: Vec<&Lineage> = match self.places.get_key_value(common) {
+            Some((exact, _)) => vec![exact],
+            None => common.latest_within(&kept).into_iter().map(|index| kept[index]).collect(),
+        };
+        let is_complete = Lineage::union(latest.iter().copied().cloned().collect()) == *common;
+        if latest.is_empty() || (!is_complete && !mutant!(self.mutant, OlderBaseServes)) {
+            return None;
+        }
+        self.calls_left = self.calls_left.checked_sub(latest.len() - 1)?;
+        let mut found: Vec<_> =
+            latest.into_iter().map(|lineage| self.sibling(lineage)).collect::<Option<_>>()?;
+        found.sort_by(|(one, _), (other, _)| one.dots.cmp(&other.dots));
+        let (siblings, lineages): (Vec<PluginSibling>, _) = found.into_iter().unzip();
+        let deletes = siblings.iter().filter(|sibling| sibling.content.is_none()).count();
+        match &siblings[..] {
+            _ if deletes == siblings.len() => Some(Base::None),
+            // What a client saw of a delete and a concurrent value depends on the settings at the time.
+            _ if deletes > 0 => None,
+            [one] => {
+                Some(Base::Value { value: one.content.clone()?, content_type: one.content_type.clone() })
+            }
+            _ => Some(Base::Merged { siblings, bases: self.bases(lineages) }),
+        }
+    }
+
+    /// Restores the ancestor with this lineage. Returns `None` if its copies differ, as when two clients read the
+    /// same siblings under different policies.
+    fn sibling(&mut self, lineage: &Lineage) -> Option<(PluginSibling, Lineage)> {
+        let mut found: Option<PluginSibling> = None;
+        for &(version, index) in self.places.get(lineage)? {
+            if self.pasts.iter().map(Past::restored_bytes).sum::<usize>() > RESTORED_BYTES_MAX {
+                return None;
+            }
+            let Ancestor { dot, stamp, content_type, has_value, .. } =
+                self.pasts[version].ancestors()[index].clone();
+            let content = if has_value { Some(self.pasts[version].value(index)?) } else { None };
+            if found.as_ref().is_some_and(|first| first.content != content) {
+                return None;
+            }
+            let dots = vec![dot.unwrap_or_else(|| last_dot(lineage))];
+            found.get_or_insert(PluginSibling { dots, stamp, content, content_type });
+        }
+        Some((found?, lineage.clone()))
+    }
+}
+
+/// Returns a dot to show for a value that no single write stored.
+fn last_dot(lineage: &Lineage) -> Dot {
+    let last = lineage.dots.spans().last();
+    last.map_or(Dot { actor: ActorId(0), counter: 1 }, |span| Dot { actor: span.actor, counter: span.upto })
+}
+
+/// Merges siblings in order, two at a time, and returns the last answer or the first that settles nothing.
+/// `merge` calls the plugin. A base that is missing from `bases` is lost.
+pub fn fold<E>(
+    siblings: &[PluginSibling],
+    bases: &[Base],
+    merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
+) -> Result<PluginAnswer, E> {
+    let Some((first, others)) = siblings.split_first() else { return Ok(PluginAnswer::Delete) };
+    let mut left = first.clone();
+    for (index, right) in others.iter().enumerate() {
+        let base = match bases.get(index).unwrap_or(&Base::Lost) {
+            Base::Merged { siblings, bases } => match fold(siblings, bases, merge)? {
+                PluginAnswer::Keep { value, content_type } => Base::Value { value, content_type },
+                PluginAnswer::Delete => Base::None,
+                _ => Base::Lost,
+            },
+            base => base.clone(),
+        };
+        (left.content, left.content_type) = match merge(base, &left, right)? {
+            PluginAnswer::Keep { value, content_type } => {
+                (Some(value), content_type.or_else(|| agreed_type(&left, right)))
+            }
+            PluginAnswer::Delete => (None, None),
+            other => return Ok(other),
+        };
+        left.dots.extend(&right.dots);
+        left.dots.sort_unstable();
+        left.stamp = left.stamp.max(right.stamp);
+    }
+    Ok(left
+        .content
+        .map_or(PluginAnswer::Delete, |value| PluginAnswer::Keep { value, content_type: left.content_type }))
+}
+
+/// Returns the content type of the sides that have a value, if it is the same.
+fn agreed_type(left: &PluginSibling, right: &PluginSibling) -> Option<Bytes> {
+    match (&left.content, &right.content) {
+        (None, _) => right.content_type.clone(),
+        (_, None) => left.content_type.clone(),
+        _ => left.content_type.clone().filter(|_| left.content_type == right.content_type),
+    }
+}

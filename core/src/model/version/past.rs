@@ -1,0 +1,173 @@
+//! The earlier values that a version keeps, so that a three-way merge can find a common ancestor.
+//!
+//! ```text
+//!   past  per ancestor: flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)?
+//! ```
+//!
+//! A value is a delta against the version's own value (reference 0) or an ancestor before it in the list. A put
+//! therefore computes one delta and copies the others. The past is fixed when the version gets its dot, so all
+//! replicas hold the same one. `request_path::writes::ancestors` chooses what it contains.
+
+use super::codec::{put_dot, put_stamp, read_dot};
+use super::context::read_stamp;
+use super::{Lineage, Stamp, Version, delta};
+use crate::base::id::Dot;
+use crate::base::wire::{Malformed, Reader, Writer};
+use bytes::{BufMut, Bytes, BytesMut};
+
+/// The maximum number of ancestors in one past.
+pub(crate) const PAST_ENTRIES_MAX: usize = 100;
+
+const HAS_DOT: u8 = 1;
+const TYPED: u8 = 2;
+const HAS_VALUE: u8 = 4;
+
+/// What a version records of its history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ancestry {
+    /// The writes that the version descends from, including itself.
+    pub lineage: Lineage,
+    /// The encoded earlier values. Empty for a delete, and in a state without values.
+    pub past: Bytes,
+}
+
+/// The description of a version, or of an earlier value that a version keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ancestor {
+    /// The writes that it descends from.
+    pub lineage: Lineage,
+    /// Set if it was taken from a stored version, and not from a client or a plugin's result.
+    pub dot: Option<Dot>,
+    /// When it was written.
+    pub stamp: Stamp,
+    /// Its content type, if known.
+    pub content_type: Option<Bytes>,
+    /// False for a delete.
+    pub has_value: bool,
+}
+
+/// A version at index 0 and its ancestors, whose values are restored on demand.
+#[derive(Clone, Debug)]
+pub struct Past {
+    ancestors: Vec<Ancestor>,
+    /// For each ancestor with a value: the index of its reference, and its delta.
+    deltas: Vec<Option<(usize, Bytes)>>,
+    values: Vec<Option<Bytes>>,
+    restored_bytes: usize,
+}
+
+impl Past {
+    /// Returns a value without ancestors.
+    pub(crate) fn alone(ancestor: Ancestor, value: Option<Bytes>) -> Past {
+        Past { ancestors: vec![ancestor], deltas: vec![None], values: vec![value], restored_bytes: 0 }
+    }
+
+    /// Decodes the past of a version. A malformed part is left out, which can only make a base `lost`.
+    pub fn of(dot: Dot, version: &Version) -> Past {
+        let value = version.content.value().cloned();
+        let own = Ancestor {
+            lineage: Lineage::of_version(dot, version),
+            dot: Some(dot),
+            stamp: version.stamp,
+            content_type: version.content_type.clone(),
+            has_value: value.is_some(),
+        };
+        let mut past = Past::alone(own, value);
+        let mut reader = Reader::new(version.past().clone());
+        while reader.remaining() > 0 && past.ancestors.len() <= PAST_ENTRIES_MAX {
+            let Ok((ancestor, delta)) = read_ancestor(&mut reader, past.ancestors.len()) else { break };
+            past.push(ancestor, delta, None);
+        }
+        past
+    }
+
+    /// Returns the version, followed by its ancestors.
+    pub fn ancestors(&self) -> &[Ancestor] {
+        &self.ancestors
+    }
+
+    /// Returns the value at `index`, or `None` for a delete or a malformed delta.
+    pub fn value(&mut self, index: usize) -> Option<Bytes> {
+        if self.values[index].is_none() {
+            let (reference, delta) = self.deltas[index].clone()?;
+            let value = delta::apply(&self.value(reference)?, &delta)?;
+            self.restored_bytes += value.len();
+            self.values[index] = Some(value);
+        }
+        self.values[index].clone()
+    }
+
+    /// Returns the total size of the values that [`Past::value`] has restored.
+    pub(crate) fn restored_bytes(&self) -> usize {
+        self.restored_bytes
+    }
+
+    /// Returns the index of the reference and the delta in which the value at `index` is stored.
+    pub(crate) fn delta(&self, index: usize) -> Option<&(usize, Bytes)> {
+        self.deltas[index].as_ref()
+    }
+
+    /// Computes the delta from the value at `reference` to `value`.
+    pub(crate) fn delta_to(&mut self, reference: usize, value: &[u8]) -> Option<(usize, Bytes)> {
+        Some((reference, delta::between(&self.value(reference)?, value)))
+    }
+
+    /// Appends an ancestor. Passing its `value` saves restoring it later.
+    pub(crate) fn push(&mut self, ancestor: Ancestor, delta: Option<(usize, Bytes)>, value: Option<Bytes>) {
+        debug_assert_eq!(ancestor.has_value, delta.is_some(), "each value has a delta");
+        self.ancestors.push(ancestor);
+        self.deltas.push(delta);
+        self.values.push(value);
+    }
+
+    /// Encodes the ancestors, without the version itself.
+    pub(crate) fn encode(&self) -> Bytes {
+        let delta_bytes: usize = self.deltas.iter().flatten().map(|(_, delta)| delta.len()).sum();
+        let mut buffer = BytesMut::with_capacity(delta_bytes + 96 * (self.ancestors.len() - 1));
+        for (ancestor, delta) in self.ancestors.iter().zip(&self.deltas).skip(1) {
+            let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+            buffer.put_u8(
+                flag(ancestor.dot.is_some(), HAS_DOT)
+                    | flag(ancestor.content_type.is_some(), TYPED)
+                    | flag(delta.is_some(), HAS_VALUE),
+            );
+            ancestor.lineage.put(&mut buffer);
+            put_stamp(&mut buffer, ancestor.stamp);
+            if let Some(dot) = ancestor.dot {
+                put_dot(&mut buffer, dot);
+            }
+            if let Some(content_type) = &ancestor.content_type {
+                buffer.bytes(content_type);
+            }
+            if let Some((reference, delta)) = delta {
+                buffer.put_u8(*reference as u8);
+                buffer.bytes(delta);
+            }
+        }
+        buffer.freeze()
+    }
+}
+
+fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
+    let flags = reader.u8("ancestor flags")?;
+    let (lineage, stamp) = (Lineage::read(reader)?, read_stamp(reader)?);
+    let dot = if flags & HAS_DOT != 0 { Some(read_dot(reader)?) } else { None };
+    let content_type = if flags & TYPED != 0 { Some(reader.bytes("content type")?) } else { None };
+    let delta = match flags & HAS_VALUE != 0 {
+        true => Some((usize::from(reader.u8("reference")?), reader.bytes("delta")?)),
+        false => None,
+    };
+    if flags > HAS_DOT | TYPED | HAS_VALUE || delta.as_ref().is_some_and(|(reference, _)| *reference >= index)
+    {
+        return Err(Malformed("ancestor"));
+    }
+    Ok((Ancestor { lineage, dot, stamp, content_type, has_value: delta.is_some() }, delta))
+}
+
+impl Version {
+    /// Returns the encoded earlier values, which are empty if the version keeps none.
+    pub fn past(&self) -> &Bytes {
+        static NONE: Bytes = Bytes::new();
+        self.ancestry.as_ref().map_or(&NONE, |ancestry| &ancestry.past)
+    }
+}

@@ -1,0 +1,210 @@
+//! Gives a new version its lineage, and chooses the earlier values that it keeps (R20).
+//!
+//! The candidates are the value that the client had, and all values in the coordinator's state that lie within
+//! the client's lineage. They are kept in this order until the space is used up:
+//!
+//! 1. The parent.
+//! 2. The common ancestor with each sibling that the write leaves live.
+//! 3. For each primary that has been silent, the values from when it was last heard. It may be accepting writes
+//!    that descend from one of them.
+//! 4. The newest values.
+//!
+//! A put never waits or fails for lack of an ancestor.
+
+use super::shown_values::ShownValues;
+use super::{Change, Write};
+use crate::base::id::{Dot, Millis};
+use crate::base::limits::CLIENT_STATE_BYTES_MAX;
+use crate::base::mutant::mutant;
+use crate::cluster::membership::Membership;
+use crate::model::version::{
+    Ancestor, Ancestry, DotSet, Lineage, PAST_ENTRIES_MAX, Parent, Past, Shown, Siblings,
+};
+use crate::runtime::draft::Issued;
+use crate::runtime::step::StepContext;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The deltas of a version may take as many bytes as its value, and at least this many. The first is kept even
+/// if it is larger.
+const DELTA_BYTES_MIN: usize = 4 << 10;
+/// No more deltas are computed once this many have not fitted.
+const MISFITS_MAX: usize = 2;
+/// How many writes may have reached a primary after its last message.
+const IN_FLIGHT: usize = 2;
+
+/// The index of a [`Past`], and of an ancestor in it.
+type Place = (usize, usize);
+
+impl Write {
+    /// Returns the ancestry of the version that this write adds to `siblings`, if the keyspace keeps ancestors.
+    pub(super) fn ancestry(
+        &self,
+        ctx: &StepContext,
+        membership: &Membership,
+        shown_values: &ShownValues,
+        siblings: &Siblings,
+        issued: Issued,
+    ) -> Option<Box<Ancestry>> {
+        let count = self.target.if_ancestors(|| self.target.entry.settings.ancestors as usize)?;
+        let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
+        let Parent { mut lineage, shown } = match self.context.as_ref().and_then(|it| it.parent.as_deref()) {
+            Some(parent) => parent.clone(),
+            None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
+            None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
+        };
+        let read = lineage.clone();
+        let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
+        let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
+        lineage.dots.join(&own_span(ctx, membership, &pasts, issued));
+        if mutant!(ctx, LineageIsContext) {
+            lineage.dots.join(&seen);
+        }
+        let Change::Put { value, base, .. } = &self.change else {
+            return Some(Box::new(Ancestry { lineage, past: Bytes::new() }));
+        };
+
+        // A value that was deleted keeps none of its ancestors.
+        let mut candidates = if shown == Shown::Nothing { Vec::new() } else { within(&pasts, &read) };
+        let is_stored = candidates.iter().any(|(it, _)| it.lineage == read && it.dot.is_some());
+        let parent_value = || {
+            let live = siblings.values().filter(|(dot, _)| seen.contains(*dot));
+            // A write-back stores the very value that it descends from.
+            let mut near = [value].into_iter().chain(live.filter_map(|(_, version)| version.content.value()));
+            let known = base.as_ref().or_else(|| shown_values.get(shown));
+            known.or_else(|| near.find(|value| Shown::of(Some(value)) == shown)).cloned()
+        };
+        let parent = match shown {
+            Shown::Nothing => Some(None),
+            Shown::Value(_) if !is_stored => parent_value().map(Some),
+            Shown::Value(_) | Shown::Unknown => None,
+        };
+        if let Some(parent) = parent {
+            let newest = candidates.last().map(|(newest, _)| newest);
+            let ancestor = Ancestor {
+                lineage: read.clone(),
+                dot: None,
+                stamp: newest.map_or(issued.stamp, |newest| newest.stamp),
+                content_type: newest.and_then(|newest| newest.content_type.clone()),
+                has_value: parent.is_some(),
+            };
+            candidates.retain(|(other, _)| other.lineage != read);
+            candidates.push((ancestor.clone(), (pasts.len(), 0)));
+            pasts.push(Past::alone(ancestor, parent));
+        }
+
+        let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();
+        let mut order = read.latest_within(&lineages);
+        for ((dot, _), past) in unexpired().zip(&pasts) {
+            if !seen.contains(*dot)
+                && let Some(common) = read.intersection(&past.ancestors()[0].lineage)
+            {
+                order.extend(common.latest_within(&lineages));
+            }
+        }
+        let others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        let heard = others.map(|node| membership.last_message_at(*node, ctx.now));
+        for until in heard.chain([Millis(u64::MAX)]) {
+            let before = candidates.partition_point(|(ancestor, _)| ancestor.stamp.millis <= until.0);
+            let end = (before + IN_FLIGHT.min(count / 2)).max(count).min(candidates.len());
+            order.extend((end.saturating_sub(count)..end).rev());
+        }
+
+        let own = Ancestor { lineage, dot: None, stamp: issued.stamp, content_type: None, has_value: true };
+        let past = keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
+        let encoded = past.encode();
+        let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
+        let lineage = past.ancestors()[0].lineage.clone();
+        Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() } }))
+    }
+}
+
+/// Returns the span by which a write extends its client's lineage. It must cover no other write of the key.
+///
+/// The state may lack dots that this node issued before the key was garbage collected, and an old context can
+/// bring an earlier one back. The span therefore starts at the previous dot only if no collection can have
+/// followed that dot.
+fn own_span(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: Issued) -> DotSet {
+    let previous = Some(Dot { counter: issued.previous, ..issued.dot });
+    let is_exact = issued.previous >= membership.collected_counter()
+        || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == previous);
+    match is_exact || mutant!(ctx, LineageSpansCollection) {
+        true => issued.claim(),
+        false => DotSet::single(issued.dot, issued.dot.counter - 1),
+    }
+}
+
+/// Returns the values that lie within `lineage`, once each and oldest first.
+fn within(pasts: &[Past], lineage: &Lineage) -> Vec<(Ancestor, Place)> {
+    let mut found: BTreeMap<&Lineage, (&Ancestor, Place)> = BTreeMap::new();
+    for (version, past) in pasts.iter().enumerate() {
+        for (index, ancestor) in past.ancestors().iter().enumerate() {
+            let begins_era = || lineage.dots.is_empty() && ancestor.lineage.clone().shortened() == *lineage;
+            if ancestor.lineage.within(lineage) {
+                found.entry(&ancestor.lineage).or_insert((ancestor, (version, index)));
+            } else if begins_era() {
+                found.entry(lineage).or_insert((ancestor, (version, index)));
+            }
+        }
+    }
+    let labelled = |(lineage, (ancestor, place)): (&Lineage, (&Ancestor, Place))| {
+        (
+            Ancestor { lineage: lineage.clone(), content_type: ancestor.content_type.clone(), ..*ancestor },
+            place,
+        )
+    };
+    let mut found: Vec<_> = found.into_iter().map(labelled).collect();
+    found.sort_by_key(|(ancestor, _)| (ancestor.stamp, ancestor.dot.is_none()));
+    found
+}
+
+/// Appends the candidates to `past` in this order, as far as they fit.
+fn keep(
+    mut past: Past,
+    pasts: &mut [Past],
+    candidates: &[(Ancestor, Place)],
+    order: Vec<usize>,
+    value_bytes: usize,
+) -> Past {
+    let (mut bytes_left, mut misfits) = (value_bytes.max(DELTA_BYTES_MIN), 0);
+    // Where each ancestor in `past` came from.
+    let mut places: Vec<Option<Place>> = vec![None];
+    let mut is_tried = vec![false; candidates.len()];
+    for candidate in order {
+        if std::mem::replace(&mut is_tried[candidate], true) || places.len() > PAST_ENTRIES_MAX {
+            continue;
+        }
+        let (ancestor, place @ (version, index)) = &candidates[candidate];
+        let reused = pasts[*version].delta(*index).and_then(|(reference, delta)| {
+            let reference = places.iter().position(|place| *place == Some((*version, *reference)))?;
+            Some((reference, delta.clone()))
+        });
+        let (delta, value) = match reused {
+            Some(delta) => (Some(delta), None),
+            None if !ancestor.has_value => (None, None),
+            None if misfits >= MISFITS_MAX || bytes_left == 0 => continue,
+            None => {
+                let Some(value) = pasts[*version].value(*index) else { continue };
+                let Some(delta) = past.delta_to(nearest(&past, ancestor), &value) else { continue };
+                (Some(delta), Some(value))
+            }
+        };
+        let bytes = delta.as_ref().map_or(0, |(_, delta)| delta.len());
+        if bytes > bytes_left && places.len() > 1 {
+            misfits += 1;
+            continue;
+        }
+        bytes_left = bytes_left.saturating_sub(bytes);
+        past.push(ancestor.clone(), delta, value);
+        places.push(Some(*place));
+    }
+    past
+}
+
+/// Returns the index of the value in `past` that was written soonest after `ancestor`, and so is likely to
+/// differ least from it.
+fn nearest(past: &Past, ancestor: &Ancestor) -> usize {
+    let values = past.ancestors().iter().enumerate();
+    let later = values.filter(|(_, other)| other.has_value && other.stamp >= ancestor.stamp);
+    later.min_by_key(|(_, other)| other.stamp).map_or(0, |(index, _)| index)
+}

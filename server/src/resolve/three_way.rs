@@ -1,0 +1,65 @@
+//! Resolves a conflict with a three-way plugin, which takes one call for each pair of values.
+
+use super::convert;
+use merganser_core::model::plugin::{PluginAnswer, PluginCall, PluginSibling};
+use merganser_core::model::three_way::{Base, fold};
+use merganser_plugin_host::{self as host, Answer, Call, Failure, Host, KeyInfo, Stats};
+
+/// Siblings and their common ancestors.
+pub(super) struct Conflict {
+    siblings: Vec<PluginSibling>,
+    bases: Vec<Base>,
+}
+
+impl Conflict {
+    /// Returns the conflict of a call, if it comes from a keyspace that keeps ancestors.
+    pub(super) fn of(call: &PluginCall) -> Option<Conflict> {
+        match call {
+            PluginCall::Resolve { siblings, bases, .. } if !bases.is_empty() => {
+                Some(Conflict { siblings: siblings.clone(), bases: bases.clone() })
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn base_bytes(&self) -> usize {
+        self.bases.iter().map(Base::size_bytes).sum()
+    }
+
+    /// Merges all siblings. No further call starts once the calls together have taken as long as one may.
+    pub(super) fn merge(
+        &self,
+        host: &Host,
+        plugin: &host::PluginHash,
+        key: &KeyInfo,
+    ) -> (Result<Answer, Failure>, Stats) {
+        let mut total = Stats::default();
+        let mut merge = |base, left: &PluginSibling, right: &PluginSibling| {
+            if u128::from(total.micros) > host.limits().wall.as_micros() {
+                return Err(Failure::Timeout);
+            }
+            let base = match base {
+                Base::Value { value, content_type } => {
+                    host::Base::Value { value, content_type: convert::content_type(content_type) }
+                }
+                Base::None => host::Base::None,
+                Base::Lost | Base::Merged { .. } => host::Base::Lost,
+            };
+            let [left, right] = [left, right].map(|side| convert::sibling(side.clone()));
+            let (answer, stats) = host.call(plugin, Call::ThreeWay { key: key.clone(), base, left, right });
+            total.fuel += stats.fuel;
+            total.micros += stats.micros;
+            total.memory_bytes = total.memory_bytes.max(stats.memory_bytes);
+            answer.map(|answer| convert::answer(Ok(answer)))
+        };
+        let answer = fold(&self.siblings, &self.bases, &mut merge).and_then(|answer| match answer {
+            PluginAnswer::Keep { value, content_type } => {
+                Ok(Answer::Keep { value, content_type: convert::content_type(content_type) })
+            }
+            PluginAnswer::Delete => Ok(Answer::Delete),
+            PluginAnswer::Unresolved(reason) => Ok(Answer::Unresolved(reason)),
+            _ => Err(Failure::BadAnswer("not a verdict".into())),
+        });
+        (answer, total)
+    }
+}

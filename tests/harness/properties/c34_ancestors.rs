@@ -1,0 +1,162 @@
+//! C34: the base of a three-way merge is the true common ancestor, or `lost`.
+//!
+//! The checker keeps its own record of descent, as plain sets of dots built from the versions that each client
+//! was given. Only the deletes and expired values of a read, which replies omit, are taken from its token.
+//! `on_version` checks each new lineage and each kept ancestor against that record, and `on_bases` each base.
+
+use super::{Check, violated};
+use crate::history::{END, History, KeyIndex};
+use bytes::Bytes;
+use merganser_core::base::id::Dot;
+use merganser_core::model::plugin::PluginSibling;
+use merganser_core::model::three_way::Base;
+use merganser_core::model::version::{Lineage, Past, Version};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The writes that a value descends from, since its era began.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Descent {
+    era: Option<[u8; 16]>,
+    dots: BTreeSet<Dot>,
+}
+
+/// The true descent of all versions and of all values that clients were given.
+#[derive(Debug, Default)]
+pub struct Descents {
+    of_dot: BTreeMap<Dot, Descent>,
+    of_token: BTreeMap<Bytes, Descent>,
+    /// The values of each descent. Reads of the same siblings differ once one of them has expired.
+    values: BTreeMap<(KeyIndex, Descent), BTreeSet<Option<Bytes>>>,
+}
+
+impl Descents {
+    /// Returns the descent of a merge of these versions, or `None` if their eras differ.
+    fn of(&self, dots: &[Dot]) -> Option<Descent> {
+        let all: Vec<&Descent> = dots.iter().map(|dot| self.of_dot.get(dot)).collect::<Option<_>>()?;
+        let era = all.first().and_then(|first| first.era);
+        let dots = all.iter().flat_map(|descent| descent.dots.iter().copied()).collect();
+        all.iter().all(|descent| descent.era == era).then_some(Descent { era, dots })
+    }
+
+    /// Returns the descent of a read that returned `shown`, and whose token has this lineage.
+    fn of_read(&self, history: &History, key: KeyIndex, shown: &[Dot], lineage: &Lineage) -> Descent {
+        let mut read = history.deletes_within(key, &lineage.dots, END);
+        read.extend(shown);
+        let descent = self.of(&read).filter(|descent| descent.era == lineage.era);
+        descent.unwrap_or(Descent { era: lineage.era, dots: BTreeSet::new() })
+    }
+
+    /// Records a context token, the dots that came with it, and the value if there was at most one.
+    pub fn on_reply(
+        &mut self,
+        history: &History,
+        (key, token, lineage): (KeyIndex, &Bytes, &Lineage),
+        shown: &[Dot],
+        value: Option<Option<Bytes>>,
+    ) {
+        let descent = self.of_read(history, key, shown, lineage);
+        self.values.entry((key, descent.clone())).or_default().extend(value);
+        self.of_token.insert(token.clone(), descent);
+    }
+
+    /// Checks a version. `token` is the context with which a client wrote it.
+    pub fn on_version(
+        &mut self,
+        history: &History,
+        key: KeyIndex,
+        (dot, version): &(Dot, Version),
+        token: Option<&Bytes>,
+    ) -> Check {
+        let Some(ancestry) = version.ancestry.as_ref().filter(|_| !self.of_dot.contains_key(dot)) else {
+            return Ok(());
+        };
+        let value = version.content.value().cloned();
+        let mut descent = match token.and_then(|token| self.of_token.get(token)) {
+            Some(descent) => descent.clone(),
+            // A write-back or a put on the condition of absence reads the key itself. Others have read nothing.
+            None => {
+                let mut read = ancestry.lineage.clone();
+                read.dots =
+                    read.dots.minus(&merganser_core::model::version::DotSet::single(*dot, dot.counter - 1));
+                let descent = self.of_read(history, key, &history.dots[dot].merged_from, &read);
+                let seen = if version.receipt.is_some() { value.clone() } else { None };
+                self.values.entry((key, descent.clone())).or_default().insert(seen);
+                descent
+            }
+        };
+        descent.dots.insert(*dot);
+        let claimed = known_dots(history, key, &ancestry.lineage);
+        if claimed != descent {
+            return violated(
+                "C34",
+                format!("{dot} descends from {descent:?}, but its lineage is {claimed:?}"),
+            );
+        }
+        self.values.entry((key, descent.clone())).or_default().insert(value);
+        self.of_dot.insert(*dot, descent);
+
+        let mut past = Past::of(*dot, version);
+        for index in 1..past.ancestors().len() {
+            let (value, lineage) = (past.value(index), &past.ancestors()[index].lineage);
+            let descent = known_dots(history, key, lineage);
+            if !descent.dots.is_subset(&claimed.dots) || !self.had(key, &descent, &value) {
+                return violated(
+                    "C34",
+                    format!("{dot} keeps {value:?}, which never had the descent {descent:?}"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn had(&self, key: KeyIndex, descent: &Descent, value: &Option<Bytes>) -> bool {
+        self.values.get(&(key, descent.clone())).is_some_and(|values| values.contains(value))
+    }
+
+    /// Checks the bases that a plugin gets for these siblings.
+    pub fn on_bases(&self, history: &History, siblings: &[PluginSibling], bases: &[Base]) -> Check {
+        let mut merged = siblings[0].dots.clone();
+        let key = history.dots[&merged[0]].key;
+        for (right, base) in siblings[1..].iter().zip(bases) {
+            let sides =
+                self.of(&merged).zip(self.of(&right.dots)).filter(|(left, right)| left.era == right.era);
+            let common = sides.map(|(left, right)| Descent { era: left.era, dots: &left.dots & &right.dots });
+            if *base != Base::Lost && !common.as_ref().is_some_and(|common| self.is_base(key, common, base)) {
+                return violated(
+                    "C34",
+                    format!("{merged:?} and {:?} share {common:?}, but get {base:?}", right.dots),
+                );
+            }
+            merged.extend(&right.dots);
+        }
+        Ok(())
+    }
+
+    fn is_base(&self, key: KeyIndex, common: &Descent, base: &Base) -> bool {
+        // Whether each of `values` lies within `common`, and together they cover it.
+        let cover = |values: &[Option<Bytes>]| {
+            let within = self.values.iter().filter(|((of, descent), _)| {
+                *of == key && descent.era == common.era && descent.dots.is_subset(&common.dots)
+            });
+            let parts: Vec<_> =
+                within.filter(|(_, had)| values.iter().any(|value| had.contains(value))).collect();
+            let covered: BTreeSet<Dot> =
+                parts.iter().flat_map(|((_, part), _)| part.dots.iter().copied()).collect();
+            covered == common.dots
+                && values.iter().all(|value| parts.iter().any(|(_, had)| had.contains(value)))
+        };
+        match base {
+            Base::Value { value, .. } => self.had(key, common, &Some(value.clone())),
+            Base::Merged { siblings, .. } => {
+                cover(&siblings.iter().map(|sibling| sibling.content.clone()).collect::<Vec<_>>())
+            }
+            Base::None => *common == Descent::default() || cover(&[None]),
+            Base::Lost => true,
+        }
+    }
+}
+
+/// Returns the writes of a key that a lineage covers.
+fn known_dots(history: &History, key: KeyIndex, lineage: &Lineage) -> Descent {
+    Descent { era: lineage.era, dots: history.writes_within(key, &lineage.dots).into_iter().collect() }
+}

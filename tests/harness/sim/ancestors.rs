@@ -1,0 +1,65 @@
+//! Passes the versions, replies and merges of keyspaces that keep ancestors to the checker of C34.
+
+use super::world::World;
+use crate::history::KeyIndex;
+use crate::properties::Check;
+use bytes::Bytes;
+use merganser_core::base::id::Dot;
+use merganser_core::model::plugin::PluginCall;
+use merganser_core::model::request::{Basis, GetReply, Operation};
+use merganser_core::model::three_way::Base;
+use merganser_core::model::version::{Context, KeyState};
+
+impl World {
+    pub(super) fn check_lineages(&mut self, key: KeyIndex, state: &KeyState) -> Check {
+        let KeyState::Causal(siblings) = state else { return Ok(()) };
+        for entry in siblings.iter().filter(|(_, version)| version.ancestry.is_some()) {
+            let op = self.history.dots[&entry.0].op;
+            let attempt = self.attempts.iter().rfind(|attempt| Some(attempt.op) == op);
+            let token = match attempt.map(|attempt| &attempt.request.operation) {
+                Some(
+                    Operation::Put { basis: Basis::Context(token) | Basis::Unchanged(token), .. }
+                    | Operation::Delete { basis: Basis::Context(token) | Basis::Unchanged(token), .. },
+                ) => Some(token),
+                _ => None,
+            };
+            self.descents.on_version(&self.history, key, entry, token)?;
+        }
+        Ok(())
+    }
+
+    /// Records what a get returned. Returns the value that a put may send as its base.
+    pub(super) fn note_read(&mut self, key: KeyIndex, reply: &GetReply, context: &Context) -> Option<Bytes> {
+        let lineage = &context.parent.as_ref()?.lineage;
+        let mut dots: Vec<Dot> = reply.siblings.iter().flat_map(|sibling| sibling.dots.clone()).collect();
+        if dots.is_empty() {
+            // The reply shows none of the versions that a delete won over.
+            dots = self.history.writes_within(key, &lineage.dots);
+        }
+        let value =
+            (reply.siblings.len() <= 1).then(|| reply.siblings.first().and_then(|one| one.content.clone()));
+        self.descents.on_reply(&self.history, (key, &reply.context, lineage), &dots, value.clone());
+        value.flatten()
+    }
+
+    /// Records the context of a write's reply.
+    pub(super) fn note_write(&mut self, key: KeyIndex, dot: Dot, token: &Bytes, context: &Context) {
+        if let Some(parent) = &context.parent {
+            let value = self.history.dots.get(&dot).map(|fact| fact.value.clone());
+            self.descents.on_reply(&self.history, (key, token, &parent.lineage), &[dot], value);
+        }
+    }
+
+    pub(super) fn check_bases(&mut self, call: &PluginCall) -> Check {
+        let PluginCall::Resolve { siblings, bases, .. } = call else { return Ok(()) };
+        for base in bases {
+            self.count(match base {
+                Base::Value { .. } => "base found",
+                Base::Merged { .. } => "base merged",
+                Base::None => "base none",
+                Base::Lost => "base lost",
+            });
+        }
+        if bases.is_empty() { Ok(()) } else { self.descents.on_bases(&self.history, siblings, bases) }
+    }
+}
