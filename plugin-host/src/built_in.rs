@@ -32,11 +32,13 @@ macro_rules! artifact {
 static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
     let artifacts = [
         artifact!("automerge", ReplicatedType),
+        artifact!("json-merge", ThreeWay),
         artifact!("lww", Resolver),
         artifact!("lww-map", ReplicatedType),
         artifact!("mv-register", Resolver),
         artifact!("or-set", ReplicatedType),
         artifact!("pn-counter", ReplicatedType),
+        artifact!("text-merge", ThreeWay),
     ];
     let built_in = |(name, world, wasm)| BuiltIn { name, world, wasm, hash: PluginHash::of(wasm) };
     artifacts.into_iter().map(built_in).collect()

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use merganser_plugin_host::{
-    Answer, Call, Host, KeyInfo, Limits, Operation, PluginHash, RejectionKind, Sibling, built_in,
+    Answer, Call, Host, KeyInfo, Limits, Operation, PluginHash, RejectionKind, Sibling, World, built_in,
 };
 
 /// The host shared by these tests. Plugins are compiled on first use, because Automerge takes seconds.
@@ -133,7 +133,7 @@ fn a_reset_takes_off_what_it_saw_and_its_retry_takes_off_nothing() {
 fn what_is_no_state_is_rejected_and_never_traps() {
     let poisons: [&[u8]; 4] =
         [b"\xff", b"MOS3\xff\xff\xff\xff\xff\xff\xff\xff\xff\x7f", b"\x85\x6f\x4a\x83garbage", b"MPN9"];
-    for plugin in built_in().iter().filter(|plugin| plugin.name != "lww" && plugin.name != "mv-register") {
+    for plugin in built_in().iter().filter(|plugin| plugin.world == World::ReplicatedType) {
         for poison in poisons {
             let call = Call::Validate { key: KeyInfo::default(), value: Bytes::from_static(poison) };
             let answer = HOST.call(&self::plugin(plugin.name), call).0;
