@@ -1,0 +1,206 @@
+// Connecting to a cluster, and managing its keyspaces and plugins.
+
+import { Cluster } from "./cluster.js";
+import { readTls, readToken } from "./credentials.js";
+import { AlreadyExists, InvalidArgument } from "./errors.js";
+import { ClusterService } from "./generated/merganser/v1/cluster.js";
+import { KeyspacesService } from "./generated/merganser/v1/keyspaces.js";
+import { type Plugin, PluginsService, type UploadReply, type UploadRequest } from "./generated/merganser/v1/plugins.js";
+import { checkSize, duration, timeout, UINT32_MAX, wholeNumber } from "./input.js";
+import { Keyspace } from "./keyspace.js";
+import { type Attempt, Link, type Method } from "./link.js";
+import type { CallOptions, ConnectOptions, KeyspaceOptions } from "./options.js";
+import {
+  decodeKeyspace,
+  encodeSettings,
+  type KeyspaceChanges,
+  type KeyspaceInfo,
+  type KeyspaceSettings,
+} from "./settings.js";
+import { Store } from "./store.js";
+
+/** The least default timeout of a change, because every node may have to compile a plugin. */
+const CHANGE_TIMEOUT_MS = 30_000;
+const PLUGIN_BYTES_MAX = 8 << 20;
+const CHUNK_BYTES = 256 << 10;
+
+interface PolicyOptions extends CallOptions {
+  /** Attaches a plugin that failed its law check. Requires the `operator` right. */
+  allowUnlawfulPlugin?: boolean;
+}
+
+export interface CreateKeyspaceOptions extends PolicyOptions {
+  /** Returns an existing keyspace of this name, whatever its settings, instead of failing. */
+  ifAbsent?: boolean;
+}
+
+export interface ConfigureKeyspaceOptions extends PolicyOptions {
+  /** Fails with `Conflict` unless the keyspace still has this revision. */
+  ifRevision?: string;
+  /** Allows switching to another lattice plugin, which may be unable to read the stored states. */
+  forceLatticeChange?: boolean;
+  /** Stops retaining the plugins that the keyspace used before, so that they can be removed. */
+  forgetFormerPlugins?: boolean;
+}
+
+/**
+ * Creates a client for the nodes at these `HOST:PORT` addresses, given as an array or separated by commas. It uses
+ * the first node until that fails, and then the next. Connections are opened by the first request that needs them.
+ */
+export async function connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
+  const given: unknown = typeof addresses === "string" ? addresses.split(",") : addresses;
+  if (!Array.isArray(given) || given.length === 0) throw new InvalidArgument("at least one address is required");
+  const seeds = new Set(given.map((address) => String(address).trim()));
+  const limits = {
+    timeoutMs: timeout("timeoutMs", options.timeoutMs ?? 10_000),
+    attemptTimeoutMs: timeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 3000),
+    attemptsMax: wholeNumber("attemptsMax", options.attemptsMax ?? 10, 1, UINT32_MAX),
+  };
+  const tls = options.tls === undefined ? undefined : await readTls(options.tls);
+  const settings = { tls, token: await readToken(options), attemptTimeoutMs: limits.attemptTimeoutMs };
+  return new Client(
+    new Cluster(
+      [...seeds].map((address) => new Link(address, settings)),
+      limits,
+    ),
+  );
+}
+
+/** A client for one cluster, from `connect`. Share one in a program. An idle client does not keep the process alive. */
+export class Client {
+  readonly #cluster: Cluster;
+
+  /** @internal */
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Closes the connections. Requests in flight are not retried, and later ones fail with `Closed`. */
+  close(): void {
+    this.#cluster.close();
+  }
+
+  /** Returns a handle on a keyspace, without checking that it exists. */
+  keyspace(name: string, defaults: KeyspaceOptions = {}): Keyspace {
+    return new Keyspace(new Store(this.#cluster, name, { ...defaults }, undefined));
+  }
+
+  /** Creates a keyspace. Fails with `AlreadyExists` if the name is taken. */
+  async createKeyspace(
+    name: string,
+    settings: KeyspaceSettings = {},
+    options: CreateKeyspaceOptions = {},
+  ): Promise<KeyspaceInfo> {
+    const { allowUnlawfulPlugin = false } = options;
+    const request = { name, settings: encodeSettings(settings).settings, allowUnlawfulPlugin };
+    try {
+      return decodeKeyspace((await this.#change(KeyspacesService.create, request, options)).keyspace);
+    } catch (error) {
+      if (options.ifAbsent && error instanceof AlreadyExists) return this.describeKeyspace(name, options);
+      throw error;
+    }
+  }
+
+  /** Changes the given settings of a keyspace, and leaves the others. */
+  async configureKeyspace(
+    name: string,
+    changes: KeyspaceChanges,
+    options: ConfigureKeyspaceOptions = {},
+  ): Promise<KeyspaceInfo> {
+    const {
+      ifRevision = "",
+      forceLatticeChange = false,
+      forgetFormerPlugins = false,
+      allowUnlawfulPlugin = false,
+    } = options;
+    const request = {
+      name,
+      ...encodeSettings(changes),
+      ifRevision,
+      forceLatticeChange,
+      forgetFormerPlugins,
+      allowUnlawfulPlugin,
+    };
+    return decodeKeyspace((await this.#change(KeyspacesService.update, request, options)).keyspace);
+  }
+
+  async describeKeyspace(name: string, options: CallOptions = {}): Promise<KeyspaceInfo> {
+    return decodeKeyspace((await this.#read(KeyspacesService.get, { name }, options)).keyspace);
+  }
+
+  /** Lists the keyspaces, or the dropped ones that can still be restored. */
+  async listKeyspaces(options: CallOptions & { dropped?: boolean } = {}): Promise<KeyspaceInfo[]> {
+    const { dropped = false } = options;
+    return (await this.#read(KeyspacesService.list, { dropped }, options)).keyspaces.map(decodeKeyspace);
+  }
+
+  /** Drops a keyspace. It can be restored for `keepMs`; 0 deletes its keys at once. */
+  async dropKeyspace(name: string, options: CallOptions & { keepMs: number }): Promise<KeyspaceInfo> {
+    const request = { name, keepMs: duration("keepMs", options.keepMs) };
+    return decodeKeyspace((await this.#change(KeyspacesService.drop, request, options)).keyspace);
+  }
+
+  async restoreKeyspace(name: string, options: CallOptions = {}): Promise<KeyspaceInfo> {
+    return decodeKeyspace((await this.#change(KeyspacesService.restore, { name }, options)).keyspace);
+  }
+
+  /** Uploads a WebAssembly module, under the name that it declares unless `name` is given. No keyspace changes. */
+  async uploadPlugin(module: Uint8Array, options: CallOptions & { name?: string } = {}): Promise<UploadReply> {
+    if (!(module instanceof Uint8Array)) throw new InvalidArgument("the module must be a Uint8Array");
+    checkSize("the module", module.length, PLUGIN_BYTES_MAX);
+    const parts: UploadRequest[] = [{ header: { name: options.name ?? "", sizeBytes: BigInt(module.length) } }];
+    for (let start = 0; start < module.length; start += CHUNK_BYTES) {
+      parts.push({ chunk: Buffer.from(module.subarray(start, start + CHUNK_BYTES)) });
+    }
+    return this.#sendChange(options, (link, attempt) => link.upload(PluginsService.upload, parts, attempt));
+  }
+
+  /** Lists all plugins, including the built-in ones. */
+  async listPlugins(options: CallOptions = {}): Promise<Plugin[]> {
+    return (await this.#read(PluginsService.list, {}, options)).plugins;
+  }
+
+  /** Removes a plugin that no keyspace uses, by its name or its hash in hexadecimal. */
+  async removePlugin(plugin: string, options: CallOptions = {}): Promise<void> {
+    await this.#change(PluginsService.remove, { plugin }, options);
+  }
+
+  /** Returns whether the change of an `UncertainChange` was applied. The answer is final. */
+  async changeApplied(change: string, options: CallOptions = {}): Promise<boolean> {
+    return (await this.#read(ClusterService.getChange, { change }, options, true)).holds;
+  }
+
+  #read<Request, Reply>(
+    method: Method<Request, Reply>,
+    request: Request,
+    options: CallOptions,
+    isSlow = false,
+  ): Promise<Reply> {
+    const limits = this.#cluster.begin(options);
+    return this.#cluster.run({
+      kind: "read",
+      limits,
+      isSlow,
+      send: (link, attempt) => link.call(method, request, attempt),
+    });
+  }
+
+  #change<Request, Reply>(method: Method<Request, Reply>, request: Request, options: CallOptions): Promise<Reply> {
+    return this.#sendChange(options, (link, attempt) => link.call(method, request, attempt));
+  }
+
+  #sendChange<Reply>(options: CallOptions, send: (link: Link, attempt: Attempt) => Promise<Reply>): Promise<Reply> {
+    const cluster = this.#cluster;
+    const timeoutMs = options.timeoutMs ?? Math.max(cluster.limits.timeoutMs, CHANGE_TIMEOUT_MS);
+    return cluster.run({
+      kind: "change",
+      limits: cluster.begin({ ...options, timeoutMs }),
+      isSlow: true,
+      async send(link, attempt) {
+        // A node that is down or paused fails here, while the change can still go to another one.
+        await link.readClock(attempt);
+        return send(link, attempt);
+      },
+    });
+  }
+}

@@ -1,0 +1,147 @@
+// The request loop, which tries the nodes of a cluster as `retry` decides.
+
+import { randomBytes } from "node:crypto";
+import { abortError, wait } from "./abort.js";
+import { Closed, type MerganserError, NotEnoughReplicas, NotServing, Unavailable, UncertainChange } from "./errors.js";
+import { typed } from "./failures.js";
+import { timeout } from "./input.js";
+import type { Attempt, Link } from "./link.js";
+import type { CallOptions } from "./options.js";
+import { mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
+
+export interface Limits {
+  readonly timeoutMs: number;
+  readonly attemptTimeoutMs: number;
+  readonly attemptsMax: number;
+}
+
+/** The first attempt of a request, which failed as part of a batch. */
+export interface FailedAttempt {
+  readonly link: Link;
+  readonly error: MerganserError;
+  /** When it failed, on the clock of `performance.now()`. */
+  readonly at: number;
+}
+
+export interface Request<T> {
+  /**
+   * A read can always be retried. A write has an id, and may end as uncertain. An administrative change is retried
+   * only if it certainly had no effect.
+   */
+  readonly kind: "read" | "write" | "change";
+  /** The limits of all attempts together. */
+  readonly limits: Attempt;
+  /** Lets one attempt take all the time. */
+  readonly isSlow?: boolean;
+  /** The error of an earlier call that sent the same write. */
+  readonly earlier?: MerganserError;
+  readonly failed?: FailedAttempt;
+  send(link: Link, attempt: Attempt, isRetry: boolean): Promise<T>;
+}
+
+export class Cluster {
+  readonly limits: Limits;
+  /** The nodes in the order in which they are tried. One that fails moves to the end. */
+  #links: readonly Link[];
+  #isClosed = false;
+  readonly #clientId = randomBytes(8);
+  #sequence = 0n;
+
+  constructor(links: readonly Link[], limits: Limits) {
+    this.#links = links;
+    this.limits = limits;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const link of this.#links) link.close();
+  }
+
+  /** Returns the client's random id and a counter. Replicated types store runs of consecutive ids compactly. */
+  requestId(): Buffer {
+    const id = Buffer.allocUnsafe(16);
+    id.set(this.#clientId);
+    id.writeBigUInt64BE(++this.#sequence, 8);
+    return id;
+  }
+
+  /** Returns the limits of a request that begins now. */
+  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent }: CallOptions): Attempt {
+    return { deadline: performance.now() + timeout("timeoutMs", timeoutMs), signal, traceparent };
+  }
+
+  get preferred(): Link {
+    return this.#links[0];
+  }
+
+  /** Returns the limits of an attempt that begins now. */
+  attempt(limits: Attempt): Attempt {
+    return { ...limits, deadline: Math.min(limits.deadline, performance.now() + this.limits.attemptTimeoutMs) };
+  }
+
+  /** Notes that an attempt at `link` failed, unless the caller's signal caused that. */
+  report(link: Link, error: MerganserError, { signal }: Attempt): void {
+    if (!signal?.aborted && (error instanceof Unavailable || error instanceof NotServing)) this.#demote(link);
+  }
+
+  #demote(link: Link): void {
+    this.#links = [...this.#links.filter((other) => other !== link), link];
+  }
+
+  async run<T>(request: Request<T>): Promise<T> {
+    const { kind, limits, failed, earlier } = request;
+    const links = this.#links;
+    const writes = new WriteAttempts();
+    if (earlier) writes.record(earlier);
+    let node = failed ? links.indexOf(failed.link) : 0;
+    // Both say more than a last attempt that merely ran out of time.
+    let tooFew: { link: Link; error: MerganserError } | undefined;
+    let unreached: MerganserError | undefined;
+
+    for (let attempts = 1; ; attempts++) {
+      const link = links[node];
+      const began = performance.now();
+      let failure = attempts === 1 ? failed : undefined;
+      if (!failure) {
+        try {
+          const reply = await request.send(link, request.isSlow ? limits : this.attempt(limits), attempts > 1);
+          if (tooFew && tooFew.link !== link) this.#demote(tooFew.link);
+          return reply;
+        } catch (error) {
+          failure = { link, error: typed(error), at: performance.now() };
+          this.report(link, failure.error, limits);
+        }
+      }
+
+      const { error, at } = failure;
+      if (kind === "change" && mayHaveApplied(error)) {
+        if (error instanceof UncertainChange) throw error;
+        throw new UncertainChange(`the change may or may not take effect: ${error.message}`, { cause: error });
+      }
+      writes.record(error);
+      const remainingMs = limits.deadline - performance.now();
+      if (error instanceof NotEnoughReplicas || error.code === "no_majority") tooFew = failure;
+      if (error instanceof Unavailable && remainingMs > 1) unreached = error;
+
+      const state = { attempts, attemptsMax: this.limits.attemptsMax, node, nodes: links.length, remainingMs };
+      const step = nextStep(state, error, Math.random());
+      // Another attempt of a change would run out of time, and turn a definite failure into an uncertain one.
+      const isHopeless = kind === "change" && remainingMs < 2 * (at - began);
+      if (!step || isHopeless || limits.signal?.aborted || this.#isClosed) {
+        const clearest = error instanceof Unavailable ? (tooFew?.error ?? unreached ?? error) : error;
+        const last = this.#interruption(error, limits) ?? clearest;
+        throw kind === "write" ? writes.outcome(last) : last;
+      }
+      const pauseMs = at + step.afterMs - performance.now();
+      if (pauseMs > 0) await wait(pauseMs, limits.signal);
+      node = step.node;
+    }
+  }
+
+  /** Returns the error for an attempt that the caller cut short. */
+  #interruption(error: MerganserError, { signal }: Attempt): MerganserError | undefined {
+    if (!(error instanceof Unavailable)) return undefined;
+    if (signal?.aborted) return abortError(signal);
+    return this.#isClosed ? new Closed("the client is closed") : undefined;
+  }
+}

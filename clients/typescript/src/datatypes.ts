@@ -1,0 +1,122 @@
+// Typed handles on one key of a keyspace with a built-in plugin.
+
+import { InvalidArgument, InvalidValue } from "./errors.js";
+import type { Key } from "./input.js";
+import { type Json, parseJson, stringifyJson } from "./json.js";
+import type { Keyspace } from "./keyspace.js";
+import type { ApplyOptions, PutOptions, QueryOptions } from "./options.js";
+import type { Written } from "./results.js";
+
+abstract class Handle {
+  constructor(
+    protected readonly keyspace: Keyspace,
+    protected readonly key: Key,
+  ) {}
+
+  protected async applyJson(operation: object, options: ApplyOptions | undefined): Promise<Written> {
+    return this.keyspace.apply(this.key, stringifyJson(operation), options);
+  }
+
+  /** Returns the answer to a query, or `empty` for a missing key. `is` tells whether it has the right type. */
+  protected async queryJson<T>(
+    path: string,
+    empty: T,
+    is: (answer: unknown) => boolean,
+    options?: QueryOptions,
+  ): Promise<T> {
+    const { result } = await this.keyspace.query(this.key, path, options);
+    const answer = result ? parseJson(result) : empty;
+    if (!is(answer)) throw new InvalidValue(`the keyspace ${this.keyspace.name} does not hold this type of value`);
+    return answer as T;
+  }
+}
+
+/** A counter in a `pn-counter` keyspace. Concurrent additions add up, and a retried one counts once. */
+export class Counter extends Handle {
+  /** Adds a whole number of at most 64 bits, which may be negative. */
+  async add(amount: number | bigint = 1, options?: ApplyOptions): Promise<Written> {
+    const isValid = typeof amount === "bigint" ? BigInt.asIntN(64, amount) === amount : Number.isSafeInteger(amount);
+    if (!isValid) throw new InvalidArgument("the amount must be a safe integer, or a bigint of at most 64 bits");
+    return this.keyspace.apply(this.key, amount < 0 ? String(amount) : `+${amount}`, options);
+  }
+
+  /** Returns the exact total, which is 0 for a missing key. */
+  async get(options?: QueryOptions): Promise<bigint> {
+    const isInteger = (answer: unknown): boolean => typeof answer === "bigint" || Number.isInteger(answer);
+    return BigInt(await this.queryJson<number | bigint>("", 0, isInteger, options));
+  }
+
+  /** Subtracts what has been counted. Concurrent additions survive. */
+  reset(options?: ApplyOptions): Promise<Written> {
+    return this.keyspace.apply(this.key, "reset", options);
+  }
+}
+
+/** A set of strings in an `or-set` keyspace. An addition survives a concurrent removal. */
+export class StringSet extends Handle {
+  add(members: string | readonly string[], options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ add: members }, options);
+  }
+
+  remove(members: string | readonly string[], options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ remove: members }, options);
+  }
+
+  clear(options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ clear: true }, options);
+  }
+
+  /** Returns the members, in the order of their UTF-8 bytes. */
+  members(options?: QueryOptions): Promise<string[]> {
+    return this.queryJson<string[]>("", [], Array.isArray, options);
+  }
+
+  has(member: string, options?: QueryOptions): Promise<boolean> {
+    return this.queryJson(`has/${member}`, false, (answer) => typeof answer === "boolean", options);
+  }
+
+  size(options?: QueryOptions): Promise<number> {
+    return this.queryJson("count", 0, Number.isInteger, options);
+  }
+}
+
+/** A map of JSON values in an `lww-map` keyspace. Of concurrent writes to one field, the latest wins. */
+export class JsonMap<T extends object = Record<string, Json>> extends Handle {
+  /** Sets these fields, and leaves the others. */
+  set(fields: Partial<T>, options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ set: fields }, options);
+  }
+
+  remove(fields: (keyof T & string) | readonly (keyof T & string)[], options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ remove: fields }, options);
+  }
+
+  clear(options?: ApplyOptions): Promise<Written> {
+    return this.applyJson({ clear: true }, options);
+  }
+
+  /** Returns all fields. Nothing checks that they match `T`. */
+  get(options?: QueryOptions): Promise<Partial<T>> {
+    const isObject = (answer: unknown): boolean => answer instanceof Object && !Array.isArray(answer);
+    return this.queryJson<Partial<T>>("", {}, isObject, options);
+  }
+}
+
+/** A JSON document in a `json-merge` keyspace, which merges concurrent edits field by field. */
+export class JsonDocument<T = Json> extends Handle {
+  /**
+   * Returns the document, or undefined for a missing key. Nothing checks that it matches `T`. Fails with
+   * `Unresolved` if the plugin could not merge a conflict; `Keyspace.update` can settle that.
+   */
+  async get(options?: QueryOptions): Promise<T | undefined> {
+    return (await this.keyspace.get(this.key, options)).json() as T | undefined;
+  }
+
+  /** Writes and returns what `edit` makes of the document. It runs once: the plugin merges any concurrent write. */
+  async update(edit: (document: T | undefined) => T | Promise<T>, options?: QueryOptions & PutOptions): Promise<T> {
+    const entry = await this.keyspace.get(this.key, options);
+    const document = await edit(entry.json() as T | undefined);
+    await entry.put(stringifyJson(document), { contentType: "application/json", ...options });
+    return document;
+  }
+}

@@ -1,0 +1,191 @@
+// The result of a read, which writes with the causal context of that read.
+
+import { InvalidArgument, Unresolved } from "./errors.js";
+import * as wire from "./generated/merganser/v1/kv.js";
+import { type Bytes, type KeyParts, toKey } from "./input.js";
+import { decodeText, type Json, parseJson } from "./json.js";
+import type { PutOptions, WriteOptions } from "./options.js";
+import * as requests from "./requests.js";
+import type { Written } from "./results.js";
+import type { Store } from "./store.js";
+
+/** For this long after a get, the node finds the base of a put by itself, unless a plugin computed it. */
+const BASE_KNOWN_MS = 1000;
+
+/** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
+export interface SavedEntry {
+  keyspace: string;
+  key: string;
+  sortKey: string;
+  context: string;
+  /** One for each sibling. A concurrent delete is null. */
+  values: (string | null)[];
+  acceptsBase: boolean;
+}
+
+/** The versions of a key, together with the context of the read. A write through an entry replaces what was read. */
+export class Entry {
+  readonly key: Buffer;
+  /** Empty if the key has no sort key. */
+  readonly sortKey: Buffer;
+  readonly #store: Store;
+  readonly #readAt: number;
+  #reply: wire.GetReply;
+  /** A copy of the value that was read, because the caller may edit the original in place. */
+  #base: Buffer | undefined;
+
+  /** @internal */
+  constructor(store: Store, { key, sortKey }: KeyParts, reply: wire.GetReply, readAt: number) {
+    this.key = key;
+    this.sortKey = sortKey;
+    this.#store = store;
+    this.#reply = reply;
+    this.#readAt = readAt;
+    const base = reply.acceptsBase ? this.values.at(0) : undefined;
+    this.#base = base && Buffer.from(base);
+  }
+
+  /** Whether the key has a value. */
+  get exists(): boolean {
+    return this.#reply.state === wire.State.STATE_FOUND;
+  }
+
+  /** The value, or undefined if the key has none. Throws `Unresolved` if it has siblings; merge `values` then. */
+  get value(): Buffer | undefined {
+    if (!this.exists) return undefined;
+    const versions = this.#versions();
+    if (versions.length === 1) return versions[0].value;
+    const why = this.unresolved ?? "the keyspace keeps siblings";
+    throw new Unresolved(`the key has ${this.siblings.length} concurrent versions (${why})`);
+  }
+
+  /** The values of all siblings, without concurrent deletes. */
+  get values(): Buffer[] {
+    return this.#versions().flatMap(({ value }) => (value ? [value] : []));
+  }
+
+  /** All versions with their dots, content types and expiry, including deletes and quarantined operands. */
+  get siblings(): readonly wire.Sibling[] {
+    return this.#reply.siblings;
+  }
+
+  /** The causal context of the read, or of the last write through this entry. */
+  get context(): Buffer {
+    return this.#reply.context;
+  }
+
+  /** Whether a put with `context` may send `value` as its base. */
+  get acceptsBase(): boolean {
+    return this.#base !== undefined;
+  }
+
+  /** Why the keyspace's plugin did not resolve a conflict, if it did not. */
+  get unresolved(): string | undefined {
+    const { resolution } = this.#reply;
+    return resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
+  }
+
+  /** The replicas that responded to the read or the last write. */
+  get acks(): wire.Acks | undefined {
+    return this.#reply.acks;
+  }
+
+  /** Returns `value` as text. Throws `InvalidValue` if it is not UTF-8. */
+  text(): string | undefined {
+    const { value } = this;
+    return value && decodeText(value);
+  }
+
+  /** Returns `value` as parsed JSON. Throws `InvalidValue` if it is not JSON. */
+  json(): Json | undefined {
+    const { value } = this;
+    return value && (parseJson(value) as Json);
+  }
+
+  /** Replaces the versions of this entry. A version that was written since remains, as a conflict. */
+  async put(value: Bytes, options?: PutOptions): Promise<Written> {
+    return this.#put(value, { ...this.#store.options(options), context: this.context });
+  }
+
+  /** Like `put`, but fails with `Changed` if the key was written since. This is not a lock. */
+  async putIfUnchanged(value: Bytes, options?: PutOptions): Promise<Written> {
+    return this.#put(value, { ...this.#store.options(options), ifUnchangedSince: this.context });
+  }
+
+  /** Deletes the versions of this entry. Fails with `ContextRequired` if the key was never written. */
+  async delete(options?: WriteOptions): Promise<Written> {
+    return this.#delete({ ...this.#store.options(options), context: this.context });
+  }
+
+  /** Like `delete`, but fails with `Changed` if the key was written since. */
+  async deleteIfUnchanged(options?: WriteOptions): Promise<Written> {
+    return this.#delete({ ...this.#store.options(options), ifUnchangedSince: this.context });
+  }
+
+  /** Returns this read as plain JSON, so that a later process can write from it; see `Keyspace.restore`. */
+  save(): SavedEntry {
+    const values = this.#base ? [this.#base] : this.#versions().map(({ value }) => value);
+    return {
+      keyspace: this.#store.name,
+      key: this.key.toString("base64"),
+      sortKey: this.sortKey.toString("base64"),
+      context: this.context.toString("base64"),
+      values: values.map((value) => value?.toString("base64") ?? null),
+      acceptsBase: this.acceptsBase,
+    };
+  }
+
+  /** @internal */
+  static restore(store: Store, saved: SavedEntry): Entry {
+    if (!Array.isArray((saved as Partial<SavedEntry> | null | undefined)?.values)) throw notSaved();
+    if (saved.keyspace !== store.name) throw new InvalidArgument("the saved entry belongs to another keyspace");
+    const siblings = saved.values.map((value) => (value === null ? { tombstone: true } : { value: fromBase64(value) }));
+    const state = saved.values.some((value) => value !== null) ? wire.State.STATE_FOUND : wire.State.STATE_NOT_FOUND;
+    const reply = wire.GetReply.create({
+      state,
+      siblings,
+      context: fromBase64(saved.context),
+      acceptsBase: saved.acceptsBase,
+    });
+    return new Entry(store, toKey([fromBase64(saved.key), fromBase64(saved.sortKey)]), reply, -Infinity);
+  }
+
+  /** Quarantined lattice operands are listed next to the value, but do not conflict with it. */
+  #versions(): wire.Sibling[] {
+    return this.#reply.siblings.filter(({ apart }) => apart === "");
+  }
+
+  #put(value: Bytes, options: PutOptions & requests.Basis): Promise<Written> {
+    const wasResolved = this.#reply.resolution?.kind === wire.Resolution_Kind.KIND_RESOLVED;
+    const base = wasResolved || performance.now() - this.#readAt > BASE_KNOWN_MS ? this.#base : undefined;
+    const write = requests.put(this.#store.target(this), value, { ...options, base });
+    return this.#write(write, options, write.put);
+  }
+
+  #delete(options: WriteOptions & requests.Basis): Promise<Written> {
+    return this.#write(requests.remove(this.#store.target(this), options), options, undefined);
+  }
+
+  #write(write: requests.Write, options: WriteOptions, put: wire.PutRequest | undefined): Promise<Written> {
+    const before = this.#reply;
+    const onWritten = ({ context, acks, dot }: Written): void => {
+      // A late retry must not take the entry back behind a newer write.
+      if (this.#reply !== before) return;
+      const siblings = put ? [{ value: put.value, contentType: put.contentType, dots: dot ? [dot] : [] }] : [];
+      const state = put ? wire.State.STATE_FOUND : wire.State.STATE_DELETED;
+      this.#reply = wire.GetReply.create({ state, siblings, context, acks });
+      this.#base = undefined;
+    };
+    return this.#store.write(write, options, { onWritten });
+  }
+}
+
+function fromBase64(text: unknown): Buffer {
+  const bytes = typeof text === "string" ? Buffer.from(text, "base64") : undefined;
+  if (!bytes || bytes.toString("base64") !== text) throw notSaved();
+  return bytes;
+}
+
+function notSaved(): InvalidArgument {
+  return new InvalidArgument("the saved entry is not what `Entry.save` returned");
+}

@@ -1,0 +1,22 @@
+// The public interface of the package. `merganser/automerge` is separate, because its dependency is optional.
+
+export type { BatchWrite } from "./batch.js";
+export { Client, type ConfigureKeyspaceOptions, connect, type CreateKeyspaceOptions } from "./client.js";
+export { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
+export { Entry, type SavedEntry } from "./entry.js";
+export * from "./errors.js";
+export type { Acks, Dot, Problem, Sibling } from "./generated/merganser/v1/kv.js";
+export {
+  LawCheck_Outcome as LawCheckOutcome,
+  type Plugin,
+  type UploadReply,
+  World,
+} from "./generated/merganser/v1/plugins.js";
+export { type Bytes, type Key, KEY_BYTES_MAX, type KeyParts, VALUE_BYTES_MAX } from "./input.js";
+export type { Json } from "./json.js";
+export { Keyspace } from "./keyspace.js";
+export type * from "./options.js";
+export type { Outcome, QueryResult, Result, Written } from "./results.js";
+export type { Page } from "./scan.js";
+export type { KeyspaceChanges, KeyspaceInfo, KeyspaceSettings } from "./settings.js";
+export type { WriteId } from "./store.js";

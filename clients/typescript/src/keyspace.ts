@@ -1,0 +1,181 @@
+// The handle through which a program reads and writes one keyspace.
+
+import { wait } from "./abort.js";
+import { batchGet, type BatchWrite, batchWrite } from "./batch.js";
+import { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
+import { Entry, type SavedEntry } from "./entry.js";
+import { Changed, InvalidArgument } from "./errors.js";
+import { type Bytes, type Key, type KeyParts, toKey } from "./input.js";
+import type { Json } from "./json.js";
+import type * as option from "./options.js";
+import * as requests from "./requests.js";
+import type { Outcome, QueryResult, Result, Written } from "./results.js";
+import * as scan from "./scan.js";
+import { Session } from "./session.js";
+import { Store, type WriteId } from "./store.js";
+
+const UPDATE_TRIES_MAX = 16;
+const UPDATE_PAUSE_MAX_MS = 250;
+
+/** A handle on one keyspace, from `Client.keyspace`. */
+export class Keyspace {
+  readonly #store: Store;
+
+  /** @internal */
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  get name(): string {
+    return this.#store.name;
+  }
+
+  /** Returns a handle with further default options, in the same session. */
+  with(defaults: option.KeyspaceOptions): Keyspace {
+    const { cluster, name, session } = this.#store;
+    return new Keyspace(new Store(cluster, name, this.#store.options(defaults), session));
+  }
+
+  /**
+   * Returns a handle with a new session. A read through it reflects everything that was read or written through it,
+   * even with `read: "one"`, or fails with `Stale`. The session tracks the last 8,192 keys.
+   */
+  session(): Keyspace {
+    const { cluster, name, defaults } = this.#store;
+    return new Keyspace(new Store(cluster, name, defaults, new Session()));
+  }
+
+  /** Reads a key. The entry of a missing key has no value, and can be written like any other. */
+  async get(key: Key, options?: option.GetOptions): Promise<Entry> {
+    const store = this.#store;
+    const all = store.options(options);
+    return store.get(store.getRequest(toKey(key), all), store.cluster.begin(all));
+  }
+
+  /** Recreates an entry from what `Entry.save` returned, without a request. */
+  restore(saved: SavedEntry): Entry {
+    return Entry.restore(this.#store, saved);
+  }
+
+  /** Writes a value. `options` must say what it is based on; `Entry.put` and `update` do that by themselves. */
+  put(key: Key, value: Bytes, options: option.PutBasis & option.PutOptions): Promise<Written> {
+    return this.#put(key, value, options);
+  }
+
+  /** Merges a state into a key of a lattice keyspace, which needs no context. */
+  join(key: Key, value: Bytes, options?: option.PutOptions): Promise<Written> {
+    return this.#put(key, value, options);
+  }
+
+  async #put(key: Key, value: Bytes, options: (option.PutOptions & requests.Basis) | undefined): Promise<Written> {
+    const store = this.#store;
+    const all = store.options(options);
+    return store.write(requests.put(store.target(toKey(key)), value, all), all);
+  }
+
+  /** Deletes the versions that a context covers. Only an `lww` keyspace takes a blind delete. */
+  async delete(key: Key, options: option.DeleteBasis & option.WriteOptions): Promise<Written> {
+    const store = this.#store;
+    const all = store.options(options);
+    return store.write(requests.remove(store.target(toKey(key)), all), all);
+  }
+
+  /**
+   * Replaces a key's values with what `change` makes of them, or deletes them if it returns null. `values` is empty
+   * for a missing key, and has several items if there are siblings.
+   *
+   * If the key is written in between, it is read again and `change` runs again; the 16th time, the update fails with
+   * `Changed`. This is not a lock: updates at different nodes can still race, and then leave a conflict.
+   */
+  async update(
+    key: Key,
+    change: (values: Buffer[]) => Bytes | null | Promise<Bytes | null>,
+    options?: option.ReadOptions & option.PutOptions,
+  ): Promise<Entry> {
+    for (let tries = 1; ; tries++) {
+      const entry = await this.get(key, options);
+      const value = await change(entry.values);
+      if ((value as unknown) === undefined) {
+        throw new InvalidArgument("`change` must return the new value, or null to delete the key");
+      }
+      try {
+        if (value !== null) await entry.putIfUnchanged(value, options);
+        else if (entry.exists) await entry.deleteIfUnchanged(options);
+        return entry;
+      } catch (error) {
+        if (!(error instanceof Changed) || tries === UPDATE_TRIES_MAX) throw error;
+      }
+      await wait(Math.random() * Math.min(5 * 2 ** tries, UPDATE_PAUSE_MAX_MS), this.#store.options(options).signal);
+    }
+  }
+
+  /** Applies an operation to a replicated type, in its plugin's format. Retries count once. */
+  async apply(key: Key, operation: Bytes, options?: option.ApplyOptions): Promise<Written> {
+    const store = this.#store;
+    const all = store.options(options);
+    return store.write(requests.apply(store.target(toKey(key)), operation, all), all);
+  }
+
+  /** Queries a replicated type through its plugin. The empty path selects the whole state. */
+  async query(key: Key, path: Bytes = "", options?: option.QueryOptions): Promise<QueryResult> {
+    return this.#store.query(toKey(key), path, this.#store.options(options));
+  }
+
+  /** Looks up a write that was `Uncertain`, from any process. */
+  async outcome(key: Key, write: WriteId, options?: option.ReadOptions): Promise<Outcome> {
+    return this.#store.outcome(toKey(key), write, this.#store.options(options));
+  }
+
+  /**
+   * Iterates over a partition in sort key order or, without one, over the whole keyspace. A scan is not a snapshot.
+   * It throws at a key that cannot be read; `scanPages` can go on after that.
+   */
+  async *scan(partition?: Bytes, options?: option.ScanOptions): AsyncGenerator<Entry> {
+    for await (const { items } of this.scanPages(partition, options)) {
+      for (const item of items) {
+        if (!item.ok) throw item.error;
+        yield item.value;
+      }
+    }
+  }
+
+  /** Like `scan`, page by page, each with a token from which the scan can be resumed. */
+  scanPages(partition?: Bytes, options?: option.ScanOptions): AsyncGenerator<scan.Page> {
+    return scan.pages(this.#store, partition, this.#store.options(options));
+  }
+
+  /** Like `scan`, without the values. It does not take the session into account. */
+  scanKeys(partition?: Bytes, options?: option.ScanOptions): AsyncGenerator<KeyParts> {
+    return scan.keys(this.#store, partition, this.#store.options(options));
+  }
+
+  /** Reads any number of keys within one timeout, and returns one result for each, in order. */
+  async batchGet(keys: readonly Key[], options?: Omit<option.GetOptions, "atLeast">): Promise<Result<Entry>[]> {
+    return batchGet(this.#store, keys, this.#store.options(options));
+  }
+
+  /** Performs any number of writes within one timeout, and returns one result for each, in order. It is no transaction. */
+  async batchWrite(writes: readonly BatchWrite[], options?: option.PutOptions): Promise<Result<Written>[]> {
+    return batchWrite(this.#store, writes, this.#store.options(options));
+  }
+
+  /** Returns a key of a `pn-counter` keyspace as a counter. */
+  counter(key: Key): Counter {
+    return new Counter(this, key);
+  }
+
+  /** Returns a key of an `or-set` keyspace as a set. */
+  stringSet(key: Key): StringSet {
+    return new StringSet(this, key);
+  }
+
+  /** Returns a key of an `lww-map` keyspace as a map. */
+  map<T extends object = Record<string, Json>>(key: Key): JsonMap<T> {
+    return new JsonMap(this, key);
+  }
+
+  /** Returns a key of a `json-merge` keyspace as a document. */
+  document<T = Json>(key: Key): JsonDocument<T> {
+    return new JsonDocument(this, key);
+  }
+}

@@ -1,0 +1,111 @@
+// The options of the client and of its calls.
+
+import type { Bytes } from "./input.js";
+
+/** The PEM files of a TLS client, each as a path or as its contents in a `Uint8Array`. */
+export interface TlsFiles {
+  /** The authority that signed the nodes' certificates. */
+  ca: string | Uint8Array;
+  /** The client's own certificate, if the nodes require one. */
+  cert?: string | Uint8Array;
+  key?: string | Uint8Array;
+}
+
+export interface ConnectOptions {
+  /**
+   * A directory with `ca.crt` and optionally `tls.crt` and `tls.key`, as `merganser dev` and `merganser cert client`
+   * write it, or the single files. Default: plaintext.
+   */
+  tls?: string | TlsFiles;
+  /** An access token, as `merganser user add` prints it. */
+  token?: string;
+  /** A file that holds the access token. */
+  tokenFile?: string;
+  /** The default time for a request, including its retries. Default: 10,000. */
+  timeoutMs?: number;
+  /** The time for one attempt, after which the client tries the next node. Default: 3,000. */
+  attemptTimeoutMs?: number;
+  /** The most attempts for one request; 1 disables retries. Default: 10. */
+  attemptsMax?: number;
+}
+
+export interface CallOptions {
+  /** The time for a request, including its retries. Each page of a scan and each step of an update has its own. */
+  timeoutMs?: number;
+  /** Ends the call with `AbortError`, or with `Uncertain` if a write may already have arrived. */
+  signal?: AbortSignal;
+  /** The caller's span, in the W3C Trace Context format. An invalid one is ignored. */
+  traceparent?: string;
+}
+
+/** How many of a key's replicas must respond. */
+export type Quorum = "one" | "quorum" | "all" | number;
+
+export interface ReadOptions extends CallOptions {
+  /** Default: the keyspace's R. */
+  read?: Quorum;
+  /** Whether only primaries count toward the quorum, and no fallback replicas. Default: the keyspace's setting. */
+  strict?: boolean;
+}
+
+export interface WriteOptions extends CallOptions {
+  /** Default: the keyspace's W. */
+  write?: Quorum;
+  /** Whether only primaries count toward the quorum, and no fallback replicas. Default: the keyspace's setting. */
+  strict?: boolean;
+}
+
+export interface QueryOptions extends ReadOptions {
+  /** The result includes every write that this context covers, or the read fails with `Stale`. */
+  atLeast?: Uint8Array;
+}
+
+export interface GetOptions extends QueryOptions {
+  /** Returns all versions without calling the keyspace's plugin. */
+  siblings?: boolean;
+}
+
+export interface PutOptions extends WriteOptions {
+  /** The time after which the value reads as deleted; 0 means never. Default: the keyspace's. */
+  ttlMs?: number;
+  contentType?: string;
+}
+
+export interface ApplyOptions extends WriteOptions {
+  /** The operation acts on a state that covers this context, and a removal affects only what the context covers. */
+  context?: Uint8Array;
+}
+
+/** The defaults for all calls through one `Keyspace`. */
+export type KeyspaceOptions = ReadOptions & PutOptions;
+
+/** What a delete is based on. */
+export type DeleteBasis =
+  /** Replaces the versions that the context covers, and leaves any others. */
+  | { context: Uint8Array }
+  /** Like `context`, but fails with `Changed` if the key has other versions. This is not a lock. */
+  | { ifUnchangedSince: Uint8Array }
+  /** Replaces nothing, except in an `lww` keyspace, where the latest write wins. */
+  | { blind: true };
+
+/** What a put is based on. With `ifAbsent`, it fails with `Changed` if the key has a value. */
+export type PutBasis = (DeleteBasis | { ifAbsent: true }) & {
+  /** The value that was read with the context, if that entry had `acceptsBase`. `Entry.put` sends it by itself. */
+  base?: Bytes;
+};
+
+export interface ScanOptions extends ReadOptions {
+  /** Only sort keys with this prefix. */
+  prefix?: Bytes;
+  /** The first sort key, inclusive. */
+  from?: Bytes;
+  /** The last sort key, exclusive. */
+  to?: Bytes;
+  backwards?: boolean;
+  /** The most keys in one page, from 1 to 4,096. */
+  pageLimit?: number;
+  /** Continues a scan with the same options from the `next` of one of its pages. */
+  page?: Uint8Array;
+  /** Scans one of `count` disjoint parts of a whole keyspace, counted from 0. */
+  segment?: { index: number; count: number };
+}

@@ -1,0 +1,130 @@
+// Builds the messages of requests from the caller's arguments.
+
+import { InvalidArgument } from "./errors.js";
+import * as wire from "./generated/merganser/v1/kv.js";
+import {
+  type Bytes,
+  choice,
+  duration,
+  EMPTY,
+  type KeyParts,
+  orEmpty,
+  toValue,
+  UINT32_MAX,
+  wholeNumber,
+} from "./input.js";
+import type { ApplyOptions, PutOptions, Quorum, WriteOptions } from "./options.js";
+
+/** A write without its deadline, which differs for each attempt. */
+export type Write = { put: wire.PutRequest } | { delete: wire.DeleteRequest } | { apply: wire.ApplyRequest };
+
+/** The fields of `PutBasis` and `DeleteBasis`. */
+export interface Basis {
+  context?: Uint8Array;
+  ifUnchangedSince?: Uint8Array;
+  blind?: boolean;
+  ifAbsent?: boolean;
+  base?: Bytes;
+}
+
+/** Where a write goes, and its id. */
+export interface Target extends KeyParts {
+  readonly keyspace: string;
+  readonly requestId: Buffer;
+}
+
+const LEVELS = {
+  one: wire.Quorum_Level.LEVEL_ONE,
+  quorum: wire.Quorum_Level.LEVEL_QUORUM,
+  all: wire.Quorum_Level.LEVEL_ALL,
+};
+
+export function quorum(size: Quorum | undefined, strict: boolean | undefined): wire.Quorum | undefined {
+  if (size === undefined && strict === undefined) return undefined;
+  const { STRICTNESS_KEYSPACE, STRICTNESS_STRICT, STRICTNESS_SLOPPY } = wire.Quorum_Strictness;
+  const strictness = strict === undefined ? STRICTNESS_KEYSPACE : strict ? STRICTNESS_STRICT : STRICTNESS_SLOPPY;
+  if (typeof size === "number") return { replicas: wholeNumber("a quorum", size, 1, UINT32_MAX), strictness };
+  return {
+    level: size === undefined ? wire.Quorum_Level.LEVEL_KEYSPACE : choice("a quorum", size, LEVELS),
+    strictness,
+  };
+}
+
+export function put(target: Target, value: Bytes, options: PutOptions & Basis): { put: wire.PutRequest } {
+  checkBasis(options);
+  const { context, ifUnchangedSince, ttlMs, base } = options;
+  const request: wire.PutRequest = {
+    keyspace: target.keyspace,
+    key: target.key,
+    sortKey: target.sortKey,
+    requestId: target.requestId,
+    value: toValue("the value", value),
+    context: orEmpty("the context", context),
+    ifUnchangedSince: orEmpty("the context", ifUnchangedSince),
+    // An empty context comes from a read that found nothing.
+    blind: options.blind === true || context?.length === 0,
+    ifAbsent: options.ifAbsent === true || ifUnchangedSince?.length === 0,
+    base: base === undefined ? undefined : toValue("the base", base),
+    write: quorum(options.write, options.strict),
+    contentType: options.contentType ?? "",
+    ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
+    timeoutMs: 0,
+    until: undefined,
+    retryOfMsAgo: 0n,
+  };
+  return { put: request };
+}
+
+export function remove(target: Target, options: WriteOptions & Basis): Write {
+  checkBasis(options);
+  const request: wire.DeleteRequest = {
+    ...target,
+    context: orEmpty("the context", options.context),
+    ifUnchangedSince: orEmpty("the context", options.ifUnchangedSince),
+    blind: options.blind === true,
+    write: quorum(options.write, options.strict),
+    timeoutMs: 0,
+    until: undefined,
+    retryOfMsAgo: 0n,
+  };
+  return { delete: request };
+}
+
+export function apply(target: Target, operation: Bytes, options: ApplyOptions): Write {
+  const request: wire.ApplyRequest = {
+    keyspace: target.keyspace,
+    key: target.key,
+    sortKey: target.sortKey,
+    requestId: target.requestId,
+    op: toValue("the operation", operation),
+    context: orEmpty("the context", options.context),
+    write: quorum(options.write, options.strict),
+    timeoutMs: 0,
+    until: undefined,
+  };
+  return { apply: request };
+}
+
+function checkBasis({ context, ifUnchangedSince, blind, ifAbsent }: Basis): void {
+  if ([context, ifUnchangedSince, blind, ifAbsent].filter(Boolean).length > 1) {
+    throw new InvalidArgument("give only one of context, ifUnchangedSince, ifAbsent and blind");
+  }
+}
+
+export function targetOf(write: Write): Target {
+  return "put" in write ? write.put : "delete" in write ? write.delete : write.apply;
+}
+
+/** Returns the context that a write replaces. The context of its reply covers it. */
+export function replacedBy(write: Write): Buffer {
+  if ("apply" in write) return EMPTY;
+  const { context, ifUnchangedSince } = "put" in write ? write.put : write.delete;
+  return context.length > 0 ? context : ifUnchangedSince;
+}
+
+/** Returns a copy of `write` for one attempt. With `retryOfMsAgo`, an `lww` write keeps the time of its first. */
+export function timed(write: Write, until: wire.Moment, timeoutMs: number, retryOfMsAgo: bigint): Write {
+  if ("put" in write) return { put: { ...write.put, until, timeoutMs, retryOfMsAgo } };
+  if ("delete" in write) return { delete: { ...write.delete, until, timeoutMs, retryOfMsAgo } };
+  return { apply: { ...write.apply, until, timeoutMs } };
+}

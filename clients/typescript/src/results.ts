@@ -1,0 +1,36 @@
+// What calls return, apart from `Entry`.
+
+import type { MerganserError } from "./errors.js";
+import { typed } from "./failures.js";
+import type { QueryReply, WriteReply } from "./generated/merganser/v1/kv.js";
+
+/** An acknowledged write. `context` is for the next write of the key, and `siblings` above 1 means that it raced. */
+export type Written = WriteReply;
+
+/** Whether a write is a current version, was applied and replaced since, or is known to no replica that answered. */
+export type Outcome = "live" | "replaced" | "unknown";
+
+export interface QueryResult extends Pick<QueryReply, "context" | "acks"> {
+  /** The answer in the plugin's format, or undefined if the key has no value. */
+  result: Buffer | undefined;
+  /** Why some operands of the key are not part of the answer, if any are not. */
+  unresolved: string | undefined;
+}
+
+/** The result of one item of a batch or a page, which fails independently of the others. */
+export type Result<T> = { ok: true; value: T } | { ok: false; error: MerganserError };
+
+export function settle<T>(compute: () => T): Result<T> {
+  try {
+    return { ok: true, value: compute() };
+  } catch (error) {
+    return { ok: false, error: typed(error) };
+  }
+}
+
+export function settled<T>(promise: Promise<T>): Promise<Result<T>> {
+  return promise.then(
+    (value) => ({ ok: true, value }),
+    (error: unknown) => ({ ok: false, error: typed(error) }),
+  );
+}

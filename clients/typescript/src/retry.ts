@@ -1,0 +1,93 @@
+// Whether, where and when to retry a failed attempt, and what to report in the end. This module does no I/O.
+
+import { type MerganserError, Unavailable, Uncertain } from "./errors.js";
+import { isInternal } from "./failures.js";
+import { Problem_Effect, Problem_Retry } from "./generated/merganser/v1/kv.js";
+
+const PAUSE_MS = 20;
+const PAUSE_MAX_MS = 1000;
+
+/** The state of a request after an attempt has failed. */
+export interface RetryState {
+  /** The number of attempts made, including this one. */
+  attempts: number;
+  attemptsMax: number;
+  /** The index of the node that was just tried. */
+  node: number;
+  nodes: number;
+  remainingMs: number;
+}
+
+export interface Step {
+  node: number;
+  afterMs: number;
+}
+
+/** Returns the next attempt, or undefined to give up. `jitter` is between 0 and 1. */
+export function nextStep(state: RetryState, error: MerganserError, jitter: number): Step | undefined {
+  if (state.attempts >= state.attemptsMax) return undefined;
+  const pauseMs = Math.min(PAUSE_MS * 2 ** (state.attempts - 1), PAUSE_MAX_MS) * (0.5 + jitter / 2);
+  const step = choose(state, error, pauseMs);
+  return step && step.afterMs < state.remainingMs ? step : undefined;
+}
+
+function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pauseMs: number): Step | undefined {
+  const isFirstRound = attempts < nodes;
+  const other = (afterMs: number): Step => ({ node: (node + 1) % nodes, afterMs });
+  const { problem } = error;
+  switch (error.code) {
+    // The same node recognizes the request id.
+    case "uncertain":
+      return { node, afterMs: pauseMs };
+    // Another node may be healthy, so do not back off until each has been tried.
+    case "unavailable":
+    case "late":
+    case "not_serving":
+      if (error instanceof Unavailable && problem?.retry === Problem_Retry.RETRY_SAME_NODE) {
+        return { node, afterMs: pauseMs };
+      }
+      return other(isFirstRound ? 0 : pauseMs);
+    // One node that reaches too few replicas may be partitioned. If a second one does too, they are down.
+    case "not_enough_replicas":
+      return other(isFirstRound && attempts === 1 ? 0 : pauseMs);
+    case "no_majority":
+      return other(pauseMs);
+    case "overloaded":
+    case "key_too_hot":
+      return other(Math.max(pauseMs, (problem?.overloaded ?? problem?.keyTooHot)?.retryAfterMs ?? 0));
+    // These belong to one node, and waiting does not help.
+    case "disk_full":
+    case "clock_skew":
+    case "stale":
+    case "unknown_seal":
+      return isFirstRound ? other(0) : undefined;
+    default:
+      return isInternal(error) && isFirstRound ? other(0) : undefined;
+  }
+}
+
+/** Returns whether the attempt that failed with `error` may have changed something. */
+export function mayHaveApplied(error: MerganserError): boolean {
+  if (error instanceof Unavailable) return error.sent;
+  return error.code === "uncertain" || isInternal(error) || error.problem?.effect === Problem_Effect.EFFECT_UNKNOWN;
+}
+
+/** Tracks the attempts of one write. Once one may have been applied, the write is uncertain whatever fails later. */
+export class WriteAttempts {
+  #unknown: MerganserError | undefined;
+
+  record(error: MerganserError): void {
+    // Prefer the latest attempt whose dot is known.
+    const hasDot = error instanceof Uncertain && error.dot !== undefined;
+    if (hasDot || (!this.#unknown && mayHaveApplied(error))) this.#unknown = error;
+  }
+
+  /** Returns the error to report for a write whose last attempt failed with `last`. */
+  outcome(last: MerganserError): MerganserError {
+    const unknown = this.#unknown;
+    if (!unknown) return last;
+    const message =
+      unknown instanceof Uncertain ? unknown.message : `the write may or may not take effect: ${unknown.message}`;
+    return new Uncertain(message, { problem: unknown.problem, cause: last });
+  }
+}

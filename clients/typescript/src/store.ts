@@ -1,0 +1,167 @@
+// Sends the requests of one keyspace handle, and keeps its session up to date. `Keyspace` is its public face.
+
+import type { Cluster, FailedAttempt } from "./cluster.js";
+import { Entry } from "./entry.js";
+import { type PendingWrite, ServerError, Uncertain } from "./errors.js";
+import * as wire from "./generated/merganser/v1/kv.js";
+import { type Bytes, EMPTY, type KeyParts, toBuffer } from "./input.js";
+import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
+import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOptions } from "./options.js";
+import { quorum, replacedBy, type Target, targetOf, timed, type Write } from "./requests.js";
+import type { Outcome, QueryResult, Written } from "./results.js";
+import { AT_LEAST_MAX, type Session } from "./session.js";
+
+/** Identifies a write for a lookup. */
+export type WriteId = { requestId: Uint8Array } | { dot: wire.Dot };
+
+/** What a write knows beyond its message. */
+export interface Sending {
+  /** Called once the write is acknowledged, even if only `Uncertain.retry` achieves that. */
+  readonly onWritten?: (written: Written) => void;
+  /** When an earlier call or a batch first sent it, on the clock of `performance.now()`. */
+  readonly firstSent?: number;
+  readonly earlier?: Uncertain;
+  readonly failed?: FailedAttempt;
+  /** The limits of the batch that it belongs to. */
+  readonly limits?: Attempt;
+}
+
+export class Store {
+  constructor(
+    readonly cluster: Cluster,
+    readonly name: string,
+    readonly defaults: KeyspaceOptions,
+    readonly session: Session | undefined,
+  ) {}
+
+  /** Fills in the handle's defaults where `options` has no value. */
+  options<T extends object>(options: T | undefined): T & KeyspaceOptions {
+    const merged: Record<string, unknown> = { ...(options as object | undefined) };
+    for (const [name, value] of Object.entries(this.defaults)) merged[name] ??= value;
+    return merged as T;
+  }
+
+  target({ key, sortKey }: KeyParts): Target {
+    return { keyspace: this.name, key, sortKey, requestId: this.cluster.requestId() };
+  }
+
+  /** Makes a call that changes nothing. */
+  read<Request extends { timeoutMs: number }, Reply>(
+    method: Method<Request, Reply>,
+    request: Request,
+    options: CallOptions,
+  ): Promise<Reply> {
+    return this.cluster.run({
+      kind: "read",
+      limits: this.cluster.begin(options),
+      send: (link, attempt) => link.call(method, { ...request, timeoutMs: nodeTimeoutMs(attempt) }, attempt),
+    });
+  }
+
+  getRequest(parts: KeyParts, options: GetOptions): wire.GetRequest {
+    return {
+      keyspace: this.name,
+      key: parts.key,
+      sortKey: parts.sortKey,
+      read: quorum(options.read, options.strict),
+      want: options.siblings ? wire.Want.WANT_SIBLINGS : wire.Want.WANT_RESOLVED,
+      atLeast: this.#atLeast(parts, options),
+      timeoutMs: 0,
+    };
+  }
+
+  async get(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<Entry> {
+    const began = performance.now();
+    const send = (link: Link, attempt: Attempt): Promise<wire.GetReply> => link.get(request, attempt);
+    return this.entry(request, await this.cluster.run({ kind: "read", limits, failed, send }), began);
+  }
+
+  /** Makes an entry of the reply to a get that was requested at `readAt`. */
+  entry(request: KeyParts & { atLeast: Buffer[] }, reply: wire.GetReply, readAt: number): Entry {
+    if (reply.siblings.some(({ value, tombstone }) => value === undefined && tombstone === undefined)) {
+      throw new ServerError("a sibling has no content");
+    }
+    if (reply.state === wire.State.STATE_FOUND && reply.siblings.length === 0) {
+      throw new ServerError("the key is reported as found but has no value");
+    }
+    this.#recordRead(request, reply);
+    return new Entry(this, request, reply, readAt);
+  }
+
+  async query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<QueryResult> {
+    const request: wire.QueryRequest = {
+      keyspace: this.name,
+      ...parts,
+      path: toBuffer("the path", path),
+      read: quorum(options.read, options.strict),
+      context: EMPTY,
+      atLeast: this.#atLeast(parts, options),
+      timeoutMs: 0,
+    };
+    const reply = await this.read(wire.KvService.query, request, options);
+    this.#recordRead(request, reply);
+    const { state, result, context, acks, resolution } = reply;
+    const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
+    return { result: state === wire.State.STATE_FOUND ? result : undefined, context, acks, unresolved };
+  }
+
+  #atLeast(parts: KeyParts, { atLeast }: QueryOptions): Buffer[] {
+    const known = this.session?.known(parts) ?? [];
+    return atLeast?.length ? [...known, toBuffer("atLeast", atLeast)].slice(-AT_LEAST_MAX) : known;
+  }
+
+  #recordRead(request: KeyParts & { atLeast: Buffer[] }, reply: { context: Buffer; heedsAtLeast: boolean }): void {
+    if (request.atLeast.length > 0 && !reply.heedsAtLeast) {
+      throw new ServerError("the node runs an earlier release that does not support sessions");
+    }
+    this.session?.record(request, request.atLeast, reply.context);
+  }
+
+  async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
+    const { earlier, failed, onWritten, firstSent = performance.now() } = sending;
+    const send = (link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> =>
+      link.write(attempt, (until, timeoutMs) => {
+        const ago = isRetry || earlier ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
+        const item = timed(write, until, timeoutMs, ago);
+        if ("put" in item) return link.call(wire.KvService.put, item.put, attempt);
+        if ("delete" in item) return link.call(wire.KvService.delete, item.delete, attempt);
+        return link.call(wire.KvService.apply, item.apply, attempt);
+      });
+    try {
+      const limits = sending.limits ?? this.cluster.begin(options);
+      const written = this.recordWrite(write, await this.cluster.run({ kind: "write", limits, earlier, failed, send }));
+      onWritten?.(written);
+      return written;
+    } catch (error) {
+      if (!(error instanceof Uncertain)) throw error;
+      const pending = this.#pending(write, { firstSent, onWritten });
+      throw new Uncertain(error.message, { problem: error.problem, cause: error.cause, pending });
+    }
+  }
+
+  recordWrite(write: Write, written: Written): Written {
+    this.session?.record(targetOf(write), [replacedBy(write)], written.context);
+    return written;
+  }
+
+  #pending(write: Write, sending: Sending): PendingWrite {
+    const { key, sortKey, requestId } = targetOf(write);
+    return {
+      requestId,
+      retry: (earlier, options) => this.write(write, this.options(options), { ...sending, earlier }),
+      outcome: (dot, options) => this.outcome({ key, sortKey }, dot ? { dot } : { requestId }, this.options(options)),
+    };
+  }
+
+  async outcome(parts: KeyParts, write: WriteId, options: ReadOptions): Promise<Outcome> {
+    const id = "dot" in write ? { dot: write.dot } : { requestId: toBuffer("the request id", write.requestId) };
+    const request = { keyspace: this.name, ...parts, ...id, read: quorum(options.read, options.strict), timeoutMs: 0 };
+    const { effect } = await this.read<wire.OutcomeRequest, wire.OutcomeReply>(
+      wire.KvService.getOutcome,
+      request,
+      options,
+    );
+    if (effect === wire.OutcomeReply_Effect.EFFECT_LIVE) return "live";
+    return effect === wire.OutcomeReply_Effect.EFFECT_REPLACED ? "replaced" : "unknown";
+  }
+}

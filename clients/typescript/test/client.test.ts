@@ -1,0 +1,152 @@
+// What this client adds to the behavior that the conformance suite checks.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { status } from "@grpc/grpc-js";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import * as wire from "../src/generated/merganser/v1/kv.js";
+import { AbortError, AlreadyExists, Changed, Closed, InvalidArgument, InvalidValue, Uncertain } from "../src/index.js";
+import { answer, failure, found, recording, scripted, written } from "./node.js";
+
+test("an abort ends a read, and makes a write uncertain only if it was sent", async (t) => {
+  let controller = new AbortController();
+  const abort = () => {
+    controller.abort("enough");
+    return new Promise<object>(() => undefined);
+  };
+  const carts = (await scripted(t, { get: abort, put: abort })).keyspace("carts");
+  const put = () => carts.put("ada", "milk", { blind: true, signal: controller.signal });
+
+  await assert.rejects(carts.get("ada", { signal: controller.signal }), { name: "AbortError", cause: "enough" });
+  await assert.rejects(put(), AbortError);
+  controller = new AbortController();
+  await assert.rejects(put(), (error) => error instanceof Uncertain && error.cause instanceof AbortError);
+});
+
+test("a closed client refuses requests", async (t) => {
+  const db = await scripted(t, { put: written });
+  const carts = db.keyspace("carts");
+  await carts.put("ada", "milk", { blind: true });
+  db.close();
+  await assert.rejects(carts.get("ada"), Closed);
+  await assert.rejects(carts.put("ada", "milk", { blind: true }), Closed);
+  await assert.rejects(db.createKeyspace("carts"), Closed);
+});
+
+test("bad arguments are rejected before anything is sent", async (t) => {
+  const carts = (await scripted(t, {})).keyspace("carts");
+  const calls = [
+    () => carts.get("\ud800"),
+    () => carts.get(7 as never),
+    () => carts.get("ada", { read: "most" as never }),
+    () => carts.get("ada", { timeoutMs: NaN }),
+    () => carts.put("ada", {} as never, { blind: true }),
+    () => carts.put("ada", "milk", { blind: true, ifAbsent: true }),
+    () => carts.put("ada", "milk", { blind: true, ttlMs: -1 }),
+    () => carts.scan("").next(),
+    () => carts.counter("ada").add(0.5),
+    () => carts.counter("ada").add(2n ** 63n),
+    () => carts.map("ada").set({ size: NaN }),
+  ];
+  for (const call of calls) await assert.rejects(call, InvalidArgument, String(call));
+});
+
+test("a retry sends the same bytes although the caller reuses its array, and updates the entry", async (t) => {
+  const puts: wire.PutRequest[] = [];
+  const put = (request: wire.PutRequest) => (puts.push(request) === 1 ? failure({ uncertain: {} }) : written());
+  const db = await scripted(t, { get: () => found(["tea"]), put }, { attemptsMax: 1 });
+  const entry = await db.keyspace("carts").get("ada");
+  const value = Buffer.from("milk");
+  const error = await entry.put(value).catch((error: unknown) => error);
+  assert.ok(error instanceof Uncertain);
+  value.fill(0);
+  await error.retry();
+  assert.deepEqual([String(puts[1].value), puts[1].requestId], ["milk", error.requestId]);
+  assert.deepEqual([entry.text(), String(entry.context)], ["milk", "written"]);
+});
+
+test("a saved entry writes with its context and base", async (t) => {
+  const puts: wire.PutRequest[] = [];
+  const db = await scripted(t, { get: () => found(["tea"], { acceptsBase: true }), put: recording(puts) });
+  const carts = db.keyspace("carts");
+  const saved = JSON.parse(JSON.stringify((await carts.get(["ada", "home"])).save()));
+  await carts.restore(saved).put("milk");
+  const [{ key, sortKey, context, base }] = puts;
+  assert.deepEqual([key, sortKey, context, base].map(String), ["ada", "home", "read", "tea"]);
+
+  assert.throws(() => db.keyspace("others").restore(saved), InvalidArgument);
+  for (const broken of [null, {}, { ...saved, context: "?" }, { ...saved, values: [1] }]) {
+    assert.throws(() => carts.restore(broken), InvalidArgument);
+  }
+});
+
+test("an update deletes on null, and never by accident", async (t) => {
+  const deletes: wire.DeleteRequest[] = [];
+  const carts = (await scripted(t, { get: () => found(["tea"]), delete: recording(deletes) })).keyspace("carts");
+  await assert.rejects(carts.update("ada", (() => undefined) as never), InvalidArgument);
+  assert.equal((await carts.update("ada", () => null)).exists, false);
+  assert.deepEqual(
+    deletes.map(({ ifUnchangedSince }) => String(ifUnchangedSince)),
+    ["read"],
+  );
+});
+
+test("an update gives up on a key that keeps changing", async (t) => {
+  t.mock.method(Math, "random", () => 0);
+  const db = await scripted(t, { get: () => found(["tea"]), put: () => failure({ changed: {} }) });
+  const change = t.mock.fn(() => "milk");
+  await assert.rejects(db.keyspace("carts").update("ada", change), Changed);
+  assert.equal(change.mock.callCount(), 16);
+});
+
+test("large integers stay exact", async (t) => {
+  const puts: wire.PutRequest[] = [];
+  const get = () => found(['\ufeff{"id":12345678901234567891,"text":"\\"12345678901234567891","size":1.5}']);
+  const db = await scripted(t, { get, put: recording(puts), query: () => answer("-9007199254740993") });
+  const document = db.keyspace("documents").document<object>("ada");
+  await document.update((old) => ({ ...old, size: 2 }));
+  assert.equal(String(puts[0].value), '{"id":12345678901234567891,"text":"\\"12345678901234567891","size":2}');
+  assert.equal(await db.keyspace("hits").counter("home").get(), -9007199254740993n);
+  await assert.rejects(db.keyspace("hits").stringSet("home").members(), InvalidValue);
+});
+
+test("a batch of large values is split below the limit of a message", async (t) => {
+  const sizes: number[] = [];
+  const batchWrite = ({ items }: wire.BatchWriteRequest) => {
+    sizes.push(wire.BatchWriteRequest.encode({ items }).finish().length);
+    return { items: items.map(() => ({ reply: written() })) };
+  };
+  const writes = ["a", "b", "", "c", "d"].map((put) => ({ put, value: Buffer.alloc(700 << 10), blind: true as const }));
+  const results = await (await scripted(t, { batchWrite })).keyspace("carts").batchWrite(writes);
+  assert.deepEqual(
+    results.map(({ ok }) => ok),
+    [true, true, false, true, true],
+  );
+  assert.deepEqual(
+    sizes.map((size) => size < 2 << 20),
+    [true, true],
+  );
+});
+
+test("a scan in a session includes a write that the page lacks", async (t) => {
+  const item = (sortKey: string) => ({ key: Buffer.from("ada"), sortKey: Buffer.from(sortKey), reply: found(["old"]) });
+  const db = await scripted(t, {
+    put: written,
+    scan: () => wire.ScanReply.create({ items: [item("1"), item("3")] }),
+    batchGet: ({ items }) => ({ items: items.map(({ atLeast }) => ({ reply: found([`after ${atLeast.join()}`]) })) }),
+  });
+  const carts = db.keyspace("carts").session();
+  await carts.put(["ada", "2"], "new", { blind: true });
+  const seen = [];
+  for await (const entry of carts.scan("ada")) seen.push(`${entry.sortKey}: ${entry.text()}`);
+  assert.deepEqual(seen, ["1: old", "2: after written", "3: old"]);
+});
+
+test("an existing keyspace is accepted only on request", async (t) => {
+  const db = await scripted(t, {
+    create: () => failure({ code: status.ALREADY_EXISTS }),
+    describe: ({ name }) => KeyspaceReply.create({ keyspace: { name, settings: { policy: "lww" } } }),
+  });
+  await assert.rejects(db.createKeyspace("carts"), AlreadyExists);
+  assert.equal((await db.createKeyspace("carts", {}, { ifAbsent: true })).settings.policy, "lww");
+});

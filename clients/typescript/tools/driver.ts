@@ -1,0 +1,226 @@
+// The driver of the conformance suite; see clients/conformance/README.md.
+
+import { isUtf8 } from "node:buffer";
+import { readFile } from "node:fs/promises";
+import { createInterface } from "node:readline";
+import type { Bytes, Client, Counter, Entry, Json, Key, Keyspace, Quorum, Result } from "../src/index.js";
+import { connect, MerganserError, Uncertain } from "../src/index.js";
+import { stringifyJson } from "../src/json.js";
+
+type Data = string | { hex: string };
+
+/** The fields of all commands. The suite sends those that each `op` needs. */
+interface Command {
+  op: string;
+  addresses: string[];
+  tls?: string;
+  token?: string;
+  timeout_ms?: number;
+  attempt_timeout_ms?: number;
+  attempts_max?: number;
+  keyspace: string;
+  key: Data;
+  sort_key?: Data;
+  read?: Quorum;
+  write?: Quorum;
+  session?: boolean;
+  mode: "blind" | "if_absent" | "entry" | "if_unchanged";
+  value: Data;
+  ttl_ms?: number;
+  content_type?: string;
+  append: Data;
+  operation: Data;
+  path: Data;
+  prefix?: Data;
+  from?: Data;
+  to?: Data;
+  backwards?: boolean;
+  page_limit?: number;
+  keys: Data[];
+  items: Command[];
+  amount: number;
+  member: string;
+  field: string;
+  json: Json;
+  name: string;
+  policy: string;
+  siblings_max: number;
+  file: string;
+  count: number;
+  concurrency: number;
+}
+
+let db: Client | undefined;
+let entry: Entry | undefined;
+let uncertain: Uncertain | undefined;
+const sessions = new Map<string, Keyspace>();
+
+const decode = (data: Data): Bytes => (typeof data === "string" ? data : Buffer.from(data.hex, "hex"));
+const encode = (bytes: Buffer): Data => (isUtf8(bytes) ? bytes.toString() : { hex: bytes.toString("hex") });
+const codeOf = (error: unknown): string => (error instanceof MerganserError ? error.code : "untyped");
+const valuesOf = ({ values }: Entry): object => ({ values: values.map(encode) });
+const nothing = (): object => ({});
+
+function kept<T>(value: T | undefined): T {
+  if (value === undefined) throw new Error("an earlier command is missing");
+  return value;
+}
+
+function keyOf({ key, sort_key }: Command): Key {
+  return sort_key === undefined ? decode(key) : [decode(key), decode(sort_key)];
+}
+
+function keyspaceOf({ keyspace: name, session, read, write }: Command): Keyspace {
+  const keyspace = kept(db).keyspace(name);
+  if (session && !sessions.has(name)) sessions.set(name, keyspace.session());
+  return (session ? kept(sessions.get(name)) : keyspace).with({ read, write });
+}
+
+function itemsOf<T>(results: Result<T>[], show: (value: T) => object): object {
+  return { items: results.map((result) => (result.ok ? show(result.value) : { error: result.error.code })) };
+}
+
+async function perform(command: Command): Promise<object> {
+  switch (command.op) {
+    case "connect": {
+      const { tls, token, timeout_ms, attempt_timeout_ms, attempts_max } = command;
+      db?.close();
+      sessions.clear();
+      const limits = { timeoutMs: timeout_ms, attemptTimeoutMs: attempt_timeout_ms, attemptsMax: attempts_max };
+      db = await connect(command.addresses, { tls, token, ...limits });
+      return {};
+    }
+    case "value": {
+      const { value } = kept(entry);
+      return { value: value ? encode(value) : null };
+    }
+    case "retry":
+      return kept(uncertain).retry().then(nothing);
+    case "outcome":
+      return { applied: (await kept(uncertain).outcome()) !== "unknown" };
+    case "create_keyspace":
+      return kept(db).createKeyspace(command.name, { policy: command.policy }).then(nothing);
+    case "configure_keyspace": {
+      const { settings } = await kept(db).configureKeyspace(command.name, { siblingsMax: command.siblings_max });
+      return { siblings_max: settings.siblingsMax };
+    }
+    case "upload_plugin": {
+      const { plugin } = await kept(db).uploadPlugin(await readFile(command.file), { name: command.name });
+      return { hash: plugin?.hash.toString("hex") };
+    }
+    case "scan":
+      return scan(keyspaceOf(command), command);
+    case "batch_get":
+      return itemsOf(await keyspaceOf(command).batchGet(command.keys.map(decode)), valuesOf);
+    case "batch_write": {
+      const writes = command.items.map((item) =>
+        Object.hasOwn(item, "operation")
+          ? { apply: keyOf(item), operation: decode(item.operation) }
+          : { put: keyOf(item), value: decode(item.value), blind: true as const },
+      );
+      return itemsOf(await keyspaceOf(command).batchWrite(writes), nothing);
+    }
+    default:
+      return onOneKey(keyspaceOf(command), keyOf(command), command);
+  }
+}
+
+async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise<object> {
+  const { mode, member, field, json } = command;
+  switch (command.op) {
+    case "get":
+      return valuesOf((entry = await keyspace.get(key)));
+    case "put": {
+      const value = decode(command.value);
+      if (mode === "entry") return kept(entry).put(value).then(nothing);
+      if (mode === "if_unchanged") return kept(entry).putIfUnchanged(value).then(nothing);
+      const basis = mode === "blind" ? ({ blind: true } as const) : ({ ifAbsent: true } as const);
+      const options = { ...basis, ttlMs: command.ttl_ms, contentType: command.content_type };
+      return keyspace.put(key, value, options).then(nothing);
+    }
+    case "delete":
+      if (mode === "entry") return kept(entry).delete().then(nothing);
+      if (mode === "if_unchanged") return kept(entry).deleteIfUnchanged().then(nothing);
+      return keyspace.delete(key, { blind: true }).then(nothing);
+    case "update": {
+      const append = (values: Buffer[]): Buffer => {
+        const sorted = values.sort((one, other) => one.compare(other));
+        const parts = sorted.flatMap((value) => [value, Buffer.from(",")]);
+        return Buffer.concat([...parts, Buffer.from(decode(command.append))]);
+      };
+      return keyspace.update(key, append).then(nothing);
+    }
+    case "apply":
+      return keyspace.apply(key, decode(command.operation)).then(nothing);
+    case "query":
+      return { result: encode((await keyspace.query(key, decode(command.path))).result ?? Buffer.alloc(0)) };
+    case "counter_add":
+      return keyspace.counter(key).add(command.amount).then(nothing);
+    case "counter_get":
+      return { value: await keyspace.counter(key).get() };
+    case "set_add":
+      return keyspace.stringSet(key).add(member).then(nothing);
+    case "set_remove":
+      return keyspace.stringSet(key).remove(member).then(nothing);
+    case "set_members":
+      return { members: await keyspace.stringSet(key).members() };
+    case "map_set": {
+      const fields = { [field]: json };
+      return keyspace.map(key).set(fields).then(nothing);
+    }
+    case "map_remove":
+      return keyspace.map(key).remove(field).then(nothing);
+    case "map_get":
+      return { json: await keyspace.map(key).get() };
+    case "document_set": {
+      const document = keyspace.document<object>(key);
+      return document.update((old) => ({ ...old, [field]: json })).then(nothing);
+    }
+    case "document_get":
+      return { json: (await keyspace.document(key).get()) ?? null };
+    case "increments":
+      return increments(keyspace.counter(key), command);
+    default:
+      throw new Error(`unknown op ${command.op}`);
+  }
+}
+
+async function scan(keyspace: Keyspace, command: Command): Promise<object> {
+  const bounds = [command.key as Data | undefined, command.prefix, command.from, command.to];
+  const [key, prefix, from, to] = bounds.map((data) => data && decode(data));
+  const options = { prefix, from, to, backwards: command.backwards, pageLimit: command.page_limit };
+  const items = [];
+  for await (const item of keyspace.scan(key, options)) {
+    items.push({ key: encode(item.key), sort_key: encode(item.sortKey), ...valuesOf(item) });
+  }
+  return { items };
+}
+
+async function increments(counter: Counter, { count, concurrency }: Command): Promise<object> {
+  const errors: Record<string, number> = {};
+  let acknowledged = 0;
+  let left = count;
+  const work = async (): Promise<void> => {
+    while (left-- > 0) {
+      try {
+        await counter.add(1);
+        acknowledged++;
+      } catch (error) {
+        errors[codeOf(error)] = (errors[codeOf(error)] ?? 0) + 1;
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: concurrency }, work));
+  return { acknowledged, errors };
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  try {
+    console.log(stringifyJson({ ok: await perform(JSON.parse(line) as Command) }));
+  } catch (error) {
+    if (error instanceof Uncertain) uncertain = error;
+    const dot = error instanceof Uncertain ? error.dot?.counter : undefined;
+    console.log(stringifyJson({ error: codeOf(error), message: String(error), dot }));
+  }
+}
+db?.close();
