@@ -67,11 +67,11 @@ class Cluster:
             return nodes
         return sorted(nodes, key=lambda node: max(node.failing_until, now))
 
-    async def read(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
+    def read(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> Awaitable[T]:
         """Sends a request that changes nothing."""
-        return await self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative)
+        return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative)
 
-    async def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> WriteReply:
+    def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> Awaitable[WriteReply]:
         """Sends a write. `first_sent` is set if an earlier call has sent it."""
 
         def attempt(node: Node, limit: float) -> Awaitable[WriteReply]:
@@ -79,7 +79,7 @@ class Cluster:
             earlier, first_sent = first_sent, first_sent or monotonic()
             return node.write(request, limit, earlier)
 
-        return await self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome)
+        return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome)
 
     async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
         """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""

@@ -36,6 +36,8 @@ _CHANNEL_OPTIONS: dict[str, int | str] = {
     "grpc.keepalive_timeout_ms": 3000,
     "grpc.http2.ping_timeout_ms": 3000,
     "grpc.http2.max_pings_without_data": 0,
+    # The client retries by itself, and gRPC's own retry layer costs about 5% of each call's CPU time.
+    "grpc.enable_retries": 0,
     # Otherwise a new client would inherit the broken connections of another one, or of a parent process.
     "grpc.use_local_subchannel_pool": 1,
 }
