@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { setTimeout } from "node:timers/promises";
 import * as Automerge from "@automerge/automerge";
 import { connect } from "merganser";
 import { AutomergeRemote } from "merganser/automerge";
@@ -9,11 +10,15 @@ import { AutomergeRemote } from "merganser/automerge";
 type Note = { text: string };
 
 const nodes = process.env.MERGANSER_NODE ?? "localhost:7401";
-const tls = process.env.MERGANSER_TLS ?? "merganser-data/client";
-// The nodes compile this large plugin when it is first used.
-const db = await connect(nodes, { tls, timeoutMs: 120_000, attemptsMax: 120 });
+const db = await connect(nodes, { tls: process.env.MERGANSER_TLS ?? "merganser-data/client" });
 
 await db.createKeyspace("notes", { policy: "automerge" }, { ifAbsent: true });
+// The nodes take a while to compile this large plugin for the first time.
+for (let seconds = 0; seconds < 300; seconds++) {
+  if ((await db.describeKeyspace("notes")).prepared?.waiting.length === 0) break;
+  await setTimeout(1000);
+}
+
 const notes = db.keyspace("notes");
 const key = randomUUID();
 const [phoneRemote, laptopRemote] = [new AutomergeRemote(notes, key), new AutomergeRemote(notes, key)];
