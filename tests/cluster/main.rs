@@ -25,6 +25,7 @@ mod rights;
 mod spans;
 mod stubs;
 mod support;
+mod three_way;
 mod trace;
 mod tree;
 mod tutorials;

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-async fn stub(cluster: &LocalCluster, node: usize) -> KvClient<Channel> {
+pub(crate) async fn stub(cluster: &LocalCluster, node: usize) -> KvClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("https://{}", cluster.addresses()[node])).unwrap();
     let endpoint = Tls::read(cluster.certificates()).unwrap().apply(endpoint).unwrap();
     KvClient::new(endpoint.connect().await.unwrap())
