@@ -4,7 +4,7 @@ use crate::{failure::Failure, output::Output};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
-use merganser_plugin_host::{BUDGET_MAX, Compiler, Host, KeyInfo, Limits, Loaded, Revision};
+use merganser_plugin_host::{BUDGET_MAX, Cache, Compiler, Host, KeyInfo, Limits, Loaded, Revision};
 use std::path::{Path, PathBuf};
 
 /// What a keyspace would pass to each call.
@@ -38,7 +38,15 @@ impl CallArgs {
 /// this program.
 pub(super) fn host() -> Result<Host> {
     let compiler = Compiler::this_program(merganser_server::COMPILE_COMMAND)?;
-    Ok(Host::with(Limits::default(), compiler, None)?)
+    Ok(Host::with(Limits::default(), compiler, cache())?)
+}
+
+/// Opens the user's cache of native code, without which each command would compile a large plugin for seconds.
+fn cache() -> Option<Cache> {
+    let directory =
+        |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
+    let caches = directory("XDG_CACHE_HOME").or_else(|| Some(directory("HOME")?.join(".cache")))?;
+    Cache::open_for_user(&caches.join("merganser/plugins")).ok()
 }
 
 /// Loads a module as a node would. `name` is what an error calls it.

@@ -8,6 +8,7 @@
 //! A marker is written before a plugin is compiled and first run, and removed afterwards whatever the result.
 //! If a marker records two attempts, the node crashed during both and does not try again.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::hash::{Hash, Hasher};
@@ -28,12 +29,15 @@ const TEMPORARY: &str = "new";
 const MAC_BYTES: usize = 32;
 /// How many crashes during a plugin's compilation cause it to be quarantined.
 const ATTEMPTS_MAX: u8 = 2;
+/// How many compiled plugins a user's cache keeps from earlier commands.
+const USER_PLUGINS_MAX: usize = 8;
 
 /// An authenticated on-disk cache of compiled plugins. Open it once per process.
 #[derive(Debug)]
 pub struct Cache {
     dir: PathBuf,
     key: [u8; 32],
+    has_markers: bool,
 }
 
 impl Cache {
@@ -42,7 +46,19 @@ impl Cache {
         let failed = |error: io::Error| Error::Host(format!("{}: {error}", dir.display()));
         fs::create_dir_all(dir).map_err(failed)?;
         let key = key(dir).map_err(failed)?;
-        Ok(Cache { dir: dir.to_owned(), key })
+        Ok(Cache { dir: dir.to_owned(), key, has_markers: true })
+    }
+
+    /// Opens the cache of a user's commands, and removes all but the newest plugins from it. It has no markers,
+    /// because commands run concurrently and are often interrupted.
+    pub fn open_for_user(dir: &Path) -> Result<Cache, Error> {
+        let cache = Cache { has_markers: false, ..Cache::open(dir)? };
+        let mut files: Vec<PathBuf> = cache.files().collect();
+        files.sort_by_cached_key(|file| Reverse(file.metadata().and_then(|file| file.modified()).ok()));
+        for file in files.iter().skip(USER_PLUGINS_MAX) {
+            let _ = fs::remove_file(file);
+        }
+        Ok(cache)
     }
 
     /// Returns the plugin's native code, if it was cached by an engine with the same settings.
@@ -80,18 +96,24 @@ impl Cache {
     /// kept, so that removing a plugin that crashes nodes does not lift its quarantine.
     pub(crate) fn keep(&self, engine: &Engine, plugins: &BTreeSet<PluginHash>) {
         let kept: BTreeSet<PathBuf> = plugins.iter().map(|plugin| self.file(engine, plugin)).collect();
-        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
-            let path = entry.path();
-            let is_ours =
-                path.extension().is_some_and(|extension| extension == NATIVE || extension == TEMPORARY);
-            if is_ours && !kept.contains(&path) {
-                let _ = fs::remove_file(path);
-            }
+        for file in self.files().filter(|file| !kept.contains(file)) {
+            let _ = fs::remove_file(file);
         }
     }
 
+    /// Returns all files of native code, also incomplete ones.
+    fn files(&self) -> impl Iterator<Item = PathBuf> {
+        let paths = fs::read_dir(&self.dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        paths.filter(|path| {
+            path.extension().is_some_and(|extension| extension == NATIVE || extension == TEMPORARY)
+        })
+    }
+
     /// Marks the plugin as being compiled and first run. Fails if that has already crashed the node twice.
-    pub(crate) fn mark(&self, plugin: &PluginHash) -> Result<Mark, Error> {
+    pub(crate) fn mark(&self, plugin: &PluginHash) -> Result<Option<Mark>, Error> {
+        if !self.has_markers {
+            return Ok(None);
+        }
         // The directory may have been moved away with the data, if the node discarded its disk.
         let _ = fs::create_dir_all(&self.dir);
         let path = self.dir.join(format!("compiling-{plugin}"));
@@ -104,7 +126,7 @@ impl Cache {
             file.sync_all()
         });
         marked.map_err(|error| Error::Host(format!("{}: {error}", path.display())))?;
-        Ok(Mark(path))
+        Ok(Some(Mark(path)))
     }
 
     fn file(&self, engine: &Engine, plugin: &PluginHash) -> PathBuf {
@@ -211,6 +233,22 @@ mod tests {
         assert!(file.exists() && !cache.file(&engine, &PluginHash([8; 32])).exists());
         cache.remove(&engine, &PLUGIN);
         assert!(!file.exists() && here.path().join(KEY_FILE).exists());
+    }
+
+    #[test]
+    fn a_users_cache_is_bounded_and_quarantines_nothing() {
+        let (dir, engine) = (tempfile::tempdir().unwrap(), for_compiling().unwrap());
+        let cache = Cache::open_for_user(dir.path()).unwrap();
+        let plugins = (0..=USER_PLUGINS_MAX as u8).map(|number| PluginHash([number; 32]));
+        for (age, plugin) in (0..).zip(plugins.clone()) {
+            std::mem::forget(cache.mark(&PLUGIN).unwrap());
+            cache.put(&engine, &plugin, b"native");
+            let written = std::time::UNIX_EPOCH + std::time::Duration::from_secs(100 - age);
+            File::open(cache.file(&engine, &plugin)).unwrap().set_modified(written).unwrap();
+        }
+        let cache = Cache::open_for_user(dir.path()).unwrap();
+        let gone: Vec<PluginHash> = plugins.filter(|plugin| cache.get(&engine, plugin).is_none()).collect();
+        assert_eq!(gone, [PluginHash([USER_PLUGINS_MAX as u8; 32])]);
     }
 
     #[test]

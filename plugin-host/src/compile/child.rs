@@ -5,20 +5,13 @@ use std::io::{self, Read as _, Write as _};
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 
+use super::allowance::Allowance;
 use super::{compile, frame};
 use crate::engine;
 use crate::error::Error;
-use crate::{built_in, built_in_of_7e2c27e};
 
-/// The limit on private memory for compiling. It is enough for a debug build to compile Automerge, the
-/// largest plugin.
-pub(super) const MEMORY_BYTES_MAX: u64 = 256 << 20;
-/// The CPU limit for compiling an untrusted module, in seconds. The largest known plugins take 2 s on a fast
-/// machine.
-const CPU_S_MAX: u64 = 10;
-/// The CPU limit for built-in modules. They are trusted, and a slow or shared machine takes many times
-/// longer.
-const SHIPPED_CPU_S_MAX: u64 = 120;
+/// The most that is read from standard input. The parent enforces the limit on the size of a module.
+const INPUT_BYTES_MAX: u64 = 64 << 20;
 /// The compiler's recursion depth follows the nesting of blocks and types, which admission limits.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -26,10 +19,10 @@ const STACK_BYTES: usize = 16 << 20;
 pub fn main() -> u8 {
     let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(|| {
         let mut wasm = Vec::new();
-        let read = io::stdin().lock().take(MEMORY_BYTES_MAX / 4).read_to_end(&mut wasm);
+        let read = io::stdin().lock().take(INPUT_BYTES_MAX).read_to_end(&mut wasm);
         let outcome =
             read.map_err(|error| Error::Engine(format!("standard input: {error}"))).and_then(|_| {
-                set_rlimits(cpu_s_max(&wasm))?;
+                set_rlimits(Allowance::of(&wasm))?;
                 compile(&engine::for_compiling()?, &wasm)
             });
         let mut out = io::stdout().lock();
@@ -41,18 +34,8 @@ pub fn main() -> u8 {
     }
 }
 
-/// Returns the CPU limit for compiling this module, in seconds.
-pub(super) fn cpu_s_max(wasm: &[u8]) -> u64 {
-    if is_built_in(wasm) { SHIPPED_CPU_S_MAX } else { CPU_S_MAX }
-}
-
-/// Returns whether this module is built into this release or release 7e2c27e.
-pub(super) fn is_built_in(wasm: &[u8]) -> bool {
-    built_in().iter().chain(&built_in_of_7e2c27e()).any(|plugin| plugin.wasm == wasm)
-}
-
 /// Applies resource limits to this process, which hold whatever the module makes the compiler do.
-fn set_rlimits(cpu_s_max: u64) -> Result<(), Error> {
+fn set_rlimits(Allowance { cpu_s, memory_bytes }: Allowance) -> Result<(), Error> {
     let limit = |resource, current, maximum| {
         setrlimit(resource, Rlimit { current: Some(current), maximum: Some(maximum) })
             .map_err(|error| Error::Engine(format!("failed to limit the compiler's {resource:?}: {error}")))
@@ -60,8 +43,8 @@ fn set_rlimits(cpu_s_max: u64) -> Result<(), Error> {
     // macOS counts the whole address space against this limit, and rejects a limit that the process already
     // exceeds.
     if cfg!(target_os = "linux") {
-        limit(Resource::Data, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+        limit(Resource::Data, memory_bytes, memory_bytes)?;
     }
-    limit(Resource::Cpu, cpu_s_max, cpu_s_max + 1)?;
+    limit(Resource::Cpu, cpu_s, cpu_s + 1)?;
     limit(Resource::Core, 0, 0)
 }

@@ -10,6 +10,7 @@
 //! program, which the operating system kills at a memory or CPU limit. The result is the output of
 //! `Engine::precompile_component`, or a typed error. No plugin code runs here.
 
+mod allowance;
 mod cache;
 mod child;
 mod frame;

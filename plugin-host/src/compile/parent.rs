@@ -12,15 +12,14 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::child::{MEMORY_BYTES_MAX, cpu_s_max, is_built_in};
+use super::allowance::{Allowance, is_built_in};
 use super::{Priority, frame};
 use crate::error::Error;
 
-/// The child's wall time limit as a multiple of its CPU limit. It is generous because the child competes with
-/// the node for CPU.
-const WALL_PER_CPU: u64 = 9;
 /// The wall time limit of the lowest-priority attempt.
 const LOW_PRIORITY_TIMEOUT: Duration = Duration::from_secs(1);
+/// A larger module cannot be compiled within that time.
+const LOW_PRIORITY_BYTES_MAX: usize = 1 << 20;
 /// The most native code accepted from a child: more than ten times the largest upload.
 const NATIVE_BYTES_MAX: u64 = 128 << 20;
 
@@ -38,12 +37,13 @@ pub(super) fn compile(
     command.args(args).env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     if cfg!(target_os = "linux")
         && priority == Priority::Background
+        && wasm.len() <= LOW_PRIORITY_BYTES_MAX
         && !is_built_in(wasm)
         && let Some(native) = attempt(spawn_low_priority(&mut command), wasm, LOW_PRIORITY_TIMEOUT)?
     {
         return Ok(native);
     }
-    let wall = Duration::from_secs(WALL_PER_CPU * cpu_s_max(wasm));
+    let wall = Allowance::of(wasm).wall();
     let late = || Error::Host(format!("compilation timed out after {} s", wall.as_secs()));
     attempt(command.spawn(), wasm, wall)?.ok_or_else(late)
 }
@@ -90,18 +90,18 @@ fn attempt(child: io::Result<Child>, wasm: &[u8], wall: Duration) -> Result<Opti
         let status = child.0.wait().map_err(host)?;
         let Ok(bytes) = received else { return Ok(None) };
         frame::read(bytes.map_err(host)?)
-            .unwrap_or_else(|| Err(exit_error(status, cpu_s_max(wasm))))
+            .unwrap_or_else(|| Err(exit_error(status, Allowance::of(wasm))))
             .map(Some)
     })
 }
 
 /// Explains why the child exited without writing a complete frame.
-fn exit_error(status: ExitStatus, cpu_s_max: u64) -> Error {
+fn exit_error(status: ExitStatus, Allowance { cpu_s, memory_bytes }: Allowance) -> Error {
     match status.signal() {
-        Some(SIGXCPU) => Error::Compiler(format!("compilation exceeded the CPU limit of {cpu_s_max} s")),
+        Some(SIGXCPU) => Error::Compiler(format!("compilation exceeded the CPU limit of {cpu_s} s")),
         Some(SIGABRT | SIGSEGV) => Error::Compiler(format!(
             "compilation exceeded the memory limit of {} MiB, or the plugin is nested too deeply",
-            MEMORY_BYTES_MAX >> 20
+            memory_bytes >> 20
         )),
         _ => Error::Host(format!("the compiler exited early: {status}")),
     }
