@@ -114,19 +114,11 @@ pub(crate) fn is_core_module(wasm: &[u8]) -> Result<bool, Error> {
 /// gets our own encoding of `revision` instead, for the world that the module's exports imply.
 pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> {
     let (mut bare, exports) = strip_module(module)?;
-    let world = world_of(|interface| {
-        exports.iter().any(|name| name.split_once('#').is_some_and(|(of, _)| of == interface))
-    })?;
+    let world = world_of_module(&exports)?;
 
     // The encoder is designed as a build tool, so a valid but unusual module may make it panic.
     let wrapped = catch_unwind(AssertUnwindSafe(|| {
-        let mut wit = wit_parser::Resolve::default();
-        let mut package = wit.push_str("plugin.wit", revision.wit())?;
-        if world == World::ThreeWay {
-            package = wit.push_str("three-way.wit", THREE_WAY_WIT)?;
-        }
-        let world = wit.select_world(&[package], Some(world.name()))?;
-        wit_component::embed_component_metadata(&mut bare, &wit, world, StringEncoding::UTF8)?;
+        embed_metadata(&mut bare, world, revision)?;
         wit_component::ComponentEncoder::default().validate(true).module(&bare)?.encode()
     }));
     match wrapped {
@@ -134,6 +126,27 @@ pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> 
         Ok(Err(e)) => Err(Error::WrongExports(printable(&format!("{e:#}"), REASON_BYTES_MAX))),
         Err(_) => Err(Error::Malformed("core module cannot be wrapped in a component".into())),
     }
+}
+
+/// Returns the world that a core module's exports imply.
+pub(crate) fn world_of_module(exports: &[impl AsRef<str>]) -> Result<World, Error> {
+    world_of(|interface| {
+        exports.iter().any(|name| name.as_ref().split_once('#').is_some_and(|(of, _)| of == interface))
+    })
+}
+
+/// Appends the section that declares a core module's world and revision.
+pub(crate) fn embed_metadata(module: &mut Vec<u8>, world: World, revision: Revision) -> Result<(), Error> {
+    let mut embed = || {
+        let mut wit = wit_parser::Resolve::default();
+        let mut package = wit.push_str("plugin.wit", revision.wit())?;
+        if world == World::ThreeWay {
+            package = wit.push_str("three-way.wit", THREE_WAY_WIT)?;
+        }
+        let world = wit.select_world(&[package], Some(world.name()))?;
+        wit_component::embed_component_metadata(module, &wit, world, StringEncoding::UTF8)
+    };
+    embed().map_err(malformed)
 }
 
 /// Returns the module without its custom sections (except function names, which trap messages use), and the

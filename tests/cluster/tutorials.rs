@@ -22,15 +22,15 @@ const WITHOUT_WASM_TARGET: [(&str, &str); 4] = [
 /// Commands that change nothing, and may be repeated until the cluster has caught up.
 const READS: [&str; 3] = ["merganser get ", "merganser query ", "merganser cluster status"];
 
-/// Subcommands that send no request to a node, and would warn about `--timeout`.
-const LOCAL: [&str; 5] = ["dev ", "plugin new ", "plugin run ", "plugin test ", "plugin check "];
+/// Subcommands that get no `--timeout`: they send no request to a node, or wait long enough by default.
+const OWN_TIMEOUT: [&str; 2] = ["dev ", "plugin "];
 
-struct Step {
-    command: String,
+pub(crate) struct Step {
+    pub(crate) command: String,
     expected: String,
 }
 
-fn steps(page: &str) -> Vec<Step> {
+pub(crate) fn steps(page: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for block in page.split("```console\n").skip(1) {
         for line in block.lines().take_while(|line| *line != "```") {
@@ -61,7 +61,7 @@ async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
     // The longer timeout lets a busy machine compile a plugin.
     let command = match step.command.strip_prefix("merganser ") {
-        Some(arguments) if !LOCAL.iter().any(|local| arguments.starts_with(local)) => {
+        Some(arguments) if !OWN_TIMEOUT.iter().any(|start| arguments.starts_with(start)) => {
             format!("merganser --timeout 60s {arguments}")
         }
         _ => step.command.clone(),
@@ -70,6 +70,8 @@ async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
         .args(["-c", &format!("{command} 2>&1")])
         .current_dir(directory)
         .env_clear()
+        // Toolchains need their settings.
+        .envs(std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"MERGANSER_")))
         .envs([("PATH", path.as_str()), ("MERGANSER_NODE", node)])
         .output()
         .await?;
@@ -78,6 +80,20 @@ async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
     ensure!(output.status.success() != shows_an_error, "{}:\n{text}", output.status);
     ensure!(matches(&step.expected, &text), "expected:\n{}\ngot:\n{text}", step.expected);
     Ok(())
+}
+
+/// Runs the steps of the page `name`, and panics if one prints something else than the page shows.
+pub(crate) async fn follow(name: &str, steps: &[Step], directory: &Path, node: &str) {
+    assert!(!steps.is_empty(), "{name} has no commands");
+    for step in steps {
+        let what = format!("{name}: {}", step.command);
+        let attempt = async || run(step, directory, node).await;
+        if READS.iter().any(|read| step.command.starts_with(read)) {
+            eventually(&what, attempt).await;
+        } else if let Err(error) = attempt().await {
+            panic!("{what}: {error:#}");
+        }
+    }
 }
 
 #[tokio::test]
@@ -100,17 +116,7 @@ async fn the_commands_of_the_readme_and_the_tutorials_print_what_the_pages_show(
         for (with_target, without) in WITHOUT_WASM_TARGET {
             page = page.replace(with_target, without);
         }
-        let steps = steps(&page);
-        assert!(!steps.is_empty(), "{name} has no commands");
-        for step in steps {
-            let what = format!("{name}: {}", step.command);
-            let attempt = async || run(&step, directory, &addresses[0]).await;
-            if READS.iter().any(|read| step.command.starts_with(read)) {
-                eventually(&what, attempt).await;
-            } else if let Err(error) = attempt().await {
-                panic!("{what}: {error:#}");
-            }
-        }
+        follow(name, &steps(&page), directory, &addresses[0]).await;
     }
     cluster.stop().await.unwrap();
 }

@@ -10,6 +10,7 @@
 
 mod build;
 mod check;
+mod language;
 mod local;
 mod new;
 mod report_json;
@@ -31,7 +32,15 @@ use clap::{Args, Subcommand};
 use futures::future::join_all;
 use merganser_client::{Error, proto};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// How long `push` waits unless `--timeout` is given: a base and a share for each MiB, because every node compiles
+/// the module.
+const PUSH_S_BASE: u64 = 120;
+const PUSH_S_PER_MIB: u64 = 60;
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginArgs {
@@ -115,7 +124,8 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     if !args.unchecked {
         check::before_push(&module, output)?;
     }
-    let admin = global.admin().await?;
+    let timeout = Duration::from_secs(PUSH_S_BASE + ((PUSH_S_PER_MIB * module.len() as u64) >> 20));
+    let admin = global.admin().await?.with_timeout(global.timeout.unwrap_or(timeout));
     let bar = output.bar(module.len() as u64, "{bar:32} {bytes}/{total_bytes} {wide_msg}");
     bar.set_message("uploading");
     let moving = bar.clone();

@@ -1,8 +1,9 @@
 //! `plugin new`: creates a plugin project that builds and passes its tests as it is.
 //!
-//! The project contains the Rust template of the chosen world and a copy of the SDK, so it does not depend on
-//! this repository. For other languages, see docs/reference/plugins.md.
+//! The project contains the template of the chosen language and world and a copy of the SDK, so it does not
+//! depend on this repository.
 
+use super::language::Language;
 use crate::{
     failure::{Exit, Failure},
     output::Output,
@@ -14,11 +15,15 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct NewArgs {
-    /// The plugin's name, which is also the name of its crate.
-    #[arg(value_parser = crate_name)]
+    /// The plugin's name, which is also the name of its crate, module or package.
+    #[arg(value_parser = plugin_name)]
     name: String,
-    /// The kind of plugin: a resolver (any function of the concurrent versions) or a lattice (a join).
-    #[arg(long, value_enum, default_value_t = Template::Resolver)]
+    /// The programming language.
+    #[arg(long, value_enum, default_value = "rust")]
+    lang: Language,
+    /// The kind of plugin. A three-way merge sees two siblings and their common ancestor, and a resolver sees all
+    /// siblings. Only Rust has templates for lattices and replicated types.
+    #[arg(long, value_enum, default_value_t = Template::ThreeWay)]
     world: Template,
     /// Where to create the project [default: a directory with the plugin's name].
     #[arg(long)]
@@ -27,57 +32,40 @@ pub(crate) struct NewArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Template {
+    ThreeWay,
     Resolver,
     Lattice,
+    ReplicatedType,
 }
 
-/// A file of the project: its path, and its text.
-type File = (&'static str, &'static str);
-
-/// Embeds files of the repository. Each source path is relative to `plugin-sdk/`.
-macro_rules! files {
-    ($($place:literal: $from:literal),+ $(,)?) => {
-        [$(($place, include_str!(concat!("../../../plugin-sdk/", $from)))),+]
-    };
+impl Template {
+    fn world(self) -> &'static str {
+        match self {
+            Template::ThreeWay => "three-way",
+            Template::Resolver => "resolver",
+            Template::Lattice => "lattice",
+            Template::ReplicatedType => "replicated-type",
+        }
+    }
 }
 
-const SDK: [File; 9] = files! {
-    "sdk/Cargo.toml": "Cargo.toml",
-    "sdk/src/bindings.rs": "src/bindings.rs",
-    "sdk/src/guest.rs": "src/guest.rs",
-    "sdk/src/laws.rs": "src/laws.rs",
-    "sdk/src/lib.rs": "src/lib.rs",
-    "sdk/src/log.rs": "src/log.rs",
-    "sdk/src/testing.rs": "src/testing.rs",
-    "sdk/src/values.rs": "src/values.rs",
-    "sdk/wit/plugin.wit": "wit/plugin.wit",
-};
+/// Returns the worlds for which the language has a template.
+fn worlds(language: &Language) -> Vec<&'static str> {
+    Template::value_variants()
+        .iter()
+        .map(|template| template.world())
+        .filter(|world| language.has(world))
+        .collect()
+}
 
-const RESOLVER: [File; 6] = files! {
-    "Cargo.toml": "template/resolver/Cargo.toml.template",
-    "src/lib.rs": "template/resolver/src/lib.rs",
-    ".cargo/config.toml": "template/resolver/.cargo/config.toml",
-    "conflicts/both-add/a.json": "template/resolver/conflicts/both-add/a.json",
-    "conflicts/both-add/b.json": "template/resolver/conflicts/both-add/b.json",
-    "conflicts/both-add/expected.json": "template/resolver/conflicts/both-add/expected.json",
-};
-
-const LATTICE: [File; 6] = files! {
-    "Cargo.toml": "template/lattice/Cargo.toml.template",
-    "src/lib.rs": "template/lattice/src/lib.rs",
-    ".cargo/config.toml": "template/lattice/.cargo/config.toml",
-    "conflicts/both-add/a.txt": "template/lattice/conflicts/both-add/a.txt",
-    "conflicts/both-add/b.txt": "template/lattice/conflicts/both-add/b.txt",
-    "conflicts/both-add/expected.txt": "template/lattice/conflicts/both-add/expected.txt",
-};
-
-fn crate_name(text: &str) -> Result<String, String> {
+fn plugin_name(text: &str) -> Result<String, String> {
     let starts = text.starts_with(|c: char| c.is_ascii_lowercase());
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
     let is_built_in = merganser_plugin_host::built_in().iter().any(|plugin| plugin.name == text);
     // Crates that the project itself depends on, or that every Rust program has.
     let is_taken =
-        ["std", "core", "alloc", "test", "proc_macro", "sdk", "merganser-plugin-sdk"].contains(&text);
+        ["std", "core", "alloc", "test", "proc_macro", "sdk", "merganser-plugin-sdk", "merganser-causal"]
+            .contains(&text);
     match starts && text.len() <= 64 && text.chars().all(allowed) {
         true if is_built_in => {
             Err(format!("`{text}` is built in and could not be pushed; choose another name"))
@@ -92,7 +80,7 @@ fn crate_name(text: &str) -> Result<String, String> {
 
 pub(super) fn run(args: NewArgs, output: Output) -> Result<Exit> {
     let directory = args.dir.unwrap_or_else(|| PathBuf::from(&args.name));
-    write(&directory, &args.name, args.world)?;
+    write(&directory, &args.name, &args.lang, args.world.world())?;
     let shown = directory.display();
     output.result(
         || {
@@ -106,7 +94,15 @@ pub(super) fn run(args: NewArgs, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn write(directory: &Path, name: &str, world: Template) -> Result<()> {
+fn write(directory: &Path, name: &str, language: &Language, world: &str) -> Result<()> {
+    if !language.has(world) {
+        let what = format!("--lang {} has no template for --world {world}", language.name);
+        return Err(Failure::usage(
+            what,
+            format!("use --world {}, or --lang rust", worlds(language).join(" or ")),
+        )
+        .into());
+    }
     let taken = directory.symlink_metadata().is_ok()
         && !std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
     if taken {
@@ -115,28 +111,20 @@ fn write(directory: &Path, name: &str, world: Template) -> Result<()> {
             Failure::new("exists", what, "choose another name, or another directory with --dir").into()
         );
     }
-    for (path, text) in files_of(world) {
+    for (path, text) in language.files(world, name) {
         let path = directory.join(path);
         let written = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         written
-            .and_then(|()| std::fs::write(&path, text.replace("{{name}}", name)))
+            .and_then(|()| std::fs::write(&path, text))
             .with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok(())
 }
 
-fn files_of(world: Template) -> impl Iterator<Item = File> {
-    let template = match world {
-        Template::Resolver => RESOLVER,
-        Template::Lattice => LATTICE,
-    };
-    let ignore = [(".gitignore", "/target\n")];
-    template.into_iter().chain(SDK).chain(ignore)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plugin::language::ALL;
     use std::{collections::BTreeSet, fs};
 
     fn below(directory: &Path) -> BTreeSet<String> {
@@ -156,21 +144,35 @@ mod tests {
     }
 
     #[test]
-    fn a_project_has_its_name_its_template_and_the_whole_sdk() {
+    fn every_project_has_its_name_and_examples_and_is_recognized() {
         let here = tempfile::tempdir().unwrap();
-        let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../plugin-sdk");
-        let mut embedded = below(&sdk.join("src")).into_iter().map(|file| format!("sdk/src/{file}"));
-        for (world, text) in [(Template::Resolver, "impl Resolver"), (Template::Lattice, "impl Lattice")] {
-            let project = here.path().join(format!("{world:?}"));
-            write(&project, "my-merge", world).unwrap();
-            let files = below(&project);
-            assert!(embedded.all(|file| files.contains(&file)), "a file of the SDK is not embedded");
-            assert!(files.contains("sdk/wit/plugin.wit") && files.contains(".gitignore"));
-            assert!(fs::read_to_string(project.join("Cargo.toml")).unwrap().contains("name = \"my-merge\""));
-            assert!(fs::read_to_string(project.join("src/lib.rs")).unwrap().contains(text));
-            for file in files {
-                assert!(!fs::read_to_string(project.join(&file)).unwrap().contains("{{"), "{file}");
+        for language in ALL {
+            let worlds = worlds(language);
+            assert_eq!(worlds.len(), if language.name == "rust" { 4 } else { 2 }, "{}", language.name);
+            for world in worlds {
+                let what = format!("{}-{world}", language.name);
+                let project = here.path().join(&what);
+                write(&project, "my-merge", language, world).unwrap();
+                assert_eq!(Language::of(&project).unwrap().name, language.name, "{what}");
+                let files = below(&project);
+                assert!(files.iter().any(|file| file.starts_with("conflicts/")), "{what}");
+                assert!(!files.iter().any(|file| file.ends_with(".template")), "{what}");
+                let text: String =
+                    files.iter().map(|file| fs::read_to_string(project.join(file)).unwrap()).collect();
+                assert!(text.contains("my-merge") && !text.contains("{{name}}"), "{what}");
             }
+        }
+    }
+
+    #[test]
+    fn a_rust_project_has_the_whole_sdk() {
+        let project = tempfile::tempdir().unwrap();
+        write(project.path(), "x", &ALL[0], "lattice").unwrap();
+        let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../plugin-sdk");
+        assert_eq!(below(&project.path().join("sdk/src")), below(&sdk.join("src")));
+        let files = below(project.path());
+        for file in ["sdk/Cargo.toml", "sdk/wit/plugin.wit", ".cargo/config.toml", ".gitignore"] {
+            assert!(files.contains(file), "{file}");
         }
     }
 
@@ -178,11 +180,11 @@ mod tests {
     fn nothing_that_is_there_is_written_over() {
         let here = tempfile::tempdir().unwrap();
         fs::write(here.path().join("mine"), "mine").unwrap();
-        assert!(write(here.path(), "x", Template::Lattice).is_err());
+        assert!(write(here.path(), "x", &ALL[0], "lattice").is_err());
         assert_eq!(below(here.path()).len(), 1);
         let empty = here.path().join("empty");
         fs::create_dir(&empty).unwrap();
-        write(&empty, "x", Template::Lattice).unwrap();
+        write(&empty, "x", &ALL[0], "lattice").unwrap();
     }
 
     #[test]
@@ -196,7 +198,7 @@ mod tests {
             ("a/b", false),
             ("a\"", false),
         ] {
-            assert_eq!(crate_name(name).is_ok(), right, "{name}");
+            assert_eq!(plugin_name(name).is_ok(), right, "{name}");
         }
     }
 }

@@ -1,0 +1,3 @@
+module merganser
+
+go 1.24.0
