@@ -40,7 +40,7 @@ async fn each_limit_that_a_put_breaks_is_a_typed_problem_and_nothing_is_stored()
     let (code, detail) = refused(put(b"a", vec![0; 3 << 20])).await;
     assert_eq!(code, Code::InvalidArgument);
     assert!(
-        matches!(detail, Detail::TooLarge(large) if large.what == "request" && large.limit_bytes == 2 << 20)
+        matches!(detail, Detail::TooLarge(large) if large.what == "request" && large.limit_bytes == 2_176 << 10)
     );
     let long = PutRequest { blind: false, context: vec![1; (64 << 10) + 1].into(), ..put(b"a", "v") };
     assert_eq!(refused(long).await, too_large("context", (64 << 10) + 1, 64 << 10));
