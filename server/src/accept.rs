@@ -5,7 +5,7 @@
 //!      └────────── unauthenticated (see `unauthenticated`): 64 KiB at most ───────┘
 //! ```
 //!
-//! [`incoming`] turns a listener into a stream of sockets for tonic or for peer links. Each socket has a
+//! [`incoming`] turns a listener into a stream of sockets for clients or for peer links. Each socket has a
 //! [`Caller`], which every request on it carries in its extensions. Authorization happens later, in `access`.
 //!
 //! Keepalives start only after both sides have sent their greeting, so without a deadline a silent socket
@@ -37,9 +37,11 @@ use tonic::transport::server::Connected;
 
 /// Delay after a failed accept, for example when file descriptors have run out.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Minimum size of an HTTP/2 client greeting (RFC 9113, 3.4): a 24-byte preface and a SETTINGS frame. A
-/// node's hello is longer.
-const GREETING_BYTES: usize = 24 + 9;
+/// The first bytes that an HTTP/2 client sends (RFC 9113, 3.4).
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Minimum size of an HTTP/2 client greeting: the preface and a SETTINGS frame. A node's hello is longer, and
+/// so is an HTTP/1.1 request to the API.
+const GREETING_BYTES: usize = HTTP2_PREFACE.len() + 9;
 /// Maximum bytes read from a connection before it is authenticated. The first two frames of a link take a few
 /// hundred bytes.
 const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
@@ -135,7 +137,7 @@ impl Gate {
         io::Error::new(io::ErrorKind::ConnectionAborted, why.to_string())
     }
 
-    /// Handles a new connection until HTTP/2 or a link can start on it. Returns `None` if the connection has
+    /// Handles a new connection until HTTP or a link can start on it. Returns `None` if the connection has
     /// ended.
     async fn receive<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: Arc<Gate>,
@@ -277,6 +279,8 @@ pub(crate) fn incoming<N: Network>(
 /// An accepted connection.
 pub(crate) struct Socket<S> {
     stream: Cork<Either<S, Box<TlsStream<S>>>>,
+    /// Bytes that [`Socket::speaks_http2`] has read, and that the next reads return.
+    peeked: Vec<u8>,
     caller: Caller,
     admission: Admission,
 }
@@ -330,7 +334,26 @@ impl<S> Socket<S> {
         unauthenticated: UnauthenticatedConnection,
     ) -> Socket<S> {
         let admission = Admission::OnProbation(Box::new(Probation { gate, unauthenticated, bytes: 0 }));
-        Socket { stream: Cork::new(stream), caller, admission }
+        Socket { stream: Cork::new(stream), peeked: Vec::new(), caller, admission }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+    /// Returns whether a new client speaks HTTP/2 rather than HTTP/1, without consuming its input.
+    pub(crate) async fn speaks_http2(&mut self) -> io::Result<bool> {
+        let (mut first, mut count) = ([0; HTTP2_PREFACE.len()], 0);
+        while count < first.len() && HTTP2_PREFACE.starts_with(&first[..count]) {
+            match self.read(&mut first[count..]).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => count += read,
+            }
+        }
+        self.peeked = first[..count].to_vec();
+        let speaks_http2 = self.peeked == HTTP2_PREFACE;
+        if !speaks_http2 {
+            self.stream.disable();
+        }
+        Ok(speaks_http2)
     }
 }
 
@@ -349,6 +372,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if !this.peeked.is_empty() {
+            let count = this.peeked.len().min(buf.remaining());
+            buf.put_slice(this.peeked.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         let before = buf.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buf);
         let Admission::OnProbation(probation) = &mut this.admission else { return read };

@@ -63,3 +63,22 @@ async fn authenticated_connection_has_no_deadline_or_byte_limit() {
         assert_eq!(gate.slots.available_permits(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_protocol_is_recognized_from_single_bytes_and_none_is_lost() {
+    for (said, is_http2) in
+        [(HTTP2_PREFACE, true), (b"PUT / HTTP/1.1\r\n", false), (b"PRI * HTTP/1.1\r\n", false)]
+    {
+        let (mut client, mut socket, _) = accepted(Port::Clients, 1);
+        tokio::spawn(async move {
+            for byte in said {
+                client.write_u8(*byte).await.expect("it fits");
+                tokio::task::yield_now().await;
+            }
+        });
+        assert_eq!(socket.speaks_http2().await.expect("it came"), is_http2);
+        let mut read = vec![socket.read_u8().await.expect("it came")];
+        socket.read_to_end(&mut read).await.expect("it came");
+        assert_eq!(read, said);
+    }
+}

@@ -24,11 +24,17 @@ pub(crate) struct Cork<S> {
     held: BytesMut,
     /// Whether the last write contained a payload and has not been followed by a flush.
     is_more_to_come: bool,
+    is_enabled: bool,
 }
 
 impl<S> Cork<S> {
     pub(crate) fn new(stream: S) -> Cork<S> {
-        Cork { stream, held: BytesMut::new(), is_more_to_come: false }
+        Cork { stream, held: BytesMut::new(), is_more_to_come: false, is_enabled: true }
+    }
+
+    /// Passes all further writes through, for a protocol that does not flush twice.
+    pub(crate) fn disable(&mut self) {
+        self.is_enabled = false;
     }
 }
 
@@ -70,7 +76,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cork<S> {
         if this.held.len() + bytes > HELD_BYTES_MAX {
             ready!(this.poll_write_held(cx))?;
         }
-        this.is_more_to_come = bufs.len() > 1 && bytes <= HELD_BYTES_MAX;
+        this.is_more_to_come = this.is_enabled && bufs.len() > 1 && bytes <= HELD_BYTES_MAX;
         if this.held.is_empty() && !this.is_more_to_come {
             return Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
         }

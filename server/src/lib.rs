@@ -16,6 +16,7 @@
 //! - `config` and `run`: settings, startup and shutdown.
 //! - `driver`: the event loop.
 //! - `store`, `resolve`, `peers`, `grpc`: storage, plugin calls, peer connections and the client API.
+//! - `http`: the HTTP/JSON API, which calls the gRPC services.
 //! - `roster`: the member list. `environment`: the network, disk and clock, which tests can replace.
 //! - `accept`, `unauthenticated`, `invitations`, `tls`: accepting and authenticating connections.
 //! - `access`: authorization and the audit log.
@@ -36,6 +37,7 @@ mod driver;
 mod environment;
 mod error;
 mod grpc;
+mod http;
 mod invitations;
 mod metrics;
 mod migrate;

@@ -22,6 +22,7 @@ use crate::driver::{Driver, DriverHandle, Input, LoopState, Spans, Stopped};
 use crate::environment::{Environment, Network, Tcp, system_wall};
 use crate::error::Error;
 use crate::grpc::{self, Directory};
+use crate::http;
 use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use crate::owner;
@@ -51,6 +52,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
@@ -408,7 +410,8 @@ impl<N: Network> Parts<N> {
     }
 
     async fn serve(mut self, mut stop: oneshot::Receiver<()>) -> Result<Stopped, Error> {
-        let (peers_seed, ids_seed) = (self.random.random(), self.random.random());
+        let (peers_seed, ids_seed, http_seed) =
+            (self.random.random(), self.random.random(), self.random.random());
         let Parts { config, network, handle, metrics, directory, access, .. } = self;
         let boot_id = self.driver.node.uptime().boot_id;
         let credentials =
@@ -448,7 +451,9 @@ impl<N: Network> Parts<N> {
             config: live,
             disk_work: self.disk_work,
         };
-        let (router, health) = grpc::server(&config, shared, ids_seed);
+        let services = grpc::Services::new(&config, &shared, ids_seed);
+        let api = http::Api::new(&config, &shared, services.clone(), http_seed);
+        let (router, health) = grpc::server(&config, shared, services, http::SplitLayer(Arc::clone(&api)));
         let (serving_seen, told) = (self.driver.serving.subscribe(), health.clone());
         let health_follows = tokio::spawn(follow(serving_seen, told));
         let readiness = Arc::new(Readiness::new(Arc::clone(&directory)));
@@ -475,10 +480,14 @@ impl<N: Network> Parts<N> {
         let connections_max = config.limits.connections as usize;
         let gate = Gate::new(Port::Clients, connections_max, tls.clone(), Arc::clone(&metrics));
         let incoming = accept::incoming::<N>(self.clients, gate, None);
+        let (to_http2, http2) = mpsc::channel(1);
+        let serving_http1 =
+            tokio::spawn(http::serve(api, incoming, to_http2, Arc::clone(&metrics), stopping_seen.clone()));
         let mut until = stopping_seen.clone();
-        let serving = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async move {
-            let _ = until.wait_for(|stopping| *stopping).await;
-        }));
+        let serving_http2 =
+            tokio::spawn(router.serve_with_incoming_shutdown(ReceiverStream::new(http2), async move {
+                let _ = until.wait_for(|stopping| *stopping).await;
+            }));
 
         let gate = Gate::new(Port::Peers, peers::CONNECTIONS_SPARE, tls, Arc::clone(&metrics));
         tokio::spawn(grow_peer_limit(Arc::clone(&gate), directory.rosters()));
@@ -507,7 +516,8 @@ impl<N: Network> Parts<N> {
             }
         };
         links.end_chunks().await;
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, serving).await;
+        let _ =
+            tokio::time::timeout(FLUSH_TIMEOUT, async { (serving_http1.await, serving_http2.await) }).await;
         if let Some(last_spans) = last_spans {
             last_spans.await;
         }

@@ -4,6 +4,7 @@
 mod admin;
 mod chunks;
 mod cluster;
+mod http;
 mod kv;
 mod lifecycle;
 mod limits;

@@ -1,7 +1,6 @@
 //! Tests with generated gRPC stubs and their default settings: no `until`, no request ids, and replies of at
 //! most 4 MiB.
 
-use crate::admin::http_get;
 use crate::cluster::{Cluster, metric, problem, put, single};
 use bytes::Bytes;
 use merganser_proto::metadata;
@@ -188,11 +187,11 @@ async fn gzip_requests_are_taken_and_held_to_the_limit_of_their_plain_size() {
     let read = kv.get(get(b"a")).await.unwrap().into_inner();
     assert_eq!(read.siblings[0].content, Some(sibling::Content::Value(vec![7; 1 << 20].into())));
     let status = kv.put(put(b"a", vec![7; 3 << 20])).await.unwrap_err();
-    assert!(matches!(problem(&status).detail, Some(Detail::TooLarge(it)) if it.limit_bytes == 2 << 20));
+    assert!(matches!(problem(&status).detail, Some(Detail::TooLarge(it)) if it.limit_bytes == 2_176 << 10));
 }
 
 #[tokio::test]
-async fn older_reflection_clients_javascript_and_curl_are_understood() {
+async fn older_reflection_clients_and_javascript_are_understood() {
     let cluster = Cluster::start(1);
     let list = Some(MessageRequest::ListServices(String::new()));
     let request = tokio_stream::once(ServerReflectionRequest { message_request: list, ..Default::default() });
@@ -204,9 +203,6 @@ async fn older_reflection_clients_javascript_and_curl_are_understood() {
 
     let now = cluster.kv(0).await.now(NowRequest {}).await.unwrap().into_inner();
     assert!(now.moment.unwrap().session < 1 << 53);
-
-    let (status, text) = http_get(cluster.members[0].client_address.parse().unwrap(), "/metrics").await;
-    assert!(status == 415 && text.contains("gRPC") && text.contains("admin port"), "{status} {text}");
 }
 
 #[test]

@@ -47,21 +47,27 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let checked = match table::row(request.uri().path()) {
-            None => Err(Status::unimplemented("unknown gRPC method")),
-            Some((call, needs)) => {
-                let requester =
-                    self.access.requester(call, request.headers(), request.extensions().get::<Caller>());
-                authorize(&requester, needs).map(|()| requester)
-            }
-        };
-        match checked {
+        match self.access.admit(request.uri().path(), request.headers(), request.extensions().get()) {
             Ok(requester) => {
                 request.extensions_mut().insert(requester);
                 Either::Left(self.service.call(request))
             }
             Err(status) => Either::Right(ready(Ok(status.into_http()))),
         }
+    }
+}
+
+impl Access {
+    /// Returns the requester of a call to `method` (`/package.Service/Method`), or refuses the call.
+    pub(crate) fn admit(
+        self: &Arc<Access>,
+        method: &str,
+        headers: &http::HeaderMap,
+        caller: Option<&Caller>,
+    ) -> Result<Requester, Status> {
+        let (call, needs) = table::row(method).ok_or_else(|| Status::unimplemented("unknown gRPC method"))?;
+        let requester = self.requester(call, headers, caller);
+        authorize(&requester, needs).map(|()| requester)
     }
 }
 

@@ -80,7 +80,7 @@ pub const KEYS: &[Key] = &[
     key(
         "listen.client",
         "the member's `client_address`",
-        "IP address and port for gRPC clients. Port 0 picks a free port.",
+        "IP address and port for gRPC and HTTP clients. Port 0 picks a free port.",
     ),
     key(
         "listen.peer",
@@ -91,6 +91,11 @@ pub const KEYS: &[Key] = &[
         "listen.admin",
         "127.0.0.1, 200 above the clients' port",
         "IP address and port for `/metrics`, `/livez` and `/readyz`. Port 0 picks a free port.",
+    ),
+    key(
+        "listen.hosts",
+        "none",
+        "Without TLS: further host names, separated by commas, under which the node answers HTTP requests.",
     ),
     key(
         "listen.keepalive_interval_ms",

@@ -176,6 +176,8 @@ pub struct Listen {
     pub peer: Option<String>,
     /// IP and port for metrics and health checks. Defaults to loopback, 200 above the client port.
     pub admin: Option<String>,
+    /// Further host names, separated by commas, under which a node without TLS answers HTTP requests.
+    pub hosts: Option<String>,
     /// Idle time after which a keepalive is sent on a client connection.
     pub keepalive_interval_ms: u64,
     /// A client connection is closed if a keepalive is unanswered for this long.
@@ -192,6 +194,7 @@ impl Default for Listen {
             client: None,
             peer: None,
             admin: None,
+            hosts: None,
             keepalive_interval_ms: 10_000,
             keepalive_timeout_ms: 5_000,
             peer_keepalive_interval_ms: 1_000,

@@ -52,11 +52,12 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for BodyTimeo
 }
 
 /// Returns the total time allowed for a request of which `bytes` have arrived.
-pub(super) fn allowed(bytes: usize) -> Duration {
+pub(crate) fn allowed(bytes: usize) -> Duration {
     UPLOAD_TIMEOUT + Duration::from_secs_f64(bytes as f64 / UPLOAD_BYTES_PER_S as f64)
 }
 
-struct TimedBody {
+/// A request body that ends in `DEADLINE_EXCEEDED` if it is late.
+pub(crate) struct TimedBody {
     body: Body,
     bytes: usize,
     began: Instant,
@@ -66,7 +67,7 @@ struct TimedBody {
 }
 
 impl TimedBody {
-    fn new(body: Body, metrics: Arc<Metrics>) -> TimedBody {
+    pub(crate) fn new(body: Body, metrics: Arc<Metrics>) -> TimedBody {
         TimedBody { body, bytes: 0, began: Instant::now(), timer: None, metrics }
     }
 }

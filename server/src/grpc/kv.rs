@@ -149,6 +149,16 @@ impl KvService {
         problem
     }
 
+    /// Like `Kv::get`, without the limit on the size of a message.
+    pub(crate) async fn get_whole(&self, call: Call<GetRequest>) -> Result<GetReply, Status> {
+        let headers = Headers::of(&call)?;
+        match self.to_proto(self.execute(&headers, admit::get(&headers.requester, call.into_inner())).await?)
+        {
+            Answer::Get(reply) => Ok(reply),
+            answer => Err(unexpected(answer)),
+        }
+    }
+
     async fn write(
         &self,
         headers: &Headers,
@@ -220,12 +230,7 @@ impl Kv for KvService {
     }
 
     async fn get_stream(&self, call: Call<GetRequest>) -> Result<Response<Self::GetStreamStream>, Status> {
-        let headers = Headers::of(&call)?;
-        match self.to_proto(self.execute(&headers, admit::get(&headers.requester, call.into_inner())).await?)
-        {
-            Answer::Get(reply) => Ok(Response::new(tokio_stream::iter(Frames::new(reply)))),
-            answer => Err(unexpected(answer)),
-        }
+        Ok(Response::new(tokio_stream::iter(Frames::new(self.get_whole(call).await?))))
     }
 
     async fn put(&self, call: Call<PutRequest>) -> Result<Response<WriteReply>, Status> {

@@ -14,7 +14,7 @@
 
 mod admit;
 mod advice;
-mod body_timeout;
+pub(crate) mod body_timeout;
 mod cluster;
 mod convert;
 mod directory;
@@ -36,6 +36,8 @@ mod timing;
 mod views;
 
 pub(crate) use directory::Directory;
+pub(crate) use kv::KvService;
+pub(crate) use statuses::problem_of;
 pub(crate) use timing::RequestClock;
 
 use crate::access::{Access, Guards};
@@ -48,7 +50,6 @@ use advice::Advice;
 use body_timeout::BodyTimeout;
 use cluster::ClusterService;
 use keyspaces::KeyspacesService;
-use kv::KvService;
 use merganser_plugin_host::Host;
 use merganser_proto::v1::TopologyReply;
 use merganser_proto::v1::cluster_server::ClusterServer;
@@ -110,15 +111,41 @@ pub(crate) struct Shared {
     pub(crate) disk_work: Option<Arc<DiskWork>>,
 }
 
-type Layers = Stack<Guards, Stack<Statuses, Identity>>;
+/// The services that the HTTP API calls too.
+#[derive(Clone)]
+pub(crate) struct Services {
+    pub(crate) kv: Arc<KvService>,
+    pub(crate) keyspaces: Arc<KeyspacesService>,
+    pub(crate) plugins: Arc<PluginsService>,
+    pub(crate) cluster: Arc<ClusterService>,
+}
 
-/// Builds the client port's server with all services, and its health reporter. `seed` seeds the ids of
-/// requests that arrive without one.
-pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router<Layers>, HealthReporter) {
+impl Services {
+    /// `seed` seeds the ids of requests that arrive without one.
+    pub(crate) fn new(config: &Config, shared: &Shared, seed: [u8; 32]) -> Services {
+        Services {
+            kv: Arc::new(KvService::new(shared.clone(), config, seed)),
+            keyspaces: Arc::new(KeyspacesService(shared.clone())),
+            plugins: Arc::new(PluginsService::new(shared.clone())),
+            cluster: Arc::new(ClusterService(shared.clone())),
+        }
+    }
+}
+
+type Layers<L> = Stack<Guards, Stack<Statuses, Stack<L, Identity>>>;
+
+/// Builds the client port's HTTP/2 server with all services, and its health reporter. The `outermost` layer
+/// must answer the requests that are not gRPC.
+pub(crate) fn server<L: Clone>(
+    config: &Config,
+    shared: Shared,
+    services: Services,
+    outermost: L,
+) -> (Router<Layers<L>>, HealthReporter) {
     let (health, health_service) = tonic_health::server::health_reporter();
     // Replies are not compressed: most clients accept gzip by default, and compressing for all of them would
     // cost too much CPU.
-    let kv = KvServer::new(KvService::new(shared.clone(), config, seed)).accept_compressed(Gzip);
+    let kv = KvServer::from_arc(services.kv).accept_compressed(Gzip);
     let clock = Arc::clone(&shared.clock);
     // The deadline counts from the headers of a call, not from the end of its message.
     let kv = InterceptedService::new(SizedKv::new(kv), move |mut call: tonic::Request<()>| {
@@ -128,18 +155,17 @@ pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router
         }
         Ok(call)
     });
-    let keyspaces = KeyspacesServer::new(KeyspacesService(shared.clone())).accept_compressed(Gzip);
-    let plugins = PluginsServer::new(PluginsService::new(shared.clone())).accept_compressed(Gzip);
+    let keyspaces = KeyspacesServer::from_arc(services.keyspaces).accept_compressed(Gzip);
+    let plugins = PluginsServer::from_arc(services.plugins).accept_compressed(Gzip);
     let operations = OperationsServer::new(OperationsService(shared.clone())).accept_compressed(Gzip);
     let principals = PrincipalsService { shared: shared.clone(), dir: config.storage.dir.clone() };
     let principals = PrincipalsServer::new(principals).accept_compressed(Gzip);
-    let cluster = ClusterServer::new(ClusterService(shared.clone())).accept_compressed(Gzip);
+    let cluster = ClusterServer::from_arc(services.cluster).accept_compressed(Gzip);
     let reflection_v1 = reflection().build_v1().expect("the descriptors are compiled in");
     let reflection_v1alpha = reflection().build_v1alpha().expect("the descriptors are compiled in");
     let metrics = Arc::clone(&shared.metrics);
     let router = Server::builder()
-        // Only so that an HTTP/1 client gets an explanation of this port.
-        .accept_http1(true)
+        .layer(outermost)
         .layer(Statuses)
         .layer(Guards(Arc::clone(&shared.access)))
         .http2_keepalive_interval(Some(Duration::from_millis(config.listen.keepalive_interval_ms)))

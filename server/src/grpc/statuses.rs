@@ -1,7 +1,7 @@
-//! The outermost layer of the client port: every failure leaves in a form that a stock client can read.
+//! The outermost layer of the gRPC services: every failure leaves in a form that a stock client can read.
 //!
 //! A status gets the plain trailers of [`Advice`] and is made to fit the client's limit on metadata; a larger one would reach the
-//! application as `RESOURCE_EXHAUSTED`. A request that is not gRPC gets an explanation in plain text.
+//! application as `RESOURCE_EXHAUSTED`.
 
 use super::advice::Advice;
 use super::{problem, shorten};
@@ -10,7 +10,7 @@ use prost::Message;
 use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::{self, Method, StatusCode, Version, header};
+use tonic::codegen::http::{self, header};
 use tonic::codegen::{BoxFuture, Service};
 use tower::Layer;
 
@@ -20,8 +20,6 @@ const STATUS_BYTES_MAX: usize = 7 << 10;
 const TONIC_STATUS_BYTES_MAX: usize = 15 << 10;
 /// What HTTP/2 counts for each header besides its name and value (RFC 9113, 6.5.2).
 const HEADER_BYTES: usize = 32;
-const NOT_GRPC: &str = "This is the client port of Merganser. It speaks gRPC over HTTP/2: use `merganser`, grpcurl or a gRPC \
-    library. /metrics, /livez and /readyz are on the admin port (`listen.admin`).\n";
 
 /// Wraps a service in [`Readable`].
 #[derive(Clone)]
@@ -53,26 +51,12 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let version = request.version();
-        if version != Version::HTTP_2 || request.method() != Method::POST {
-            return Box::pin(async move { Ok(not_grpc(version)) });
-        }
         let agent = request.headers().get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
         let is_tonic = agent.is_some_and(|agent| agent.contains("tonic/"));
         let bytes_max = if is_tonic { TONIC_STATUS_BYTES_MAX } else { STATUS_BYTES_MAX };
         let response = self.0.call(request);
         Box::pin(async move { Ok(readable(response.await?, bytes_max)) })
     }
-}
-
-fn not_grpc(version: Version) -> http::Response<Body> {
-    let mut response = http::Response::new(Body::new(NOT_GRPC.to_owned()));
-    *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-    response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("text/plain"));
-    if version != Version::HTTP_2 {
-        response.headers_mut().insert(header::CONNECTION, http::HeaderValue::from_static("close"));
-    }
-    response
 }
 
 fn readable(mut response: http::Response<Body>, bytes_max: usize) -> http::Response<Body> {
@@ -83,8 +67,7 @@ fn readable(mut response: http::Response<Body>, bytes_max: usize) -> http::Respo
     if size_bytes(&response) <= bytes_max {
         return response;
     }
-    let mut whole =
-        problem_of(&status).unwrap_or_else(|| problem::new(status.code(), status.message().into(), None));
+    let mut whole = problem_of(&status);
     if let Some(fitting) = with_short_texts(whole.clone(), bytes_max) {
         return fitting;
     }
@@ -106,7 +89,12 @@ fn size_bytes(response: &http::Response<Body>) -> usize {
     response.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + HEADER_BYTES).sum()
 }
 
-fn problem_of(status: &Status) -> Option<v1::Problem> {
+/// Returns the problem in a status's details, or else one with its code and message.
+pub(crate) fn problem_of(status: &Status) -> v1::Problem {
+    in_details(status).unwrap_or_else(|| problem::new(status.code(), status.message().into(), None))
+}
+
+fn in_details(status: &Status) -> Option<v1::Problem> {
     let details = tonic_types::pb::Status::decode(status.details()).ok()?.details;
     v1::Problem::decode(&details.first()?.value[..]).ok()
 }
@@ -121,7 +109,7 @@ mod tests {
         let response = readable(status.into_http(), bytes_max);
         assert!(size_bytes(&response) <= bytes_max);
         let status = Status::from_header_map(response.headers()).unwrap();
-        let problem = problem_of(&status).unwrap();
+        let problem = in_details(&status).unwrap();
         assert_eq!(problem.message, status.message());
         (problem, status)
     }

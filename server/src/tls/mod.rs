@@ -46,7 +46,8 @@ use verifier::{Expected, IncomingVerifier, OutgoingVerifier};
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between warnings that a certificate is about to expire.
 const WARN_EVERY: Duration = Duration::from_secs(86_400);
-const HTTP2: &[u8] = b"h2";
+/// The protocols of the client port, in order of preference.
+const CLIENT_PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 /// A node's TLS configuration.
 pub(crate) struct Tls {
@@ -236,7 +237,8 @@ impl Keys {
                 .map_err(|error| refused(&error))
         };
         let cluster = this.cluster.clone();
-        let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients, &[HTTP2])?;
+        let clients =
+            acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients, CLIENT_PROTOCOLS)?;
         let peers = acceptor(Expected::AnyNode { cluster }, false, &[])?;
         Ok(Keys { files, own, clients, peers, authorities, expiry })
     }

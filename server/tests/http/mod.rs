@@ -1,0 +1,9 @@
+//! Tests of the HTTP API. Their client checks every response against the node's OpenAPI document.
+
+mod access;
+mod admin;
+mod browser;
+mod client;
+mod keys;
+mod limits;
+mod openapi;
