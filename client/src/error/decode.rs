@@ -42,7 +42,7 @@ impl Error {
 
     /// Converts a `Problem` from a batch, a pipeline or the details of a status.
     pub(crate) fn from_problem(problem: v1::Problem) -> Error {
-        let Some(detail) = problem.detail else { return from_code(problem.code, problem.message) };
+        let Some(detail) = problem.detail else { return from_advice(problem) };
         match detail {
             Detail::NotEnoughReplicas(d) if d.of_voters => {
                 Error::NoMajority { needed: d.needed, reachable: d.reachable }
@@ -126,6 +126,17 @@ fn problem_of(status: &Status) -> Option<v1::Problem> {
     let details = tonic_types::Status::decode(status.details()).ok()?.details;
     let problem = details.into_iter().find(|any| any.type_url.ends_with(PROBLEM_TYPE))?;
     v1::Problem::decode(problem.value.as_slice()).ok()
+}
+
+/// Classifies a problem that has no detail, or one that is newer than this client, by the node's advice.
+fn from_advice(problem: v1::Problem) -> Error {
+    use v1::problem::{Effect, Retry};
+    let is_retryable = matches!(problem.retry(), Retry::SameNode | Retry::OtherNode);
+    if !is_retryable || problem.code == Code::Internal as u32 {
+        return from_code(problem.code, problem.message);
+    }
+    let sent = problem.effect() != Effect::None;
+    Error::Unavailable { node: "the node".into(), reason: problem.message, sent }
 }
 
 /// Classifies an error that has no details by its gRPC code.

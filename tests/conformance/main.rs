@@ -1,0 +1,115 @@
+//! The conformance suite, which holds the clients of all languages to the same behavior.
+//! `clients/conformance/README.md` defines its settings and the protocol of the drivers.
+
+/// Fails the scenario unless both values are equal.
+macro_rules! same {
+    ($actual:expr, $expected:expr) => {
+        match (&$actual, &$expected) {
+            (actual, expected) => anyhow::ensure!(
+                actual == expected,
+                "{}:{}: expected {:.500}, got {:.500}",
+                file!(),
+                line!(),
+                format!("{expected:?}"),
+                format!("{actual:?}")
+            ),
+        }
+    };
+}
+
+/// Runs each scenario with the given arguments, and returns the failures.
+macro_rules! scenarios {
+    ($arguments:tt; $($scenario:path),+ $(,)?) => {
+        [$((stringify!($scenario), $scenario $arguments.await)),+]
+            .into_iter()
+            .filter_map(|(name, result)| result.err().map(|error| format!("{name}: {error:#}")))
+            .collect::<Vec<String>>()
+    };
+}
+
+mod cluster;
+mod data;
+mod driver;
+mod examples;
+mod faults;
+mod retries;
+mod rust;
+mod script;
+mod tables;
+mod wire;
+
+use driver::Driver;
+use script::Script;
+use std::{io::Write as _, time::Duration};
+use tokio::time::MissedTickBehavior;
+
+/// Prints a line that the test harness does not capture.
+fn say(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
+/// Retries `attempt` until it succeeds, for at most 90 seconds.
+async fn eventually<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(90);
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let result = attempt().await;
+        if result.is_ok() || tokio::time::Instant::now() > deadline {
+            return result;
+        }
+    }
+}
+
+async fn check_on_scripted_nodes(client: &'static str) {
+    let Some(mut driver) = Driver::start(client).await else { return };
+    let failures = scenarios!(
+        (&mut driver, &Script::start().await);
+        retries::each_failure_has_its_code,
+        retries::each_failure_has_its_next_node,
+        retries::attempts_follow_the_steps,
+        retries::uncertainty_lasts,
+        retries::an_uncertain_write_can_be_retried_and_looked_up,
+        retries::a_silent_node_is_left,
+        retries::a_drained_node_is_tried_last,
+        retries::an_unsent_write_is_not_uncertain,
+        retries::a_change_is_repeated_only_without_effect,
+        wire::writes_carry_ids_and_deadlines,
+        wire::a_restarted_node_is_asked_for_its_clock,
+        wire::options_reach_the_node,
+        wire::an_entry_writes_with_its_newest_context,
+        wire::an_update_reads_again_after_a_change,
+        wire::the_base_is_sent_when_the_node_may_lack_it,
+        wire::a_large_reply_is_streamed,
+        wire::a_scan_follows_empty_pages,
+        wire::batches_are_split_and_retried,
+        wire::a_session_sends_what_it_has_seen,
+    );
+    assert!(failures.is_empty(), "{client}:\n{}", failures.join("\n"));
+}
+
+#[tokio::test]
+async fn scripted_nodes_with_rust() {
+    check_on_scripted_nodes("rust").await;
+}
+
+#[tokio::test]
+async fn scripted_nodes_with_python() {
+    check_on_scripted_nodes("python").await;
+}
+
+#[tokio::test]
+async fn scripted_nodes_with_python_asyncio() {
+    check_on_scripted_nodes("python-asyncio").await;
+}
+
+#[tokio::test]
+async fn scripted_nodes_with_typescript() {
+    check_on_scripted_nodes("typescript").await;
+}
+
+#[tokio::test]
+async fn scripted_nodes_with_go() {
+    check_on_scripted_nodes("go").await;
+}

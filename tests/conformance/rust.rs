@@ -1,0 +1,252 @@
+//! The driver of the Rust client, which runs inside the suite. That client has no `update` and no typed
+//! helpers, so this driver builds them from its other calls.
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use merganser_client::{
+    Client, Entry, Error, Keyspace, State, Tls, Token, Uncertain, Write, key_parts, proto::KeyspaceSettings,
+};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+#[derive(Default)]
+pub(crate) struct RustDriver {
+    client: Option<Client>,
+    sessions: HashMap<String, Keyspace>,
+    entry: Option<Entry>,
+    uncertain: Option<Box<Uncertain>>,
+}
+
+impl RustDriver {
+    pub(crate) async fn reply_to(&mut self, command: &Value) -> Value {
+        match self.perform(command).await {
+            Ok(result) => json!({"ok": result}),
+            Err(error) => {
+                if let Error::Uncertain(uncertain) = &error {
+                    self.uncertain = Some(uncertain.clone());
+                }
+                failure(&error)
+            }
+        }
+    }
+
+    async fn perform(&mut self, command: &Value) -> Result<Value, Error> {
+        let admin = || self.client.as_ref().unwrap().admin();
+        let name = text(&command["name"]);
+        Ok(match text(&command["op"]) {
+            "connect" => {
+                *self = RustDriver { client: Some(connect(command).await?), ..RustDriver::default() };
+                json!({})
+            }
+            "value" => json!({"value": self.entry.as_ref().unwrap().value()?.map(|value| encode(value))}),
+            "retry" => done(self.uncertain.as_ref().unwrap().retry().await?),
+            "outcome" => json!({"applied": self.uncertain.as_ref().unwrap().is_visible().await?}),
+            "create_keyspace" => {
+                let policy = text(&command["policy"]).into();
+                done(admin().create_keyspace(name, KeyspaceSettings { policy, ..Default::default() }).await?)
+            }
+            "configure_keyspace" => {
+                let siblings_max = command["siblings_max"].as_u64().unwrap() as u32;
+                let settings = KeyspaceSettings { siblings_max, ..Default::default() };
+                let keyspace = admin().update_keyspace(name, settings, Vec::new()).await?;
+                json!({"siblings_max": keyspace.settings.unwrap().siblings_max})
+            }
+            "upload_plugin" => {
+                let module = std::fs::read(text(&command["file"])).unwrap();
+                json!({"hash": hex(&admin().upload_plugin(name, module, |_| ()).await?.plugin.unwrap().hash)})
+            }
+            op => self.perform_on_data(op, command).await?,
+        })
+    }
+
+    async fn perform_on_data(&mut self, op: &str, command: &Value) -> Result<Value, Error> {
+        let keys = self.keyspace(command);
+        let (key, value) = (decode(&command["key"]), decode(&command["value"]));
+        let key = match decode(&command["sort_key"]) {
+            sort_key if sort_key.is_empty() => key,
+            sort_key => merganser_client::key(key, sort_key)?,
+        };
+        let entry = self.entry.as_mut();
+        Ok(match (op, text(&command["mode"])) {
+            ("get", _) => describe(self.entry.insert(keys.get(key).await?)),
+            ("put", "blind") => done(keys.put_blind(key, value).await?),
+            ("put", "if_absent") => done(keys.put_if_absent(key, value).await?),
+            ("put", "entry") => done(entry.unwrap().put(value).await?),
+            ("put", "if_unchanged") => done(entry.unwrap().put_if_unchanged(value).await?),
+            ("delete", "blind") => done(keys.delete_blind(key).await?),
+            ("delete", "entry") => done(entry.unwrap().delete().await?),
+            ("delete", _) => done(keys.delete_if_unchanged(key, entry.unwrap().context()).await?),
+            ("update", _) => update(&keys, &key, decode(&command["append"])).await?,
+            ("apply", _) => done(keys.apply(key, decode(&command["operation"])).await?),
+            ("query", _) => {
+                json!({"result": encode(&keys.query(key, decode(&command["path"])).await?.result)})
+            }
+            ("scan", _) => scan(&keys, command).await?,
+            ("batch_get", _) => {
+                let wanted = command["keys"].as_array().unwrap().iter().map(decode);
+                items(keys.batch_get(wanted).await, describe)
+            }
+            ("batch_write", _) => {
+                let writes = command["items"].as_array().unwrap().iter().map(batch_item);
+                items(keys.batch_write(writes).await, |written| done(written))
+            }
+            ("increments", _) => increments(&keys, &key, command).await,
+            _ => perform_typed(&keys, &key, op, command).await?,
+        })
+    }
+
+    fn keyspace(&mut self, command: &Value) -> Keyspace {
+        let name = text(&command["keyspace"]);
+        let mut keys = self.client.as_ref().unwrap().keyspace(name);
+        if command["session"] == true {
+            keys = self.sessions.entry(name.into()).or_insert_with(|| keys.with_session()).clone();
+        }
+        if let Some(ttl_ms) = command["ttl_ms"].as_u64() {
+            keys = keys.with_ttl(Duration::from_millis(ttl_ms));
+        }
+        let quorum = |field: &str| text(&command[field]).parse().unwrap_or_default();
+        let keys = keys.with_read(quorum("read")).with_write(quorum("write"));
+        keys.with_content_type(text(&command["content_type"]))
+    }
+}
+
+async fn connect(command: &Value) -> Result<Client, Error> {
+    let mut builder = match command["tls"].as_str() {
+        Some(directory) => Client::builder().tls(Tls::read(directory)?),
+        // Scripted nodes have no ring, and count attempts.
+        None => Client::builder().follow_topology(false).hedge_after(Duration::MAX),
+    };
+    if let Some(token) = command["token"].as_str() {
+        builder = builder.token(Token::new(token)?);
+    }
+    if let Some(ms) = command["timeout_ms"].as_u64() {
+        builder = builder.timeout(Duration::from_millis(ms));
+    }
+    if let Some(ms) = command["attempt_timeout_ms"].as_u64() {
+        builder = builder.attempt_timeout(Duration::from_millis(ms));
+    }
+    if let Some(attempts) = command["attempts_max"].as_u64() {
+        builder = builder.attempts_max(attempts as u32);
+    }
+    builder.connect(command["addresses"].as_array().unwrap().iter().map(text)).await
+}
+
+async fn perform_typed(keys: &Keyspace, key: &[u8], op: &str, command: &Value) -> Result<Value, Error> {
+    let apply = async |operation: Value| keys.apply(key, operation.to_string()).await.map(done);
+    let query = async |missing: Value| {
+        let queried = keys.query(key, "").await?;
+        Ok::<_, Error>(if queried.state == State::Found { parse(&queried.result) } else { missing })
+    };
+    let field = text(&command["field"]);
+    Ok(match op {
+        "counter_add" => done(keys.apply(key, format!("{:+}", command["amount"].as_i64().unwrap())).await?),
+        "counter_get" => json!({"value": query(json!(0)).await?}),
+        "set_add" => apply(json!({"add": command["member"]})).await?,
+        "set_remove" => apply(json!({"remove": command["member"]})).await?,
+        "set_members" => json!({"members": query(json!([])).await?}),
+        "map_set" => apply(json!({"set": {field: command["json"]}})).await?,
+        "map_remove" => apply(json!({"remove": field})).await?,
+        "map_get" => json!({"json": query(json!({})).await?}),
+        "document_get" => json!({"json": keys.get(key).await?.value()?.map(|value| parse(value))}),
+        "document_set" => {
+            let mut entry = keys.get(key).await?;
+            let mut document = entry.value()?.map_or(json!({}), |value| parse(value));
+            document[field] = command["json"].clone();
+            done(entry.put(document.to_string()).await?)
+        }
+        _ => panic!("unknown command {command}"),
+    })
+}
+
+async fn update(keys: &Keyspace, key: &[u8], append: Bytes) -> Result<Value, Error> {
+    let mut rounds = 0..8;
+    loop {
+        let mut entry = keys.get(key).await?;
+        let mut values: Vec<_> = entry.siblings().iter().filter_map(|it| it.value().cloned()).collect();
+        values.sort();
+        values.push(append.clone());
+        match entry.put_if_unchanged(values.join(&b',')).await {
+            Err(Error::Changed { .. }) if rounds.next().is_some() => {}
+            result => return result.map(done),
+        }
+    }
+}
+
+async fn scan(keys: &Keyspace, command: &Value) -> Result<Value, Error> {
+    let bytes = |field: &str| decode(&command[field]);
+    let mut scan =
+        keys.scan_partition(bytes("key")).prefix(bytes("prefix")).from(bytes("from")).to(bytes("to"));
+    scan = scan.page_limit(command["page_limit"].as_u64().unwrap_or_default() as u32);
+    if command["backwards"] == true {
+        scan = scan.backwards();
+    }
+    let item = |entry: Entry| {
+        let (key, sort_key) = key_parts(entry.key());
+        json!({"key": encode(key), "sort_key": encode(sort_key), "values": describe(&entry)["values"]})
+    };
+    Ok(json!({"items": scan.entries().map_ok(item).try_collect::<Vec<_>>().await?}))
+}
+
+async fn increments(keys: &Keyspace, key: &[u8], command: &Value) -> Value {
+    let number = |field: &str| command[field].as_u64().unwrap() as usize;
+    let calls = stream::iter(0..number("count")).map(|_| keys.apply(key, "+1"));
+    let results: Vec<_> = calls.buffer_unordered(number("concurrency")).collect().await;
+    let mut errors = BTreeMap::<_, u64>::new();
+    for error in results.iter().filter_map(|result| result.as_ref().err()) {
+        *errors.entry(error.code()).or_default() += 1;
+    }
+    json!({"acknowledged": results.iter().flatten().count(), "errors": errors})
+}
+
+fn batch_item(item: &Value) -> Write {
+    let key = decode(&item["key"]);
+    match item.get("operation") {
+        Some(operation) => Write::Apply { key, op: decode(operation) },
+        None => Write::PutBlind { key, value: decode(&item["value"]) },
+    }
+}
+
+fn items<T>(results: Vec<Result<T, Error>>, describe: impl Fn(&T) -> Value) -> Value {
+    json!({"items": Value::from_iter(results.iter().map(|result| result.as_ref().map_or_else(failure, &describe)))})
+}
+
+fn describe(entry: &Entry) -> Value {
+    let values = entry.siblings().iter().filter_map(|sibling| sibling.value());
+    json!({"values": Value::from_iter(values.map(|value| encode(value)))})
+}
+
+fn done<T>(_: T) -> Value {
+    json!({})
+}
+
+fn failure(error: &Error) -> Value {
+    json!({"error": error.code(), "message": error.to_string()})
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn parse(json: &[u8]) -> Value {
+    serde_json::from_slice(json).unwrap()
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn encode(bytes: &[u8]) -> Value {
+    std::str::from_utf8(bytes).map_or_else(|_| json!({"hex": hex(bytes)}), Value::from)
+}
+
+fn decode(value: &Value) -> Bytes {
+    match value["hex"].as_str() {
+        Some(hex) => {
+            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+        }
+        None => Bytes::copy_from_slice(text(value).as_bytes()),
+    }
+}

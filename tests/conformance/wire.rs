@@ -1,0 +1,279 @@
+//! Scenarios on scripted nodes: what a client sends, and how it reads unusual replies.
+
+use crate::{
+    driver::{Driver, Key},
+    script::{Answer, RUNNING_MS, Script, found},
+};
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use merganser_proto::v1::{
+    self,
+    get_frame::{Chunk, Frame},
+    pipeline_request::Request as Asked,
+    problem::{Detail, Effect, Retry},
+    quorum::{Kind, Level},
+};
+use serde_json::{Value, json};
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
+
+fn ada() -> Key {
+    Key::new("carts", "ada")
+}
+
+pub(crate) async fn writes_carry_ids_and_deadlines(driver: &mut Driver, script: &Script) -> Result<()> {
+    let began = Instant::now();
+    let options = json!({"addresses": script.addresses[..1]});
+    script.connect(driver, options.clone()).await?;
+    driver.ok(ada().put("milk", "blind")).await?;
+    let now_calls = script.state().now_calls;
+    driver.ok(ada().delete("blind")).await?;
+    driver.ok(ada().apply("+1")).await?;
+    same!(script.state().now_calls, now_calls);
+    script.connect(driver, options).await?;
+    driver.ok(ada().apply("+1")).await?;
+
+    let mut ids = Vec::new();
+    for seen in script.exactly::<4>()? {
+        let (id, until, timeout_ms) = seen.write().context("not a write")?;
+        ensure!(seen.headers.contains_key("merganser-failover"), "{seen:?}");
+        ensure!((10_000..20_000).contains(&timeout_ms), "{seen:?}");
+        let ahead_ms = until.context("`until` is missing")?.running_ms.saturating_sub(RUNNING_MS);
+        ensure!((10_000..=20_000 + began.elapsed().as_millis() as u64).contains(&ahead_ms), "{seen:?}");
+        ids.push(u128::from_be_bytes(id[..].try_into().context("an id has 16 bytes")?));
+    }
+    same!(ids[..3], [1, 2, 3].map(|sequence| ids[0] >> 64 << 64 | sequence));
+    ensure!(ids[3] >> 64 != ids[0] >> 64, "two clients share the prefix of their ids");
+    Ok(())
+}
+
+pub(crate) async fn a_restarted_node_is_asked_for_its_clock(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    script.connect(driver, json!({"addresses": script.addresses[..1]})).await?;
+    let batch = json!({"op": "batch_write", "keyspace": "carts", "items": [{"key": "ada", "value": "milk"}]});
+    for command in [ada().put("milk", "blind"), ada().apply("+1"), batch] {
+        script.state().restarts += 1;
+        script.answer([]);
+        driver.ok(command).await?;
+        let [seen] = script.exactly()?;
+        let boot_id = script.state().boot_id(0);
+        same!(seen.write().and_then(|write| write.1).map(|until| until.session), Some(boot_id));
+    }
+    Ok(())
+}
+
+pub(crate) async fn options_reach_the_node(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({"token": "merganser_00ff"})).await?;
+    let options = json!({"write": "all", "ttl_ms": 5_000_000_000_u64, "content_type": "text/plain"});
+    driver.ok(ada().with(options).put("milk", "if_absent")).await?;
+    driver.ok(ada().with(json!({"ttl_ms": 0})).put("milk", "blind")).await?;
+    driver.ok(ada().put("milk", "blind")).await?;
+    driver.ok(ada().with(json!({"read": "quorum"})).get()).await?;
+    let [full, lasting, plain, get] = script.exactly()?;
+    same!(get.headers.get("authorization").context("no token")?, &"Bearer merganser_00ff");
+    same!(get.get()?.read.and_then(|quorum| quorum.kind), Some(Kind::Level(Level::Quorum.into())));
+    let put = full.put()?;
+    same!(put.write.and_then(|quorum| quorum.kind), Some(Kind::Level(Level::All.into())));
+    same!((put.if_absent, put.blind, &*put.content_type), (true, false, "text/plain"));
+    // Zero means never, and no TTL means the keyspace's default.
+    same!([put.ttl_ms, lasting.put()?.ttl_ms, plain.put()?.ttl_ms], [Some(5_000_000_000), Some(0), None]);
+    Ok(())
+}
+
+pub(crate) async fn an_entry_writes_with_its_newest_context(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    for command in
+        [ada().get(), ada().put("1", "entry"), ada().put("2", "if_unchanged"), ada().delete("entry")]
+    {
+        driver.ok(command).await?;
+    }
+    let [_, first, second, delete] = script.exactly()?;
+    same!(first.put()?.context, "read");
+    same!([&second.put()?.if_unchanged_since, &second.put()?.context], ["w2", ""]);
+    ensure!(matches!(&delete.asked, Some(Asked::Delete(delete)) if delete.context == "w3"), "{delete:?}");
+
+    for (mode, blind_and_if_absent) in [("entry", (true, false)), ("if_unchanged", (false, true))] {
+        script.answer([Answer::Get(found(&[], ""))]);
+        driver.ok(ada().get()).await?;
+        driver.ok(ada().put("1", mode)).await?;
+        let [_, put] = script.exactly()?;
+        same!((put.put()?.blind, put.put()?.if_absent), blind_and_if_absent);
+    }
+
+    // A value beside a concurrent delete is not the key's value either.
+    let mut reply = found(&["milk", ""], "read");
+    reply.siblings[1].content = Some(v1::sibling::Content::Tombstone(true));
+    script.answer([Answer::Get(reply)]);
+    same!(driver.ok(ada().get()).await?["values"], json!(["milk"]));
+    same!(driver.code(json!({"op": "value"})).await?, "unresolved");
+    Ok(())
+}
+
+pub(crate) async fn an_update_reads_again_after_a_change(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({"attempts_max": 2})).await?;
+    let update = ada().op("update", json!({"append": "c"}));
+    script.answer([Answer::Healthy, Answer::failure("changed"), Answer::Get(found(&["b", "a"], "newer"))]);
+    driver.ok(update.clone()).await?;
+    let [_, refused, _, put] = script.exactly()?;
+    same!([&put.put()?.value, &put.put()?.if_unchanged_since], ["a,b,c", "newer"]);
+    ensure!(put.put()?.request_id != refused.put()?.request_id, "another value needs another id");
+
+    // The first attempt may be what changed the key, so the function must not run again.
+    script.answer([Answer::Healthy, Answer::failure("lost_reply"), Answer::failure("changed")]);
+    same!(driver.code(update).await?, "uncertain");
+    script.exactly::<3>().map(drop)
+}
+
+pub(crate) async fn the_base_is_sent_when_the_node_may_lack_it(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    use v1::resolution::Kind::{NoneNeeded, Resolved};
+    script.connect(driver, json!({})).await?;
+    let (fresh, old) = (Duration::ZERO, Duration::from_millis(1100));
+    let rows = [
+        (true, Resolved, fresh, "entry", "base", true),
+        (true, Resolved, fresh, "if_unchanged", "", true),
+        (true, NoneNeeded, old, "entry", "base", true),
+        (true, NoneNeeded, fresh, "entry", "base", false),
+        (false, Resolved, fresh, "entry", "base", false),
+    ];
+    for row @ (accepts_base, kind, age, mode, value, is_sent) in rows {
+        let resolution = Some(v1::Resolution { kind: kind.into(), ..Default::default() });
+        script.answer([Answer::Get(v1::GetReply { accepts_base, resolution, ..found(&[value], "read") })]);
+        let began = Instant::now();
+        driver.ok(ada().get()).await?;
+        // The age of the read is the condition.
+        tokio::time::sleep(age).await;
+        driver.ok(ada().put("first", mode)).await?;
+        let may_be_old = accepts_base && began.elapsed() > Duration::from_secs(1);
+        driver.ok(ada().put("second", mode)).await?;
+        let [_, first, second] = script.exactly()?;
+        if is_sent || !may_be_old {
+            same!((row, &first.put()?.base), (row, &is_sent.then(|| Bytes::from(value))));
+        }
+        same!(second.put()?.base, None);
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_large_reply_is_streamed(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({"attempts_max": 1})).await?;
+    let too_large = Answer::Problem(v1::Problem {
+        code: tonic::Code::OutOfRange as u32,
+        detail: Some(Detail::TooLarge(v1::TooLarge { what: "reply".into(), ..Default::default() })),
+        effect: Effect::None.into(),
+        retry: Retry::No.into(),
+        ..Default::default()
+    });
+    let mut header = found(&["", "", "", ""], "streamed");
+    header.siblings[1].content = Some(v1::sibling::Content::Tombstone(true));
+    let chunk = |index, bytes: &'static str, last| Frame::Chunk(Chunk { index, bytes: bytes.into(), last });
+    let frames = vec![
+        Frame::Header(header),
+        chunk(0, "he", false),
+        chunk(2, "wor", false),
+        chunk(3, "", true),
+        chunk(0, "llo", true),
+        chunk(2, "ld", true),
+    ];
+    script.answer([too_large.clone(), Answer::Frames(frames.clone())]);
+    same!(driver.ok(ada().get()).await?["values"], json!(["hello", "world", ""]));
+
+    let stray = [&frames[..], &[chunk(9, "stray", true)]].concat();
+    for broken in [&frames[..5], &frames[1..], &stray, &[]] {
+        script.answer([too_large.clone(), Answer::Frames(broken.to_vec())]);
+        same!(driver.code(ada().get()).await?, "server");
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_scan_follows_empty_pages(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let page = |sort_keys: &[&'static str], next: &'static str| {
+        let item = |sort_key: &&'static str| v1::ScanItem {
+            key: "ada".into(),
+            sort_key: (*sort_key).into(),
+            outcome: Some(v1::scan_item::Outcome::Reply(found(&["milk"], "read"))),
+        };
+        let items = sort_keys.iter().map(item).collect();
+        Answer::Page(v1::ScanReply { items, next: next.into(), ..Default::default() })
+    };
+    let scan = ada().op("scan", json!({}));
+    script.answer([
+        page(&[], "a"),
+        page(&["", "1"], "b"),
+        Answer::failure("lost_reply"),
+        page(&[], "c"),
+        page(&["2"], ""),
+    ]);
+    let expected =
+        ["", "1", "2"].map(|sort_key| json!({"key": "ada", "sort_key": sort_key, "values": ["milk"]}));
+    same!(driver.ok(scan.clone()).await?["items"], json!(expected));
+    for (seen, token) in script.exactly::<5>()?.iter().zip(["", "a", "b", "b", "c"]) {
+        let Some(Asked::Scan(scan)) = &seen.asked else { bail!("not a scan: {seen:?}") };
+        same!([&scan.key, &scan.page], ["ada", token]);
+    }
+    script.answer(vec![page(&[], "stuck"); 20]);
+    same!(driver.code(scan).await?, "server");
+    Ok(())
+}
+
+pub(crate) async fn batches_are_split_and_retried(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let batch = |count: usize| {
+        let items = Value::from_iter((0..count).map(|key| json!({"key": key.to_string(), "value": "milk"})));
+        json!({"op": "batch_write", "keyspace": "carts", "items": items})
+    };
+    same!(driver.ok(batch(1001)).await?["items"], json!(vec![json!({}); 1001]));
+    let seen = script.seen();
+    let writes: Vec<_> = seen.iter().filter_map(|seen| seen.write()).collect();
+    ensure!(writes.iter().all(|(_, until, _)| until.is_some()), "an item lacks `until`");
+    same!(writes.iter().map(|(id, ..)| id).collect::<HashSet<_>>().len(), 1001);
+
+    // The failures of one item's attempts, and its result.
+    let rows: [(&[&str], Value); 3] = [
+        (&["uncertain", "not_enough_replicas"], Value::Null),
+        (&["sibling_limit"], json!("sibling_limit")),
+        (&["uncertain", "sibling_limit"], json!("uncertain")),
+    ];
+    for (failures, error) in rows {
+        script.answer(failures.iter().map(|name| Answer::failure(name)));
+        same!(driver.ok(batch(1)).await?["items"][0]["error"], error);
+        let seen = script.seen();
+        same!(seen.len(), failures.len() + usize::from(error.is_null()));
+        for retry in &seen[1..] {
+            same!(retry.put()?.request_id, seen[0].put()?.request_id);
+            ensure!(retry.put()?.retry_of_ms_ago > 0, "{retry:?}");
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_session_sends_what_it_has_seen(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let key = ada().with(json!({"session": true}));
+    let other = key.with(json!({"sort_key": "other"}));
+    for command in
+        [key.put("1", "blind"), key.put("2", "blind"), key.get(), key.get(), other.get(), ada().get()]
+    {
+        driver.ok(command).await?;
+    }
+    let [_, _, after_writes, after_read, other_key, without_session] = script.exactly()?;
+    let mut covered = after_writes.get()?.at_least.clone();
+    covered.sort();
+    same!(covered, ["w1", "w2"]);
+    same!(after_read.get()?.at_least, ["read"]);
+    same!([other_key.get()?.at_least.len(), without_session.get()?.at_least.len()], [0, 0]);
+
+    script.answer(vec![Answer::Get(v1::GetReply { heeds_at_least: false, ..found(&["old"], "old") }); 10]);
+    same!(driver.code(key.get()).await?, "server");
+    Ok(())
+}
