@@ -4,8 +4,9 @@ use crate::file;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Build output, data, and frozen copies of earlier releases, which cite the manual of their time.
-const SKIPPED: [&str; 6] = [".git", "target", "merganser-data", "artifacts", "corpus", "releases"];
+/// Build output, dependencies, data, and frozen copies of earlier releases, which cite the manual of their time.
+const SKIPPED: [&str; 8] =
+    [".git", "target", "node_modules", ".venv", "merganser-data", "artifacts", "corpus", "releases"];
 
 /// Returns all text files under a directory, with their contents.
 fn text_files(directory: &Path) -> Vec<(PathBuf, String)> {
