@@ -1,6 +1,7 @@
 //! Tests of the host with real guests: the built-in plugins, and hostile ones written in WAT. No Wasm
 //! toolchain is needed.
 
+mod built_in_merges;
 mod built_ins;
 mod compile;
 mod corpus;
