@@ -38,7 +38,7 @@ async fn the_demo_runs_to_its_end_and_can_be_run_again() {
         for part in [
             "A cluster of 3 nodes is up",
             "Our trip to the lakes",
-            r#"{"eggs":6,"milk":1,"tea":2}"#,
+            r#"{"eggs":6,"milk":1}"#,
             "5. Every node gives the same answers",
             "All nodes have stopped.",
         ] {

@@ -13,10 +13,13 @@ const PAGES: [&str; 3] = ["README.md", "docs/tutorials/first-plugin.md", "docs/t
 
 /// What the plugin tutorial tells readers without a Wasm toolchain to type instead.
 const WITHOUT_WASM_TARGET: [(&str, &str); 4] = [
-    ("--plugin my-cart", "--plugin plugins/artifacts/template-cart.wasm"),
-    ("plugin test my-cart", "plugin test plugins/artifacts/template-cart.wasm --conflicts my-cart/conflicts"),
-    ("plugin check my-cart", "plugin check plugins/artifacts/template-cart.wasm"),
-    ("plugin push my-cart", "plugin push plugins/artifacts/template-cart.wasm --name my-cart"),
+    ("--plugin my-cart", "--plugin plugins/artifacts/three-way-cart.wasm"),
+    (
+        "plugin test my-cart",
+        "plugin test plugins/artifacts/three-way-cart.wasm --conflicts my-cart/conflicts",
+    ),
+    ("plugin check my-cart", "plugin check plugins/artifacts/three-way-cart.wasm"),
+    ("plugin push my-cart", "plugin push plugins/artifacts/three-way-cart.wasm --name my-cart"),
 ];
 
 /// Commands that change nothing, and may be repeated until the cluster has caught up.

@@ -73,11 +73,16 @@ async fn prepare(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
     ] {
         // The keyspace may exist from an earlier run.
         let verb = if stage.has_keyspace(name).await? { "set" } else { "create" };
-        stage.run_quietly(&["keyspace", verb, name, "--policy", policy, "--r", "1", "--w", "1"]).await?;
+        let mut command = vec!["keyspace", verb, name, "--policy", policy, "--r", "1", "--w", "1"];
+        if name == "carts" {
+            // A three-way plugin is attached after the conflict, and needs the cart that both sides started from.
+            command.extend(["--ancestors", "8"]);
+        }
+        stage.run_quietly(&command).await?;
     }
     stage.say("Each node compiles the plugins of these policies, once. Then we write some initial values:");
     wait_for_plugins(stage).await?;
-    stage.run(&["put", "carts", stage.key(), r#"{"milk":1}"#, "--blind", "--write", "ALL"]).await?;
+    stage.run(&["put", "carts", stage.key(), r#"{"milk":1,"tea":2}"#, "--blind", "--write", "ALL"]).await?;
     stage.run(&["apply", "lists", stage.key(), r#"{"add":["milk","bread"]}"#, "--write", "ALL"]).await?;
     stage.run(&["apply", "visits", stage.key(), "+10", "--write", "ALL"]).await?;
     let note = text::document("Our trip\n")?;
@@ -112,18 +117,15 @@ async fn partition_and_write(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
     let (here, there) = (stage.address(&left)?, stage.address(&right[0])?);
     stage.say(&format!("Ada is on the side of node {left}. Everything she writes is acknowledged:"));
     stage.run(&["put", "profiles", stage.key(), "ada: gone fishing", "--blind", "--node", &here]).await?;
-    stage
-        .run(&["put", "carts", stage.key(), r#"{"milk":1,"tea":2}"#, "--read-first", "--node", &here])
-        .await?;
+    stage.run(&["put", "carts", stage.key(), r#"{"milk":1}"#, "--read-first", "--node", &here]).await?;
     stage.run(&["apply", "lists", stage.key(), r#"{"add":"tea"}"#, "--node", &here]).await?;
     stage.run(&["apply", "visits", stage.key(), "+5", "--node", &here]).await?;
     edit(stage, "ada", &here, |writer| writer.append("Ada: by train!\n")).await?;
 
     stage.say(&format!("Ben is on the other side, at node {}, and sees none of her writes:", right[0]));
     stage.run(&["put", "profiles", stage.key(), "ben: back in town", "--blind", "--node", &there]).await?;
-    stage
-        .run(&["put", "carts", stage.key(), r#"{"milk":1,"eggs":6}"#, "--read-first", "--node", &there])
-        .await?;
+    let cart = r#"{"milk":1,"tea":2,"eggs":6}"#;
+    stage.run(&["put", "carts", stage.key(), cart, "--read-first", "--node", &there]).await?;
     stage.run(&["apply", "lists", stage.key(), r#"{"remove":"bread"}"#, "--node", &there]).await?;
     stage.run(&["apply", "visits", stage.key(), "+3", "--node", &there]).await?;
     edit(stage, "ben", &there, |writer| writer.replace("Our trip", "Our trip to the lakes")).await?;
@@ -143,11 +145,11 @@ async fn heal_and_read(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
     );
     stage.run_and_expect(&["get", "profiles", stage.key(), "--read", "ALL"], "ben: back in town").await?;
     stage.say(
-        "`siblings`: both carts are kept, because neither writer saw the other's. The store does not\n\
-         guess; the reader gets both, and a context that covers both:",
+        "`siblings`: Ada removed the tea and Ben added eggs. Neither saw the other's cart, so the store\n\
+         keeps both. The reader gets both, and a context that covers both:",
     );
     let seen = stage.run(&["get", "carts", stage.key(), "--siblings", "--read", "ALL"]).await?;
-    stage.expect(&seen, "tea")?;
+    stage.expect(&seen, r#"{"milk":1}"#)?;
     stage.expect(&seen, "eggs")?;
     stage.say("`or-set`: a built-in CRDT plugin. Tea was added and bread removed; both changes apply:");
     stage.run_and_expect(&["query", "lists", stage.key(), "--read", "ALL"], r#"["milk","tea"]"#).await?;
@@ -164,7 +166,7 @@ async fn agree(stage: &mut Presenter<'_>, policy: String) -> anyhow::Result<()> 
     stage.title("5. Every node gives the same answers");
     let outcomes = [
         Outcome { keyspace: "profiles", policy: "lww".into(), here: "gone fishing", there: "back in town" },
-        Outcome { keyspace: "carts", policy, here: "milk, tea", there: "milk, eggs" },
+        Outcome { keyspace: "carts", policy, here: "remove tea", there: "add eggs" },
         Outcome {
             keyspace: "lists",
             policy: "lattice:or-set".into(),

@@ -1,7 +1,7 @@
 //! The part of the demo in which a custom plugin resolves a conflict.
 //!
-//! One cart has two siblings. A resolver is generated, built, checked and pushed, and then resolves them. If
-//! the plugin cannot be built on this machine, the demo uses a prebuilt module of the same source.
+//! One cart has two siblings. A three-way merge is generated, built, checked and pushed, and then merges them.
+//! If the plugin cannot be built on this machine, the demo uses a prebuilt module of the same source.
 
 use super::stage::{Presenter, command_line};
 use anyhow::Context as _;
@@ -10,26 +10,25 @@ use std::fs;
 /// The plugin's name in the demo.
 const NAME: &str = "my-cart";
 /// The plugin template, prebuilt and embedded in this executable.
-const PREBUILT: &[u8] = include_bytes!("../../../../plugins/artifacts/template-cart.wasm");
+const PREBUILT: &[u8] = include_bytes!("../../../../plugins/artifacts/three-way-cart.wasm");
 
 /// Creates and installs a plugin that resolves the cart. Returns the keyspace's new policy.
 pub(super) async fn resolve_cart(stage: &mut Presenter<'_>) -> anyhow::Result<String> {
     stage.title("4. Your own conflict policy");
     stage.say(
-        "No built-in policy knows what your carts mean. You write one function, in any language that\n\
-         compiles to WebAssembly; here is one to start from:",
+        "You can merge carts by your own rules. You write one function, which gets both carts and the one\n\
+         that both started from, and compile it to WebAssembly. Here is one to start from:",
     );
     stage.run(&["plugin", "new", NAME]).await?;
     let module = build(stage).await?;
     stage.run(&["plugin", "check", &module]).await?;
     stage.say("The nodes store and compile it. Then the keyspace gets the new policy, and keeps its data:");
     stage.run(&["plugin", "push", &module, "--name", NAME]).await?;
-    let policy = format!("resolver:{NAME}");
-    stage.run_quietly(&["keyspace", "set", "carts", "--policy", &policy]).await?;
-    stage.say("The same cart as before, now resolved by your function on whichever node reads it:");
-    let cart = r#"{"eggs":6,"milk":1,"tea":2}"#;
+    stage.run_quietly(&["keyspace", "set", "carts", "--policy", NAME]).await?;
+    stage.say("Your function now merges the cart on whichever node reads it. It has the eggs, and no tea:");
+    let cart = r#"{"eggs":6,"milk":1}"#;
     stage.run_and_expect(&["get", "carts", stage.key(), "--read", "ALL"], cart).await?;
-    Ok(policy)
+    Ok(format!("resolver:{NAME}"))
 }
 
 /// Builds the plugin project and returns its path. If the build fails, writes the prebuilt module to a file
