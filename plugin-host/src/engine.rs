@@ -8,7 +8,9 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Strategy, WasmFeatures};
+use wasmtime::{
+    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Strategy, WasmFeatures,
+};
 
 use crate::admission::{CORE_INSTANCES_MAX, MEMORIES_MAX, TABLES_MAX, for_engine};
 use crate::error::Error;
@@ -21,6 +23,24 @@ const TICKS_PER_WALL: u32 = 20;
 /// `plugins/.cargo/config.toml`), a small guest then causes no page faults, which cuts a call from 74 µs to
 /// 20 µs.
 const KEEP_RESIDENT_BYTES: usize = 256 << 10;
+/// The same for a large module, of which only pages that a call wrote count.
+const LARGE_KEEP_RESIDENT_BYTES: usize = 1 << 20;
+
+/// The two kinds of module, each of which has its own engine and pool of instances. Their native code is the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Size {
+    /// After a call, its whole memory is overwritten, which needs no system call.
+    Small,
+    /// It contains a language's runtime, and writes few pages of a large memory. Linux 6.7 and later can say which,
+    /// and restoring only those cuts a call of a Go plugin from 650 µs to 180 µs. A small module would lose 2 µs.
+    Large,
+}
+
+impl Size {
+    pub(crate) fn of(wasm: &[u8]) -> Size {
+        if wasm.len() < 1 << 20 { Size::Small } else { Size::Large }
+    }
+}
 
 /// Returns the settings that affect native code. They must be the same in the compiling and the executing
 /// process.
@@ -44,8 +64,8 @@ pub(crate) fn for_compiling() -> Result<Engine, Error> {
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
-/// Creates the engine that runs plugins.
-pub(crate) fn engine(limits: &Limits) -> Result<Engine, Error> {
+/// Creates the engine that runs plugins of this size.
+pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
     let calls = limits.concurrent_calls.max(1);
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
@@ -58,15 +78,20 @@ pub(crate) fn engine(limits: &Limits) -> Result<Engine, Error> {
         .total_tables(calls * TABLES_MAX)
         .max_tables_per_component(TABLES_MAX)
         .table_elements(32 << 10)
-        .linear_memory_keep_resident(KEEP_RESIDENT_BYTES)
         .table_keep_resident(64 << 10);
+    match size {
+        Size::Small => pool.linear_memory_keep_resident(KEEP_RESIDENT_BYTES),
+        Size::Large => {
+            pool.linear_memory_keep_resident(LARGE_KEEP_RESIDENT_BYTES).pagemap_scan(Enabled::Auto)
+        }
+    };
 
     let mut config = settings();
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
-/// A thread that advances the engine's epoch, which enforces the wall time limit of calls. It stops when
+/// A thread that advances the engines' epochs, which enforces the wall time limit of calls. It stops when
 /// dropped.
 pub(crate) struct Watchdog {
     stopped: Arc<(Mutex<bool>, Condvar)>,
@@ -76,23 +101,20 @@ pub(crate) struct Watchdog {
 }
 
 impl Watchdog {
-    pub(crate) fn start(engine: &Engine, wall: Duration) -> Result<Watchdog, Error> {
+    pub(crate) fn start(engines: [&Engine; 2], wall: Duration) -> Result<Watchdog, Error> {
         let tick = (wall / TICKS_PER_WALL).clamp(Duration::from_millis(1), Duration::from_millis(500));
         let stopped = Arc::new((Mutex::new(false), Condvar::new()));
         let thread = std::thread::Builder::new()
             .name("plugin-watchdog".into())
             .spawn({
-                let (engine, stopped) = (engine.weak(), stopped.clone());
+                let (engines, stopped) = (engines.map(Engine::clone), stopped.clone());
                 move || {
                     let (flag, condition) = &*stopped;
                     let mut stop = flag.lock().unwrap_or_else(|e| e.into_inner());
                     while !*stop {
                         let waited = condition.wait_timeout(stop, tick).unwrap_or_else(|e| e.into_inner());
                         stop = waited.0;
-                        match engine.upgrade() {
-                            Some(engine) => engine.increment_epoch(),
-                            None => return,
-                        }
+                        engines.iter().for_each(Engine::increment_epoch);
                     }
                 }
             })

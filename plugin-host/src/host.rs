@@ -17,7 +17,7 @@ use wasmtime::{Engine, Store};
 
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler, Priority};
-use crate::engine::{self, Slots, Watchdog};
+use crate::engine::{self, Size, Slots, Watchdog};
 use crate::error::Error;
 use crate::exports::Running;
 use crate::limits::{BUDGET_MAX, Limits};
@@ -29,8 +29,11 @@ use crate::text::printable;
 /// Runs plugins. `Send` and `Sync`; share it in an `Arc`.
 pub struct Host {
     limits: Limits,
+    /// The engine of small modules. It also stands for the settings that both engines share.
     engine: Engine,
     linker: Linker<Guest>,
+    /// The linker of the engine of large modules.
+    large_linker: Linker<Guest>,
     watchdog: Watchdog,
     slots: Slots,
     plugins: RwLock<BTreeMap<PluginHash, Arc<Plugin>>>,
@@ -55,10 +58,11 @@ impl Host {
 
     /// Creates an empty host. Reserves address space (not memory) and starts the watchdog thread.
     pub fn with(limits: Limits, compiler: Compiler, cache: Option<Cache>) -> Result<Host, Error> {
-        let engine = engine::engine(&limits)?;
+        let (engine, large) = (engine::engine(&limits, Size::Small)?, engine::engine(&limits, Size::Large)?);
         Ok(Host {
             linker: load::linker(&engine)?,
-            watchdog: Watchdog::start(&engine, limits.wall)?,
+            large_linker: load::linker(&large)?,
+            watchdog: Watchdog::start([&engine, &large], limits.wall)?,
             slots: Slots::new(limits.concurrent_calls),
             plugins: RwLock::default(),
             compiler,
@@ -127,10 +131,14 @@ impl Host {
     /// Loads the plugin's native code from the cache, or compiles it.
     fn compiled(&self, hash: &PluginHash, wasm: &[u8], priority: Priority) -> Result<Compiled, Error> {
         let wrapped = load::is_core_module(wasm)?;
+        let linker = match Size::of(wasm) {
+            Size::Small => &self.linker,
+            Size::Large => &self.large_linker,
+        };
         if let Some(native) = self.cache.as_ref().and_then(|cache| cache.get(&self.engine, hash)) {
             // SAFETY: the MAC, under a key that only this node has, proves that this node's compiler produced
             // the file from this module for an engine with these settings.
-            match unsafe { load::load(&self.engine, &self.linker, &native, wrapped) } {
+            match unsafe { load::load(linker, &native, wrapped) } {
                 Ok(compiled) => return Ok(compiled),
                 Err(error) => tracing::warn!(plugin = %hash, %error, "cached_plugin_compiled_anew"),
             }
@@ -138,7 +146,7 @@ impl Host {
         let native = self.compiler.compile(&self.engine, wasm, priority)?;
         // SAFETY: the bytes come from this program's compiler, either in this process or as a complete frame
         // from our own child over a private pipe.
-        let compiled = unsafe { load::load(&self.engine, &self.linker, &native, wrapped) }?;
+        let compiled = unsafe { load::load(linker, &native, wrapped) }?;
         if let Some(cache) = &self.cache {
             cache.put(&self.engine, hash, &native);
         }
@@ -261,7 +269,7 @@ impl Host {
         );
         let fuel = self.limits.fuel(budget, input_bytes);
 
-        let mut store = Store::new(&self.engine, guest);
+        let mut store = Store::new(compiled.pre.engine(), guest);
         store.limiter(|guest| guest);
         store.set_fuel(fuel).expect("fuel is switched on in the engine");
         store.set_epoch_deadline(self.watchdog.deadline_ticks);

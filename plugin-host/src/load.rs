@@ -73,12 +73,8 @@ pub(crate) fn linker(engine: &Engine) -> Result<Linker<Guest>, Error> {
 ///
 /// The code must come from [`crate::compile`] for these engine settings, because it runs with the node's
 /// privileges.
-pub(crate) unsafe fn load(
-    engine: &Engine,
-    linker: &Linker<Guest>,
-    native: &[u8],
-    wrapped: bool,
-) -> Result<Compiled, Error> {
+pub(crate) unsafe fn load(linker: &Linker<Guest>, native: &[u8], wrapped: bool) -> Result<Compiled, Error> {
+    let engine = linker.engine();
     // SAFETY: the caller guarantees the origin of the bytes.
     let component = unsafe { Component::deserialize(engine, native) }.map_err(|e| {
         Error::Compiler(printable(

@@ -85,10 +85,35 @@ fn a_loop_with_fuel_left_is_ended_by_the_watchdog() {
     let generous =
         Limits { fuel_base: u64::MAX, fuel_max: u64::MAX, wall: Duration::from_millis(20), ..limits() };
     let host = Host::new(generous).unwrap();
-    assert_eq!(
-        resolve_on(&host, &resolver("(loop $for_ever (br $for_ever)) (unreachable)")).0,
-        Err(Failure::Timeout)
+    let endless = resolver("(loop $for_ever (br $for_ever)) (unreachable)");
+    for wasm in [enlarged(&endless), endless] {
+        assert_eq!(resolve_on(&host, &wasm).0, Err(Failure::Timeout));
+    }
+}
+
+/// Appends a custom section of 1 MiB, so that the module runs in the engine for large ones.
+fn enlarged(module: &[u8]) -> Vec<u8> {
+    [module, &[0, 0x80, 0x80, 0x40], &vec![0; 1 << 20]].concat()
+}
+
+#[test]
+fn no_call_sees_memory_that_an_earlier_one_wrote() {
+    // Marks every other page of 4 MiB, which is more than stays resident, and traps if one is already marked.
+    let marking = resolver(
+        "(drop (memory.grow (i32.const 64)))
+         (loop $pages
+           (local.set $at (i32.add (local.get $at) (i32.const 8192)))
+           (if (i32.eq (i32.load (local.get $at)) (i32.const 0x7e57ed)) (then (unreachable)))
+           (i32.store (local.get $at) (i32.const 0x7e57ed))
+           (br_if $pages (i32.lt_u (local.get $at) (i32.const 0x400000))))
+         (i32.store8 (global.get $out) (i32.const 1))
+         (global.get $out)",
     );
+    for wasm in [enlarged(&marking), marking] {
+        for _ in 0..3 {
+            assert_eq!(resolve(&wasm), Ok(Answer::Delete));
+        }
+    }
 }
 
 #[test]
