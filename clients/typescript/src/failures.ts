@@ -81,7 +81,10 @@ export function fromStatus(address: string, error: ServiceError): errors.Mergans
   if (details.startsWith("Response message parsing error")) return new errors.ServerError(details);
   const Refusal = BY_CODE.get(code);
   if (Refusal) return new Refusal(details, {});
-  const reason = code === status.UNIMPLEMENTED ? "not a Merganser node, or a different version" : details;
+  const reason =
+    code === status.UNIMPLEMENTED
+      ? "not a Merganser node, or a different version"
+      : details.replace(/\. Resolution note: *$/, "");
   return new errors.Unavailable(`${address}: ${reason}`, true);
 }
 

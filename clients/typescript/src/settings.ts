@@ -41,8 +41,10 @@ export interface KeyspaceSettings {
   ancestors?: number;
 }
 
-/** The settings to change. Null restores a setting's default. */
-export type KeyspaceChanges = { [Name in keyof KeyspaceSettings]?: KeyspaceSettings[Name] | null };
+/** The settings to change. Null restores a setting's default, and `writeBackNever: false` the default delay. */
+export type KeyspaceChanges = {
+  [Name in keyof KeyspaceSettings]?: KeyspaceSettings[Name] | (Name extends "policy" | "n" | "r" | "w" ? never : null);
+};
 
 /** A keyspace as the cluster describes it. */
 export interface KeyspaceInfo extends Omit<wire.Keyspace, "settings"> {
@@ -85,7 +87,9 @@ export function encodeSettings(changes: KeyspaceChanges): { settings: wire.Keysp
     if (value !== null) fields[name] = encode(name, value);
     // A value that encodes to nothing, such as the durability `sync`, would leave the setting unchanged.
     const alone = wire.KeyspaceSettings.encode(wire.KeyspaceSettings.create({ [name]: fields[name] })).finish();
-    if (alone.length === 0) reset.push(name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`));
+    if (alone.length > 0) continue;
+    const field = name === "writeBackNever" ? "writeBackDelayMs" : name;
+    reset.push(field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`));
   }
   return { settings: wire.KeyspaceSettings.create(fields), reset };
 }

@@ -73,6 +73,7 @@ test("a node that never finishes the TLS handshake does not keep the process ali
 test("a change to a default resets the setting", () => {
   const { settings, reset } = encodeSettings({ durability: "sync", siblingsMax: null, ttlMs: 0, r: 1, w: undefined });
   assert.deepEqual([reset, settings.ttlMs, settings.r], [["durability", "siblings_max"], 0n, 1]);
+  assert.deepEqual(encodeSettings({ writeBackNever: false }).reset, ["write_back_delay_ms"]);
   for (const changes of [{ siblings_max: 1 }, { durability: "often" }, { n: -1 }]) {
     assert.throws(() => encodeSettings(changes as never), InvalidArgument);
   }
