@@ -5,6 +5,7 @@
 mod c;
 mod core_module;
 mod go;
+mod npm;
 mod rust;
 mod toolchain;
 
@@ -14,7 +15,8 @@ use clap::{ValueEnum, builder::PossibleValue};
 use std::path::{Path, PathBuf};
 
 /// A directory belongs to the first language that recognizes it.
-pub(crate) const ALL: &[Language] = &[rust::LANGUAGE, go::LANGUAGE, c::LANGUAGE];
+pub(crate) const ALL: &[Language] =
+    &[rust::LANGUAGE, go::LANGUAGE, c::LANGUAGE, npm::ASSEMBLYSCRIPT, npm::TYPESCRIPT, npm::JAVASCRIPT];
 
 /// Every text file below `plugin-sdk/`, by its path from there. `cli/build.rs` makes the list.
 const EMBEDDED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/plugin_sdk.rs"));
