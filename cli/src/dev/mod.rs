@@ -11,6 +11,7 @@
 //! another only through proxies in this process, so a network partition is real and needs no privileges. All
 //! state is in the directory, so the data survives a restart.
 
+mod connect;
 mod console;
 mod demo;
 mod directory;

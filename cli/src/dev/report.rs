@@ -2,6 +2,7 @@
 //!
 //! With `--json`, each event is one JSON object on a line. Otherwise it is text, in colour on a terminal.
 
+use super::connect;
 use crate::output::{Output, table};
 use serde::Serialize;
 use std::{io::IsTerminal as _, os::unix::net::UnixStream, path::Path};
@@ -167,6 +168,11 @@ impl Report {
                 }
                 if let Some(tls) = tls {
                     text.push_str(&format!("Clients elsewhere: export MERGANSER_TLS={}\n", tls.display()));
+                }
+                let addresses: Vec<&str> = nodes.iter().map(|node| node.client.as_str()).collect();
+                text.push_str("\nConnect from your program (see clients/README.md):\n");
+                for (language, code) in connect::lines(&addresses, *tls) {
+                    text.push_str(&format!("  {language:<11} {}\n", self.paint(Tone::Command, &code)));
                 }
                 text
             }
