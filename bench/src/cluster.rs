@@ -70,9 +70,9 @@ impl Drop for Node {
 }
 
 impl Cluster {
-    /// Starts the nodes under `dir` and waits until they are ready. `repair` is the `[repair]` table of their
+    /// Starts the nodes under `dir` and waits until they are ready. `tables` are added to their
     /// configuration.
-    pub(crate) async fn start(binary: &Path, dir: &Path, repair: Value, tls: bool) -> Result<Cluster> {
+    pub(crate) async fn start(binary: &Path, dir: &Path, tables: Value, tls: bool) -> Result<Cluster> {
         check_disk(dir)?;
         let root = tempfile::Builder::new()
             .prefix("merganser-bench-")
@@ -82,7 +82,7 @@ impl Cluster {
         let ports = free_ports(2 * NAMES.len())?;
         let mut nodes = Vec::new();
         for (index, name) in NAMES.into_iter().enumerate() {
-            nodes.push(start_node(binary, root.path(), name, (&ports, index), &repair, tls.is_some())?);
+            nodes.push(start_node(binary, root.path(), name, (&ports, index), &tables, tls.is_some())?);
         }
         let client = wait_until_ready(&mut nodes, tls.as_ref()).await?;
         for policy in [Policy::Siblings, Policy::Lww] {
@@ -183,7 +183,7 @@ fn start_node(
     root: &Path,
     name: &str,
     (ports, index): (&[u16], usize),
-    repair: &Value,
+    tables: &Value,
     tls: bool,
 ) -> Result<Node> {
     let address = |port: u16| format!("127.0.0.1:{port}");
@@ -198,13 +198,15 @@ fn start_node(
         "node": { "name": name },
         "storage": { "dir": root.join(name).join("data") },
         "log": { "level": "warn" },
-        "repair": repair,
         "cluster": {
             "name": CLUSTER,
             "secret": "known to all, and on loopback only",
             "members": NAMES.iter().enumerate().map(member).collect::<Vec<_>>(),
         },
     });
+    for (name, table) in tables.as_object().into_iter().flatten() {
+        config[name] = table.clone();
+    }
     if tls {
         config["tls"] = json!({ "dir": root.join("certs/nodes").join(name) });
     }
@@ -264,7 +266,16 @@ pub(crate) async fn create_keyspace(
         durability: v1::Durability::Sync as i32,
         ..settings
     };
-    let (admin, name) = (client.admin(), policy.keyspace());
+    create_named_keyspace(client, policy.keyspace(), settings).await
+}
+
+/// Like [`create_keyspace`], with any name and settings.
+pub(crate) async fn create_named_keyspace(
+    client: &Client,
+    name: &str,
+    settings: v1::KeyspaceSettings,
+) -> Result<u32> {
+    let admin = client.admin();
     match admin.create_keyspace(name, settings).await {
         Ok(_) | Err(Error::AlreadyExists { .. }) => {}
         Err(error) => return Err(error).context("failed to create a keyspace"),

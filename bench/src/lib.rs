@@ -21,7 +21,9 @@ mod baseline;
 mod caller;
 mod cluster;
 mod compare;
+mod conflicts;
 mod disk;
+mod http;
 mod load;
 mod metrics;
 mod noisy_neighbour;
@@ -90,6 +92,18 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
+    /// Compare the servers' CPU time for a get over HTTP with that for a get over gRPC.
+    Http {
+        #[command(flatten)]
+        gets: http::Gets,
+        #[command(flatten)]
+        how: RunOptions,
+    },
+    /// Compare the servers' CPU time for gets of conflicts and puts with ancestors with that for plain ones.
+    Conflicts {
+        #[command(flatten)]
+        how: RunOptions,
+    },
     /// Run the same puts and gets against Merganser, etcd and Redis, and print a Markdown table.
     Compare {
         /// Directory for the servers' data; it must be on a disk, not in memory.
@@ -151,6 +165,10 @@ async fn run(command: Command) -> Result<()> {
         Command::Beside { beside, how } => {
             noisy_neighbour::run(&beside, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
+        Command::Http { gets, how } => {
+            http::run(&gets, &cluster::binary()?, &how.settings()?, how.json).await
+        }
+        Command::Conflicts { how } => conflicts::run(&cluster::binary()?, &how.settings()?, how.json).await,
         Command::Run { target, tls, point, how } => {
             let point = Point { target, tls, ..point };
             point.check()?;

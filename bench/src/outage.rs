@@ -61,7 +61,8 @@ pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: boo
         bail!("--rate and --keys must be at least 1, and --value-bytes at most 1 MiB");
     }
     let log = |text: String| eprintln!("{text}");
-    let mut cluster = Cluster::start(binary, dir, json!({ "hint_mb": outage.hint_mb }), false).await?;
+    let mut cluster =
+        Cluster::start(binary, dir, json!({ "repair": { "hint_mb": outage.hint_mb } }), false).await?;
     let client = connect(&cluster.addresses()).await?;
     let keys = client.keyspace(Policy::Lww.keyspace());
     let clients = Clients::start(keys, outage.rate);

@@ -83,8 +83,8 @@ impl Runner {
                     self.cluster = None;
                     self.is_preconditioned = false;
                     self.records.retain(|(target, ..), _| *target != Target::Cluster);
-                    let (binary, repair) = (cluster::binary()?, serde_json::json!({}));
-                    let started = Cluster::start(&binary, &self.settings.dir, repair, point.tls);
+                    let (binary, tables) = (cluster::binary()?, serde_json::json!({}));
+                    let started = Cluster::start(&binary, &self.settings.dir, tables, point.tls);
                     self.cluster = Some(started.await?);
                 }
                 Ok(self.cluster.as_ref().map(Cluster::pids).unwrap_or_default())
