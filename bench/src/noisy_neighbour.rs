@@ -143,7 +143,7 @@ async fn attack(client: &Client, module: &[u8], number: usize) -> Result<()> {
         return Ok(());
     }
     let settings = v1::KeyspaceSettings { policy: format!("resolver:{name}"), ..Default::default() };
-    client.admin().create_keyspace(&name, settings).await?;
+    client.admin().with_unlawful_plugins().create_keyspace(&name, settings).await?;
     let keys = client.keyspace(&name);
     for key in 0..CONFLICTS {
         keys.put_blind([key], "one").await?;

@@ -21,12 +21,16 @@ use tonic::{Response, Status};
 
 /// Size of each chunk of a plugin upload.
 const CHUNK_BYTES: usize = 256 << 10;
+/// The default timeout of a plugin upload. One node compiles and checks the module, and then the others
+/// compile it.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A handle for administrative calls, created by [`Client::admin`].
 #[derive(Clone, Debug)]
 pub struct Admin {
     pub(crate) client: Client,
     pub(crate) timeout: Duration,
+    upload_timeout: Duration,
     allow_unlawful_plugin: bool,
 }
 
@@ -59,16 +63,21 @@ impl Client {
     /// Returns a handle for administrative calls.
     pub fn admin(&self) -> Admin {
         let timeout = self.shared.settings.timeout.max(Duration::from_secs(30));
-        Admin { client: self.clone(), timeout, allow_unlawful_plugin: false }
+        Admin {
+            client: self.clone(),
+            timeout,
+            upload_timeout: timeout.max(UPLOAD_TIMEOUT),
+            allow_unlawful_plugin: false,
+        }
     }
 }
 
 impl Admin {
-    /// Returns a handle with a different timeout. The default is 30 s, or the client's timeout if that is
-    /// longer, because plugins are compiled on every node.
+    /// Returns a handle with a different timeout. The default is 30 s, and 3 minutes for a plugin upload, or
+    /// the client's timeout if that is longer, because plugins are compiled on every node.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Admin {
-        Admin { timeout, ..self.clone() }
+        Admin { timeout, upload_timeout: timeout, ..self.clone() }
     }
 
     /// Returns a handle that attaches a plugin to a keyspace even if the plugin failed its law check. That
@@ -185,7 +194,8 @@ impl Admin {
     }
 
     /// Uploads a plugin module in chunks. If `name` is empty, the name that the module declares is used.
-    /// `progress` is called each time a chunk is handed to the connection.
+    /// `progress` is called each time a chunk is handed to the connection. A module that violates a plugin
+    /// law is stored too; see [`v1::Plugin::law_check`] in the reply.
     pub async fn upload_plugin(
         &self,
         name: &str,
@@ -195,11 +205,13 @@ impl Admin {
         let module: Bytes = module.into();
         let progress = Arc::new(progress);
         let header = v1::UploadHeader { name: name.into(), size_bytes: module.len() as u64 };
-        self.call_slow(RetryMode::IfNoEffect, (header, module), move |link, (header, module)| {
-            let progress = Arc::clone(&progress);
-            async move { plugins(&link).upload(stream::iter(parts(header, module, progress))).await }
-        })
-        .await
+        let admin = self.with_timeout(self.upload_timeout);
+        admin
+            .call_slow(RetryMode::IfNoEffect, (header, module), move |link, (header, module)| {
+                let progress = Arc::clone(&progress);
+                async move { plugins(&link).upload(stream::iter(parts(header, module, progress))).await }
+            })
+            .await
     }
 
     /// Looks up a plugin by name or by hexadecimal hash.
@@ -220,6 +232,20 @@ impl Admin {
                 |link, request| async move { plugins(&link).list(request).await },
             );
         Ok(reply.await?.plugins)
+    }
+
+    /// Returns a plugin's most recent log lines and failed calls on the node at `address`, oldest first, for
+    /// the keyspaces that this client may read.
+    pub async fn plugin_logs_of(
+        &self,
+        address: &str,
+        plugin: &str,
+    ) -> Result<Vec<v1::PluginLogEntry>, Error> {
+        let attempt = |link: Arc<Link>, _| async move {
+            let reply = plugins(&link).logs(v1::PluginLogsRequest { plugin: plugin.into() }).await;
+            reply.map(|reply| reply.into_inner().entries).map_err(|status| link.error(&status))
+        };
+        self.client.attempt(&address.into(), self.timeout.min(Duration::from_secs(5)), &attempt).await
     }
 
     /// Removes a plugin that no keyspace refers to.

@@ -170,6 +170,19 @@ impl Call {
         }
     }
 
+    /// Returns the name of the function in the plugin interface.
+    pub fn function(&self) -> &'static str {
+        match self {
+            Call::Validate { .. } => "validate",
+            Call::Resolve { .. } => "resolve",
+            Call::ThreeWay { .. } | Call::Merge { .. } => "merge",
+            Call::Fingerprint { .. } => "fingerprint",
+            Call::Apply { .. } => "apply",
+            Call::Retire { .. } => "retire",
+            Call::Query { .. } => "query",
+        }
+    }
+
     /// Returns the size of the input, by which the fuel and memory limits are scaled.
     pub fn input_bytes(&self) -> u64 {
         let sum = |lengths: &[usize]| lengths.iter().map(|&length| length as u64).sum::<u64>();

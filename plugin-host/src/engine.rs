@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Strategy, WasmFeatures,
@@ -66,7 +66,8 @@ pub(crate) fn for_compiling() -> Result<Engine, Error> {
 
 /// Creates the engine that runs plugins of this size.
 pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
-    let calls = limits.concurrent_calls.max(1);
+    // Law checks have one instance of their own.
+    let calls = limits.concurrent_calls.max(1) + 1;
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
         // The pool must fit anything that admission accepts, so that every admitted plugin can be called.
@@ -97,7 +98,8 @@ pub(crate) struct Watchdog {
     stopped: Arc<(Mutex<bool>, Condvar)>,
     thread: Option<JoinHandle<()>>,
     /// The number of epochs after which a call is interrupted.
-    pub(crate) deadline_ticks: u64,
+    deadline_ticks: u64,
+    tick: Duration,
 }
 
 impl Watchdog {
@@ -121,7 +123,16 @@ impl Watchdog {
             .map_err(|e| Error::Engine(format!("watchdog thread: {e}")))?;
         // Add one tick, because the first may come immediately.
         let deadline_ticks = wall.as_nanos().div_ceil(tick.as_nanos()) as u64 + 1;
-        Ok(Watchdog { stopped, thread: Some(thread), deadline_ticks })
+        Ok(Watchdog { stopped, thread: Some(thread), deadline_ticks, tick })
+    }
+
+    /// Returns the number of epochs after which a call that starts now is interrupted: at the wall time
+    /// limit, or soon after `deadline`.
+    pub(crate) fn ticks(&self, deadline: Option<Instant>) -> u64 {
+        deadline.map_or(self.deadline_ticks, |deadline| {
+            let left = deadline.saturating_duration_since(Instant::now());
+            (left.as_nanos() / self.tick.as_nanos() + 2).min(self.deadline_ticks.into()) as u64
+        })
     }
 }
 

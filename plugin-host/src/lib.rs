@@ -15,6 +15,7 @@
 //! `exports`, `sandbox`; then [`laws`].
 
 mod admission;
+mod backtrace;
 mod bindings;
 mod breaker;
 mod built_in;
@@ -25,6 +26,7 @@ mod engine;
 mod error;
 mod exports;
 mod host;
+mod journal;
 pub mod laws;
 mod limits;
 mod load;
@@ -40,7 +42,8 @@ pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_7e2c27e};
 pub use call::{Answer, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats};
 pub use compile::{Cache, Compiler, Priority, admit, child_main};
 pub use error::Error;
-pub use host::Host;
+pub use host::{Host, Staged};
+pub use journal::LogEntry;
 pub use limits::{BUDGET_MAX, Limits};
 pub use plugin::{Description, Loaded, NotAHash, PluginHash, World};
 pub use prepare::{PrepareError, prepare};

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use wasmtime::component::{Linker, WasmStr};
-use wasmtime::{ResourceLimiter, StoreContextMut, Trap, WasmBacktrace};
+use wasmtime::{ResourceLimiter, StoreContextMut, Trap};
 
+use crate::backtrace;
 use crate::bindings::merganser::plugin::log::Level;
 use crate::call::Failure;
 use crate::limits::Limits;
@@ -40,7 +41,12 @@ pub(crate) struct Guest {
     all_bytes_max: u64,
     /// The total size of this call's memories.
     own_bytes: u64,
-    log_rate: Arc<LogRate>,
+    /// `None` if the call's lines are discarded.
+    log_rate: Option<Arc<LogRate>>,
+    /// The lines that were logged, each with its level.
+    lines: Vec<(&'static str, String)>,
+    /// The guest's functions that were running when the call failed.
+    backtrace: Vec<String>,
     log_lines_left: usize,
     log_line_bytes_max: usize,
     log_lines_hidden: u64,
@@ -56,7 +62,7 @@ impl Guest {
         memory_bytes_max: u64,
         limits: &Limits,
         all_bytes: Arc<AtomicU64>,
-        log_rate: Arc<LogRate>,
+        log_rate: Option<Arc<LogRate>>,
     ) -> Guest {
         Guest {
             plugin,
@@ -68,6 +74,8 @@ impl Guest {
             all_bytes_max: limits.guest_bytes_max(),
             own_bytes: 0,
             log_rate,
+            lines: Vec::new(),
+            backtrace: Vec::new(),
             log_lines_left: limits.log_lines_max,
             log_line_bytes_max: limits.log_line_bytes_max,
             log_lines_hidden: 0,
@@ -76,24 +84,26 @@ impl Guest {
         }
     }
 
-    /// Writes the last line that the log limit suppressed, if any.
-    pub(crate) fn finish_log(&mut self) {
+    /// Writes the last line that the log limit suppressed, if any. Returns the call's lines and its backtrace.
+    pub(crate) fn finish_log(&mut self) -> (Vec<(&'static str, String)>, Vec<String>) {
         if let Some((level, line)) = self.log_tail.take() {
             let hidden = self.log_lines_hidden - 1;
-            self.forward(level, &format!("[{hidden} lines left out] {line}"));
+            self.forward(level, format!("[{hidden} lines left out] {line}"));
         }
+        (std::mem::take(&mut self.lines), std::mem::take(&mut self.backtrace))
     }
 
     /// Classifies a wasmtime error as a [`Failure`].
-    pub(crate) fn failure(&self, error: &wasmtime::Error) -> Failure {
+    pub(crate) fn failure(&mut self, error: &wasmtime::Error) -> Failure {
         if let Some(reason) = &self.host_failed {
             return Failure::Host(reason.clone());
         }
+        self.backtrace = backtrace::names(error);
         match error.downcast_ref::<Trap>() {
             Some(Trap::OutOfFuel) => Failure::OutOfFuel,
             Some(Trap::Interrupt) => Failure::Timeout,
             _ if self.growth_denied => Failure::OutOfMemory,
-            Some(trap) => Failure::Trap(self.trap_text(*trap, error)),
+            Some(trap) => Failure::Trap(self.trap_text(*trap)),
             // The root cause describes the problem; the outer layers only add a guest backtrace.
             None => Failure::BadAnswer(printable(&error.root_cause().to_string(), self.log_line_bytes_max)),
         }
@@ -101,7 +111,7 @@ impl Guest {
 
     /// Like [`Guest::failure`], for a failed instantiation. Anything other than a trap or an exceeded limit
     /// is a host failure.
-    pub(crate) fn failure_to_start(&self, error: &wasmtime::Error) -> Failure {
+    pub(crate) fn failure_to_start(&mut self, error: &wasmtime::Error) -> Failure {
         match self.failure(error) {
             Failure::BadAnswer(reason) => Failure::Host(reason),
             failure => failure,
@@ -121,13 +131,12 @@ impl Guest {
         error
     }
 
-    fn trap_text(&self, trap: Trap, error: &wasmtime::Error) -> String {
+    fn trap_text(&self, trap: Trap) -> String {
         let mut text = trap.to_string();
         if let Some(line) = &self.last_error {
             text += &format!("; last error logged: {line}");
         }
-        let frames = error.downcast_ref::<WasmBacktrace>().map(|trace| trace.frames()).unwrap_or_default();
-        let names: Vec<&str> = frames.iter().filter_map(|f| f.func_name()).take(FRAMES_NAMED_MAX).collect();
+        let names = &self.backtrace[..self.backtrace.len().min(FRAMES_NAMED_MAX)];
         if !names.is_empty() {
             text += &format!("; in {}", names.join(", called by "));
         }
@@ -205,17 +214,30 @@ impl Guest {
         }
         if self.log_lines_left > 0 {
             self.log_lines_left -= 1;
-            self.forward(level, &line);
+            self.forward(level, line);
         } else {
             self.log_lines_hidden += 1;
             self.log_tail = Some((level, line));
         }
     }
 
-    /// Writes a line to the node's log, subject to the plugin's rate limit.
-    fn forward(&self, level: Level, line: &str) {
+    /// Keeps a line for the journal, and writes it to the node's log, subject to the plugin's rate limit.
+    fn forward(&mut self, level: Level, line: String) {
+        let Some(log_rate) = &self.log_rate else { return };
+        if let Some(dropped) = log_rate.take(Instant::now()) {
+            self.trace(level, &line, dropped);
+        }
+        let level = match level {
+            Level::Debug => "debug",
+            Level::Info => "info",
+            Level::Warn => "warn",
+            Level::Error => "error",
+        };
+        self.lines.push((level, line));
+    }
+
+    fn trace(&self, level: Level, line: &str, dropped: u64) {
         let plugin = &self.plugin;
-        let Some(dropped) = self.log_rate.take(Instant::now()) else { return };
         if dropped > 0 {
             tracing::warn!(target: "merganser::plugin", %plugin, dropped, "plugin_log_dropped");
         }

@@ -1,8 +1,11 @@
 //! Tests of the law checker, with plugins that satisfy the laws and plugins that violate them.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
-use merganser_plugin_host::laws::{Corpus, Law, Options, Report, Verdict, check};
-use merganser_plugin_host::{Host, Limits, PluginHash, TEMPLATE_CART, World, built_in};
+use merganser_plugin_host::laws::{Corpus, Law, Options, Report, Verdict, check, check_staged, replay};
+use merganser_plugin_host::{Host, KeyInfo, Limits, PluginHash, TEMPLATE_CART, World, built_in};
 
 use crate::built_ins::{HOST, plugin, sibling};
 use crate::guests::{CONCATENATE_SIBLINGS, FIRST_STATE, lattice, resolver};
@@ -41,11 +44,13 @@ fn the_built_in_plugins_obey() {
 }
 
 #[test]
-fn the_template_obeys() {
-    let hash = HOST.load(TEMPLATE_CART).unwrap().hash;
-    let report = check(&HOST, &hash, &Corpus::default(), Options::new(1, 60));
-    assert!(!report.refused() && report.warnings().next().is_none(), "{report}");
-    HOST.unload(&hash);
+fn the_templates_obey() {
+    for wasm in [TEMPLATE_CART, include_bytes!("../../plugins/artifacts/three-way-cart.wasm")] {
+        let hash = HOST.load(wasm).unwrap().hash;
+        let report = check(&HOST, &hash, &Corpus::default(), Options::new(1, 60));
+        assert!(report.findings.iter().all(|finding| finding.verdict == Verdict::Holds), "{report}");
+        assert!(report.notes().is_empty(), "{report}");
+    }
 }
 
 #[test]
@@ -127,4 +132,52 @@ fn recorded_conflicts_and_samples_are_tried_and_rejected_ones_named() {
 fn a_plugin_that_is_not_loaded_is_refused() {
     let report = check(&HOST, &PluginHash([9; 32]), &Corpus::default(), Options::new(1, 10));
     assert!(report.refused() && report.findings.is_empty());
+}
+
+#[test]
+fn a_constant_result_is_replayed_until_the_plugin_is_fixed() {
+    let host = Host::new(Limits::default()).unwrap();
+    let [constant, fixed] =
+        ["(global.get $out)", CONCATENATE_SIBLINGS].map(|body| host.load(&resolver(body)).unwrap().hash);
+    let report = check(&host, &constant, &Corpus::default(), Options::new(1, 25));
+    let case = &refused(&report, Law::Merges).case;
+    let violated =
+        |plugin| replay(&host, plugin, &KeyInfo::default(), Law::Merges, case.clone()).map(|(law, _)| law);
+    assert_eq!([violated(&constant), violated(&fixed)], [Some(Law::Merges), None]);
+}
+
+#[test]
+fn the_deadline_stops_a_running_call_and_refuses_nothing() {
+    // Neither fuel nor the wall time limit would end this loop before the test harness gives up.
+    let (fuel, wall) = (u64::MAX / 2, Duration::from_secs(3_600));
+    let host = Host::new(Limits { fuel_base: fuel, fuel_max: fuel, wall, ..Limits::default() }).unwrap();
+    let hash = host.load(&resolver("(loop $again (br $again)) (unreachable)")).unwrap().hash;
+    let options = Options { deadline: Some(Duration::from_millis(100)), ..Options::new(1, 10) };
+    let report = check(&host, &hash, &Corpus::default(), options);
+    assert!(report.deadline_passed && !report.is_complete() && !report.refused(), "{report}");
+}
+
+#[test]
+fn a_staged_plugin_is_checked_without_being_loaded_and_is_compiled_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let cache = merganser_plugin_host::Cache::open(directory.path()).unwrap();
+    let host = Arc::new(Host::with(Limits::default(), Default::default(), Some(cache)).unwrap());
+    let native = || {
+        let files = std::fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().path());
+        files
+            .filter(|file| file.extension().is_some_and(|extension| extension == "native"))
+            .collect::<Vec<_>>()
+    };
+    let wasm = lattice(FIRST_STATE);
+    let staged = host.stage(&wasm).unwrap();
+    assert!(check_staged(&staged, &Corpus::default(), Options::new(1, 3)).refused());
+    drop(staged);
+    assert!(host.list().is_empty() && native().is_empty());
+
+    // Compiling again would write the file again.
+    let staged = host.stage(&wasm).unwrap();
+    std::fs::remove_file(&native()[0]).unwrap();
+    let hash = host.load(&wasm).unwrap().hash;
+    drop(staged);
+    assert!(host.contains(&hash) && native().is_empty());
 }

@@ -1,14 +1,17 @@
-//! Tests of puts whose value the plugin failed to validate, as a client sees them (R7).
+//! Tests of a broken plugin as a client sees it: its law check, its logs, and puts whose value it failed to
+//! validate (R7).
 
 use crate::admin::metrics;
 use crate::cluster::{Cluster, problem, put};
 use bytes::Bytes;
+use merganser_client::{Client, Token};
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
 use merganser_proto::v1::plugins_client::PluginsClient;
 use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::{
-    CreateKeyspaceRequest, DeleteRequest, DropKeyspaceRequest, GetRequest, KeyspaceSettings, OnUnvalidated,
-    RestoreKeyspaceRequest, UploadHeader, UploadRequest, resolution, upload_request::Part,
+    AddPrincipalRequest, CreateKeyspaceRequest, DeleteRequest, DropKeyspaceRequest, GetRequest,
+    KeyspaceSettings, OnUnvalidated, Plugin, RestoreKeyspaceRequest, UploadHeader, UploadRequest,
+    law_check::Outcome, resolution, upload_request::Part,
 };
 
 /// A lattice whose `validate` traps on four-byte values, and whose merge returns the first state.
@@ -30,17 +33,31 @@ const TRAPS: &str = r#"(module
     (i32.const 1024))
   (func (export "merganser:plugin/merge@1.0.0#fingerprint") (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (i32.const 1024)))"#;
 
+async fn upload(cluster: &Cluster, name: &str, module: Bytes) -> Result<Plugin, tonic::Status> {
+    let header = UploadHeader { name: name.into(), size_bytes: module.len() as u64 };
+    let parts = [Part::Header(header), Part::Chunk(module)].map(|part| UploadRequest { part: Some(part) });
+    let reply = PluginsClient::new(cluster.channel(0).await).upload(tokio_stream::iter(parts)).await?;
+    Ok(reply.into_inner().plugin.unwrap())
+}
+
+/// Creates a keyspace that uses the plugin `traps`.
+async fn attach(
+    cluster: &Cluster,
+    name: &str,
+    on_unvalidated: OnUnvalidated,
+    allow_unlawful_plugin: bool,
+) -> Result<(), tonic::Status> {
+    let (policy, on_unvalidated) = ("lattice:traps".into(), on_unvalidated.into());
+    let settings = Some(KeyspaceSettings { policy, n: 1, on_unvalidated, ..Default::default() });
+    let create = CreateKeyspaceRequest { name: name.into(), settings, allow_unlawful_plugin };
+    KeyspacesClient::new(cluster.channel(0).await).create(create).await.map(drop)
+}
+
 /// Starts one node with a keyspace `k` that uses this lattice.
 async fn with(on_unvalidated: OnUnvalidated) -> Cluster {
     let cluster = Cluster::start(1);
-    let module = Bytes::from(wat::parse_str(TRAPS).unwrap());
-    let header = UploadHeader { name: "traps".into(), size_bytes: module.len() as u64 };
-    let parts = [Part::Header(header), Part::Chunk(module)].map(|part| UploadRequest { part: Some(part) });
-    PluginsClient::new(cluster.channel(0).await).upload(tokio_stream::iter(parts)).await.unwrap();
-    let (policy, on_unvalidated) = ("lattice:traps".into(), on_unvalidated.into());
-    let settings = Some(KeyspaceSettings { policy, n: 1, on_unvalidated, ..Default::default() });
-    let create = CreateKeyspaceRequest { name: "k".into(), settings, allow_unlawful_plugin: false };
-    KeyspacesClient::new(cluster.channel(0).await).create(create).await.unwrap();
+    upload(&cluster, "traps", wat::parse_str(TRAPS).unwrap().into()).await.unwrap();
+    attach(&cluster, "k", on_unvalidated, true).await.unwrap();
     cluster
 }
 
@@ -106,4 +123,55 @@ async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
     keyspaces.restore(RestoreKeyspaceRequest { name: "k".into() }).await.unwrap();
     assert_eq!(kv.put(put(b"a", "sound")).await.unwrap().into_inner().unvalidated, "");
     assert!(!series().await.iter().any(is_open));
+}
+
+#[tokio::test]
+async fn a_plugin_that_violates_a_law_is_attached_only_with_the_override() {
+    let cluster = Cluster::start(1);
+    let module = Bytes::from(wat::parse_str(TRAPS).unwrap());
+    let check = upload(&cluster, "traps", module.clone()).await.unwrap().law_check.unwrap();
+    assert_eq!(check.outcome(), Outcome::Failed);
+    assert!(
+        check.report.starts_with("failed: it violates L1") && check.report.contains("state 2:"),
+        "{}",
+        check.report
+    );
+    let refused = attach(&cluster, "k", OnUnvalidated::Keep, false).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::FailedPrecondition, "{refused}");
+    attach(&cluster, "k", OnUnvalidated::Keep, true).await.unwrap();
+
+    assert_eq!(upload(&cluster, "renamed", module).await.unwrap().law_check, Some(check));
+    let malformed = problem(&upload(&cluster, "text", "(module)".into()).await.unwrap_err());
+    assert!(
+        matches!(&malformed.detail, Some(Detail::InvalidArgument(it)) if it.field == "module"),
+        "{malformed:?}"
+    );
+}
+
+#[tokio::test]
+async fn logs_show_only_the_keyspaces_that_the_caller_may_read() {
+    // This module differs from that of the other tests, whose nodes share their engine with this one.
+    let cluster = Cluster::start(1);
+    upload(&cluster, "traps", wat::parse_str(TRAPS.replace("4096", "8192")).unwrap().into()).await.unwrap();
+    let address = [&cluster.members[0].client_address];
+    let client = Client::builder().connect(address).await.unwrap();
+    for keyspace in ["k", "other"] {
+        attach(&cluster, keyspace, OnUnvalidated::Keep, true).await.unwrap();
+        client.keyspace(keyspace).put_blind("a", "trap").await.unwrap();
+    }
+    let keyspaces = async |client: &Client| {
+        let entries = client.admin().plugin_logs_of(address[0], "traps").await.unwrap();
+        assert!(entries.iter().all(|entry| entry.key == "a" && entry.function == "validate"), "{entries:?}");
+        entries.into_iter().map(|entry| entry.keyspace).collect::<std::collections::BTreeSet<_>>()
+    };
+    assert_eq!(keyspaces(&client).await, ["k".into(), "other".into()].into());
+
+    let ada = AddPrincipalRequest {
+        name: "ada".into(),
+        rights: vec!["read:k".into(), "write:other".into()],
+        ..Default::default()
+    };
+    let token = Token::new(&client.admin().add_principal(ada).await.unwrap().token).unwrap();
+    let ada = Client::builder().token(token).connect(address).await.unwrap();
+    assert_eq!(keyspaces(&ada).await, ["k".into()].into());
 }

@@ -103,8 +103,8 @@ async fn concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed()
 }
 
 #[tokio::test]
-async fn a_lattice_that_violates_a_law_is_uploaded_only_with_unchecked() {
-    let cluster = LocalCluster::start(executable()).await.unwrap();
+async fn a_lattice_that_violates_a_law_is_uploaded_and_attached_only_with_overrides() {
+    let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = cluster.addresses();
     // This lattice keeps the first state that it is given, so its merge is not commutative.
     let unlawful = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/admission/lattice");
@@ -116,6 +116,47 @@ async fn a_lattice_that_violates_a_law_is_uploaded_only_with_unchecked() {
         "expected the counterexample and the override flag: {said}"
     );
     assert!(!text(&merganser(&cluster, &nodes, &["plugin", "list"]).await).contains("first"));
-    text(&merganser(&cluster, &nodes, &["plugin", "push", unlawful, "--name", "first", "--unchecked"]).await);
+    let pushed =
+        merganser(&cluster, &nodes, &["plugin", "push", unlawful, "--name", "first", "--unchecked"]).await;
+    assert!(text(&pushed).contains("law check: failed: it violates L1"), "{pushed:?}");
+    let listed = text(&merganser(&cluster, &nodes, &["plugin", "list"]).await);
+    assert!(listed.lines().any(|line| line.contains("first") && line.contains("failed")), "{listed}");
+    assert!(text(&merganser(&cluster, &nodes, &["plugin", "show", "first"]).await).contains("state 1:"));
+
+    let create = ["keyspace", "create", "k", "--policy", "lattice:first", "--allow-unlawful-plugin"];
+    assert!(!merganser(&cluster, &nodes, &create[..5]).await.status.success());
+    text(&merganser(&cluster, &nodes, &create).await);
+
+    cluster.console("kill c").await.unwrap();
+    let logs = text(&merganser(&cluster, &nodes, &["plugin", "logs", "first", "--json"]).await);
+    assert_eq!(logs.trim(), r#"{"away":["c"],"entries":[]}"#);
     cluster.stop().await.unwrap();
+}
+
+#[test]
+fn a_three_way_plugin_runs_on_files_with_a_base() {
+    let directory = tempfile::tempdir().unwrap();
+    let conflict = directory.path().join("tea");
+    std::fs::create_dir(&conflict).unwrap();
+    for (name, json) in [
+        ("base.json", r#"{"milk":1,"tea":1}"#),
+        ("a.json", r#"{"milk":1}"#),
+        ("b.json", r#"{"milk":1,"tea":1,"eggs":6}"#),
+        ("c.json", r#"{"milk":2,"tea":1}"#),
+        ("expected.json", r#"{"eggs":6,"milk":2}"#),
+    ] {
+        std::fs::write(conflict.join(name), json).unwrap();
+    }
+    let plugin = |line: &str| {
+        let mut command = std::process::Command::new(executable());
+        command.arg("plugin").args(line.split(' ')).current_dir(&conflict).output().unwrap()
+    };
+    let merged = |line: &str| serde_json::from_str::<serde_json::Value>(&text(&plugin(line))).unwrap();
+    assert_eq!(
+        merged("run a.json b.json --plugin json-merge --base base.json"),
+        serde_json::json!({ "eggs": 6, "milk": 1 })
+    );
+    assert!(text(&plugin("test json-merge --conflicts ..")).contains("1 passed"));
+    let refused = plugin("run a.json b.json --plugin lww --base-lost");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("only a three-way plugin"), "{refused:?}");
 }

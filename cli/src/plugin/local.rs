@@ -4,7 +4,7 @@ use crate::{failure::Failure, output::Output};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
-use merganser_plugin_host::{BUDGET_MAX, Cache, Compiler, Host, KeyInfo, Limits, Loaded, Revision};
+use merganser_plugin_host::{BUDGET_MAX, Cache, Compiler, Host, KeyInfo, Limits, Loaded, Revision, built_in};
 use std::path::{Path, PathBuf};
 
 /// What a keyspace would pass to each call.
@@ -47,6 +47,17 @@ fn cache() -> Option<Cache> {
         |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
     let caches = directory("XDG_CACHE_HOME").or_else(|| Some(directory("HOME")?.join(".cache")))?;
     Cache::open_for_user(&caches.join("merganser/plugins")).ok()
+}
+
+/// Loads the module or the project at `path`, or else the built-in plugin of that name.
+pub(super) fn open(path: &Path, output: Output) -> Result<(Host, Loaded)> {
+    match built_in().iter().find(|built_in| path == Path::new(built_in.name) && !path.exists()) {
+        Some(built_in) => load(built_in.name, built_in.wasm, output),
+        None => {
+            let (artifact, module) = super::module(path, output)?;
+            load(artifact.display(), &module, output)
+        }
+    }
 }
 
 /// Loads a module as a node would. `name` is what an error calls it.

@@ -1,17 +1,19 @@
-//! `plugin new | build | run | test | check | push | list | rearm | remove`: the life cycle of a plugin.
+//! `plugin new | build | run | test | check | push | list | show | logs | rearm | remove`: the life cycle of a
+//! plugin.
 //!
 //! ```text
 //!   new ──▶ a project ──▶ build ──▶ .wasm ──▶ check ──▶ push ──▶ keyspace set --policy resolver:NAME
-//!                                     laws, offline       every node compiles it
+//!                                     laws, offline       a node checks the laws again
 //! ```
 //!
-//! `build`, `run`, `test` and `check` use the same Wasm engine as a node. Pushing a plugin does not attach it to a keyspace;
-//! `keyspace set` does.
+//! `build`, `run`, `test` and `check` use the same Wasm engine as a node. Pushing a plugin does not attach it to
+//! a keyspace; `keyspace set` does.
 
 mod build;
 mod check;
 mod language;
 mod local;
+mod logs;
 mod new;
 mod report_json;
 mod run;
@@ -30,7 +32,7 @@ use crate::{
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
-use merganser_client::{Error, proto};
+use merganser_client::{Error, proto, proto::law_check::Outcome};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -67,6 +69,13 @@ enum Action {
         #[command(flatten)]
         watch: Watch,
     },
+    /// Show a plugin, with the report of the law check that the cluster ran at its upload.
+    Show {
+        /// A name, a hash or a hash prefix.
+        plugin: String,
+    },
+    /// Show a plugin's recent log lines and failed calls from all nodes, for the keyspaces that you may read.
+    Logs(logs::LogsArgs),
     /// Re-enable a keyspace's plugin after it was disabled for failing, and retry the resolutions that had
     /// stopped.
     ///
@@ -88,7 +97,7 @@ struct PushArgs {
     /// The name by which keyspaces refer to the plugin [default: the name that the plugin declares].
     #[arg(long)]
     name: Option<String>,
-    /// Upload the plugin without checking the plugin laws.
+    /// Upload the plugin even if it violates a law. The cluster still checks it.
     #[arg(long)]
     unchecked: bool,
 }
@@ -104,6 +113,8 @@ pub(crate) fn run(args: PluginArgs, global: &Global, output: Output) -> Result<E
         Action::List { watch } => {
             connect::block_on(watch.show(output, async |output| list(global, output).await))
         }
+        Action::Show { plugin } => connect::block_on(show(&plugin, global, output)),
+        Action::Logs(args) => connect::block_on(logs::run(args, global, output)),
         Action::Rearm { keyspace } => connect::block_on(rearm(&keyspace, global, output)),
         Action::Remove { plugin } => connect::block_on(remove(&plugin, global, output)),
     }
@@ -133,13 +144,19 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     let uploaded = admin.upload_plugin(args.name.as_deref().unwrap_or_default(), module, move |progress| {
         moving.set_position(progress.sent_bytes);
         if progress.sent_bytes == total {
-            moving.set_message("every node is checking and compiling it");
+            moving.set_message("the cluster is checking and compiling it");
         }
     });
     let reply = uploaded.await;
     bar.finish_and_clear();
     let reply = reply?;
     let plugin = reply.plugin.unwrap_or_default();
+    let failed = plugin.law_check.as_ref().filter(|check| check.outcome() == Outcome::Failed);
+    if let Some(check) = failed.filter(|_| !args.unchecked) {
+        let what = format!("{} was uploaded, but its law check {}", plugin.name, check.report);
+        let hint = "fix it and push it again, or attach it anyway with `--allow-unlawful-plugin`";
+        return Err(Failure::new("unlawful", what, hint).into());
+    }
     output.result(
         || {
             let policy = match plugin.world() {
@@ -147,17 +164,24 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
                 _ => "lattice",
             };
             let mut text = format!(
-                "{} {}  {}\nready on {}",
+                "{} {}  {}\nlaw check: {}\nready on {}",
                 plugin.name,
                 plugin.version,
                 hex(&plugin.hash),
+                law_report(&plugin).lines().next().unwrap_or_default(),
                 reply.ready.join(", ")
             );
             if !reply.waiting.is_empty() {
                 text += &format!("; {} will get it when they are back", reply.waiting.join(", "));
             }
             let next = format!("merganser keyspace set KEYSPACE --policy {policy}:{}", plugin.name);
-            format!("{text}\nuse it: {next}")
+            match failed {
+                Some(_) => format!(
+                    "{text}\nsee why: merganser plugin show {}\nuse it anyway: {next} --allow-unlawful-plugin",
+                    plugin.name
+                ),
+                None => format!("{text}\nuse it: {next}"),
+            }
         },
         || json!({ "plugin": plugin_json(&plugin), "ready": reply.ready, "waiting": reply.waiting }),
     )?;
@@ -176,12 +200,29 @@ async fn list(global: &Global, output: Output) -> Result<Exit> {
                 hex(&plugin.hash).chars().take(12).collect(),
                 size(plugin.size_bytes),
                 from.into(),
+                plugin.law_check.as_ref().map_or("-", |check| outcome_name(check.outcome())).into(),
                 used_by(plugin),
             ]
         });
-        table(&["PLUGIN", "VERSION", "WORLD", "HASH", "SIZE", "FROM", "KEYSPACES"], rows)
+        table(&["PLUGIN", "VERSION", "WORLD", "HASH", "SIZE", "FROM", "LAWS", "KEYSPACES"], rows)
     };
     output.result(text, || plugins.iter().map(plugin_json).collect())?;
+    Ok(Exit::Ok)
+}
+
+async fn show(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
+    let plugin = global.admin().await?.plugin(plugin).await?;
+    let text = || {
+        let proto::Plugin { name, version, summary, .. } = &plugin;
+        let (world, hash, size) = (world_name(plugin.world()), hex(&plugin.hash), size(plugin.size_bytes));
+        let keyspaces =
+            Some(used_by(&plugin)).filter(|used| !used.is_empty()).unwrap_or_else(|| "none".into());
+        let report = law_report(&plugin);
+        format!(
+            "{name} {version} ({world}, {size})  {hash}\n{summary}\nkeyspaces: {keyspaces}\nlaw check: {report}"
+        )
+    };
+    output.result(text, || plugin_json(&plugin))?;
     Ok(Exit::Ok)
 }
 
@@ -237,7 +278,29 @@ fn used_by(plugin: &proto::Plugin) -> String {
     plugin.keyspaces.iter().cloned().chain(former).collect::<Vec<_>>().join(", ")
 }
 
+/// Returns the report of the law check at upload, whose first line is a summary, or why there is none.
+fn law_report(plugin: &proto::Plugin) -> &str {
+    match &plugin.law_check {
+        Some(check) => &check.report,
+        None if plugin.built_in => "none, because the plugin is built in",
+        None => "none was recorded",
+    }
+}
+
+fn outcome_name(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Unspecified => "unknown",
+        Outcome::Passed => "passed",
+        Outcome::Incomplete => "incomplete",
+        Outcome::Failed => "failed",
+    }
+}
+
 fn plugin_json(plugin: &proto::Plugin) -> Value {
+    let law_check = plugin
+        .law_check
+        .as_ref()
+        .map(|check| json!({ "outcome": outcome_name(check.outcome()), "report": check.report }));
     json!({
         "name": plugin.name,
         "version": plugin.version,
@@ -248,6 +311,7 @@ fn plugin_json(plugin: &proto::Plugin) -> Value {
         "built_in": plugin.built_in,
         "keyspaces": plugin.keyspaces,
         "former_keyspaces": plugin.former_keyspaces,
+        "law_check": law_check,
     })
 }
 

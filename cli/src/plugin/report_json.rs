@@ -7,7 +7,7 @@ use crate::{failure::Failure, hex::from_hex, output::bytes_json};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use merganser_plugin_host::{
-    Sibling,
+    Base, Sibling,
     laws::{Case, Counterexample, Finding, Law, Report, Step, Verdict},
 };
 use serde_json::{Value, json};
@@ -37,6 +37,7 @@ pub(super) fn of(report: &Report) -> Value {
         "refused": report.refused(),
         "complete": report.is_complete(),
         "deadline_passed": report.deadline_passed,
+        "timed_out": report.timed_out,
         "values": report.values,
         "results": {
             "merged": report.results.merged,
@@ -61,7 +62,7 @@ pub(super) fn of(report: &Report) -> Value {
 }
 
 pub(super) fn of_example(example: &Counterexample) -> Value {
-    let Case { key, items, steps, generator_seed } = &example.case;
+    let Case { key, items, base, steps, generator_seed } = &example.case;
     let actor = |actor: &u64| format!("{actor:016x}");
     let items = example.labels.iter().zip(items).map(|(label, item)| {
         let dots = item.dots.iter().map(|dot| json!({ "actor": actor(&dot.0), "counter": dot.1 }));
@@ -80,10 +81,18 @@ pub(super) fn of_example(example: &Counterexample) -> Value {
         }
         Step::Sync { from, to } => json!({ "from": actor(from), "to": actor(to) }),
     });
+    let base = base.as_ref().map(|base| match base {
+        Base::Value { value, content_type } => {
+            json!({ "kind": "value", "content": bytes_json(value), "content_type": content_type })
+        }
+        Base::None => json!({ "kind": "none" }),
+        Base::Lost => json!({ "kind": "lost" }),
+    });
     json!({
         "found_under": example.found_under.number(),
         "key": bytes_json(key),
         "items": items.collect::<Vec<_>>(),
+        "base": base,
         "steps": steps.collect::<Vec<_>>(),
         "generator_seed": generator_seed.as_deref().map(bytes_json),
         "reason": example.reason,
@@ -118,6 +127,7 @@ fn read_example(example: &Value) -> Option<(Law, Case)> {
     let case = Case {
         key: read_bytes(&example["key"])?,
         items: read_list(&example["items"], read_item)?,
+        base: read_optional(&example["base"], read_base)?,
         steps: read_list(&example["steps"], read_step)?,
         generator_seed: read_optional(&example["generator_seed"], read_bytes)?,
     };
@@ -130,8 +140,23 @@ fn read_item(item: &Value) -> Option<Sibling> {
         millis: item["millis"].as_u64()?,
         logical: item["logical"].as_u64()?.try_into().ok()?,
         content: read_optional(&item["content"], read_bytes)?,
-        content_type: read_optional(&item["content_type"], |named| named.as_str().map(String::from))?,
+        content_type: read_content_type(item)?,
     })
+}
+
+fn read_base(base: &Value) -> Option<Base> {
+    match base["kind"].as_str()? {
+        "value" => {
+            Some(Base::Value { value: read_bytes(&base["content"])?, content_type: read_content_type(base)? })
+        }
+        "none" => Some(Base::None),
+        "lost" => Some(Base::Lost),
+        _ => None,
+    }
+}
+
+fn read_content_type(of: &Value) -> Option<Option<String>> {
+    read_optional(&of["content_type"], |named| named.as_str().map(String::from))
 }
 
 fn read_step(step: &Value) -> Option<Step> {
@@ -181,6 +206,7 @@ mod tests {
         let case = Case {
             key: Bytes::from_static(b"\xff"),
             items: vec![sibling(Some("a".into()), Some("text/plain".into())), sibling(None, None)],
+            base: Some(Base::Value { value: "b".into(), content_type: Some("text/csv".into()) }),
             steps: vec![
                 Step::Apply { actor: 3, operation: "+1".into(), with_context: true },
                 Step::Sync { from: 3, to: 4 },

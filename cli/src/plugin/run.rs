@@ -1,7 +1,7 @@
 //! `plugin run` and `plugin test`: merge values from files, without a cluster.
 //!
 //! Both pass the files to the plugin as a node would pass concurrent writes: each is validated first, later
-//! files have later timestamps, and a resolver sees equal values once.
+//! files have later timestamps, equal siblings appear once, and a three-way plugin gets two at a time.
 
 use super::local::{self, CallArgs};
 use crate::{
@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use merganser_client::VALUE_BYTES_MAX;
-use merganser_plugin_host::{Answer, Call, Host, KeyInfo, Loaded, Sibling, World, built_in, laws};
+use merganser_plugin_host::{Answer, Base, Call, Host, KeyInfo, Loaded, Sibling, World, laws};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,8 @@ use std::path::{Path, PathBuf};
 const DELETED: &str = "deleted";
 /// The extension of an expected result that leaves the siblings.
 const UNRESOLVED: &str = "unresolved";
+/// The extension of a base that is not known. Its content is ignored.
+const LOST: &str = "lost";
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
@@ -29,6 +31,12 @@ pub(crate) struct RunArgs {
     /// The Wasm module, the directory of its project, or the name of a built-in plugin.
     #[arg(long, value_name = "PATH", default_value = ".")]
     plugin: PathBuf,
+    /// For a three-way plugin: the file with the common ancestor of all values [default: they have none].
+    #[arg(long, value_name = "FILE")]
+    base: Option<PathBuf>,
+    /// For a three-way plugin: the common ancestor is not known.
+    #[arg(long, conflicts_with = "base")]
+    base_lost: bool,
     #[command(flatten)]
     call: CallArgs,
 }
@@ -42,6 +50,7 @@ pub(crate) struct TestArgs {
     ///
     /// In each, the file `expected` or `expected.*` has the result, and the other files are the concurrent
     /// values, oldest first by name. `*.deleted` stands for a delete, and `expected.unresolved` for no result.
+    /// For a three-way plugin, `base` or `base.*` is the common ancestor, and `base.lost` an unknown one.
     #[arg(long, value_name = "DIR")]
     conflicts: Option<PathBuf>,
     #[command(flatten)]
@@ -61,12 +70,7 @@ fn has_extension(file: &Path, extension: &str) -> bool {
 
 impl Merger {
     fn load(plugin: &Path, call: &CallArgs, output: Output) -> Result<Merger> {
-        let named = built_in().iter().find(|built_in| plugin == Path::new(built_in.name) && !plugin.exists());
-        let module = match named {
-            Some(built_in) => built_in.wasm.to_vec(),
-            None => super::module(plugin, output)?.1,
-        };
-        let (host, loaded) = local::load(plugin.display(), &module, output)?;
+        let (host, loaded) = local::open(plugin, output)?;
         Ok(Merger { host, loaded, key: call.key_info(output)?, output })
     }
 
@@ -87,7 +91,7 @@ impl Merger {
         };
         if has_extension(file, DELETED) {
             return match self.loaded.world {
-                World::Resolver => Ok(None),
+                World::Resolver | World::ThreeWay => Ok(None),
                 world => Err(invalid(format!("a {world} is never given deletes")).into()),
             };
         }
@@ -101,10 +105,26 @@ impl Merger {
         }
     }
 
-    fn merge(&self, files: &[PathBuf]) -> Result<Answer> {
+    /// Returns the base for this file. Values that start from a delete have none.
+    fn base(&self, file: Option<&Path>, is_lost: bool) -> Result<Base> {
+        let (name, world) = (&self.loaded.description.name, self.loaded.world);
+        if world != World::ThreeWay && (file.is_some() || is_lost) {
+            let what = format!("only a three-way plugin takes a base, and {name} is a {world}");
+            return Err(Failure::usage(what, "leave out the base, or use a plugin such as json-merge").into());
+        }
+        Ok(match file {
+            _ if is_lost => Base::Lost,
+            Some(file) => {
+                self.read(file)?.map_or(Base::None, |value| Base::Value { value, content_type: None })
+            }
+            None => Base::None,
+        })
+    }
+
+    fn merge(&self, files: &[PathBuf], base: &Base) -> Result<Answer> {
         let contents = files.iter().map(|file| self.read(file)).collect::<Result<Vec<_>>>()?;
         let key = self.key.clone();
-        if self.loaded.world != World::Resolver {
+        if matches!(self.loaded.world, World::Lattice | World::ReplicatedType) {
             return self.call(Call::Merge { key, states: contents.into_iter().flatten().collect() });
         }
         let sibling = |(actor, content)| Sibling {
@@ -117,21 +137,30 @@ impl Merger {
         let siblings = laws::canonical((1..).zip(contents).map(sibling).collect());
         match &siblings[..] {
             [only] => Ok(only.content.clone().map_or(Answer::Delete, Answer::Value)),
+            [first, others @ ..] if self.loaded.world == World::ThreeWay => {
+                laws::fold(first, others, |left, right| {
+                    let (key, base, left, right) = (key.clone(), base.clone(), left.clone(), right.clone());
+                    self.call(Call::ThreeWay { key, base, left, right })
+                })
+            }
             _ => self.call(Call::Resolve { key, siblings }),
         }
     }
 
     /// Returns how the result for a conflict's directory differs from the expected one; nothing if it passes.
     fn test(&self, conflict: &Path) -> Result<Vec<String>> {
-        let is_expected = |file: &PathBuf| file.file_stem().is_some_and(|stem| stem == "expected");
-        let (expected, files): (Vec<_>, Vec<_>) =
-            local::entries(conflict)?.into_iter().partition(is_expected);
-        let ([expected], [_, _, ..]) = (&expected[..], &files[..]) else {
+        let mut files = local::entries(conflict)?;
+        let [expected, bases] = ["expected", "base"].map(|name| {
+            files.extract_if(.., |file| file.file_stem().is_some_and(|stem| stem == name)).collect::<Vec<_>>()
+        });
+        let ([expected], [] | [_], [_, _, ..]) = (&expected[..], &bases[..], &files[..]) else {
             anyhow::bail!(
-                "a conflict needs one file named `expected` or `expected.*`, and two or more others"
+                "a conflict needs one file named `expected` or `expected.*`, at most one base, and two or more others"
             );
         };
-        let answer = self.merge(&files)?;
+        let base = bases.first().map(PathBuf::as_path);
+        let answer =
+            self.merge(&files, &self.base(base, base.is_some_and(|file| has_extension(file, LOST)))?)?;
         let result = laws::describe(&answer);
         Ok(match (answer, [DELETED, UNRESOLVED].into_iter().find(|kind| has_extension(expected, kind))) {
             (Answer::Delete, Some(DELETED)) | (Answer::Unresolved(_), Some(UNRESOLVED)) => Vec::new(),
@@ -162,17 +191,21 @@ fn is_equivalent(expected: &[u8], result: &[u8]) -> bool {
 }
 
 pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
-    let (kind, value, content_type, reason, exit) =
-        match Merger::load(&args.plugin, &args.call, output)?.merge(&args.files)? {
-            Answer::Value(value) => ("merged", Some(value), None, None, Exit::Ok),
-            Answer::Keep { value, content_type } => ("merged", Some(value), content_type, None, Exit::Ok),
-            Answer::Delete => (DELETED, None, None, None, Exit::NotFound),
-            Answer::Unresolved(reason) => (UNRESOLVED, None, None, Some(reason), Exit::Siblings),
-            rejected => {
-                let hint = "`validate` should reject whatever `merge` rejects";
-                return Err(Failure::new("invalid_value", laws::describe(&rejected), hint).into());
-            }
-        };
+    let merger = Merger::load(&args.plugin, &args.call, output)?;
+    let answer = merger.merge(&args.files, &merger.base(args.base.as_deref(), args.base_lost)?);
+    for entry in merger.host.logs(&merger.loaded.hash).iter().filter(|entry| entry.level != "failure") {
+        output.warn(format!("{} {}: {}", entry.level, entry.function, entry.message));
+    }
+    let (kind, value, content_type, reason, exit) = match answer? {
+        Answer::Value(value) => ("merged", Some(value), None, None, Exit::Ok),
+        Answer::Keep { value, content_type } => ("merged", Some(value), content_type, None, Exit::Ok),
+        Answer::Delete => (DELETED, None, None, None, Exit::NotFound),
+        Answer::Unresolved(reason) => (UNRESOLVED, None, None, Some(reason), Exit::Siblings),
+        rejected => {
+            let hint = "`validate` should reject whatever `merge` rejects";
+            return Err(Failure::new("invalid_value", laws::describe(&rejected), hint).into());
+        }
+    };
     match (&value, output.json) {
         (_, true) => {
             let value = value.as_deref().map(bytes_json);

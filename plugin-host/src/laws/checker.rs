@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use crate::call::{Answer, Call, Failure, KeyInfo, RejectionKind, Sibling, Stats};
-use crate::host::Host;
-use crate::laws::difference::{describe, difference};
+use crate::call::{Answer, Base, Call, Failure, KeyInfo, RejectionKind, Sibling, Stats};
+use crate::host::Trial;
+use crate::laws::difference::{describe, difference, shown};
 use crate::laws::law::Law;
 use crate::limits::Limits;
-use crate::plugin::{PluginHash, World};
+use crate::plugin::World;
 
 /// Running out of fuel, memory or time on a larger input than this only causes a warning. The keyspace may
 /// never hold such values, and a larger budget would help.
@@ -27,23 +27,17 @@ pub(super) trait Subject {
     fn generate_operation(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure>;
 }
 
-/// A plugin that is loaded in a host.
-pub(super) struct Hosted<'a> {
-    pub(super) host: &'a Host,
-    pub(super) plugin: &'a PluginHash,
-}
-
-impl Subject for Hosted<'_> {
+impl Subject for Trial<'_> {
     fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
-        self.host.call(self.plugin, call)
+        Trial::call(self, &call)
     }
 
     fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
-        self.host.generate(self.plugin, seed).0
+        Trial::generate(self, seed).0
     }
 
     fn generate_operation(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
-        self.host.generate_operation(self.plugin, seed).0
+        Trial::generate_operation(self, seed).0
     }
 }
 
@@ -110,7 +104,7 @@ pub(super) fn same(reason: &'static str, left: &Answer, right: &Answer) -> Outco
 pub(super) struct Checker<'a> {
     subject: &'a dyn Subject,
     limits: &'a Limits,
-    deadline: Option<Instant>,
+    deadline: Cell<Option<Instant>>,
     key: RefCell<KeyInfo>,
     pub(super) world: World,
     /// The key of the corpus, for which the values in the pool are valid.
@@ -123,6 +117,8 @@ pub(super) struct Checker<'a> {
     pub(super) fuel: Cell<u64>,
     /// The budget that the most demanding call needs.
     pub(super) budget_needed: Cell<u32>,
+    /// Whether the watchdog stopped a call with an ordinary input, which a busy machine can cause.
+    pub(super) timed_out: Cell<bool>,
 }
 
 impl<'a> Checker<'a> {
@@ -131,7 +127,7 @@ impl<'a> Checker<'a> {
         world: World,
         limits: &'a Limits,
         key: &KeyInfo,
-        deadline: Option<Duration>,
+        deadline: Option<Instant>,
     ) -> Checker<'a> {
         // A node never passes an empty keyspace name or key.
         let mut key = key.clone();
@@ -144,7 +140,7 @@ impl<'a> Checker<'a> {
         Checker {
             subject,
             limits,
-            deadline: deadline.and_then(|deadline| Instant::now().checked_add(deadline)),
+            deadline: Cell::new(deadline),
             default_key: key.key.clone(),
             key: RefCell::new(key),
             world,
@@ -152,11 +148,24 @@ impl<'a> Checker<'a> {
             most: Cell::default(),
             fuel: Cell::new(0),
             budget_needed: Cell::new(1),
+            timed_out: Cell::new(false),
         }
     }
 
     pub(super) fn is_past_deadline(&self) -> bool {
-        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+        self.time_left() == Some(Duration::ZERO)
+    }
+
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.deadline.get().map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Runs a few `calls` even if the deadline has passed.
+    pub(super) fn without_deadline<T>(&self, calls: impl FnOnce() -> T) -> T {
+        let deadline = self.deadline.take();
+        let result = calls();
+        self.deadline.set(deadline);
+        result
     }
 
     /// Runs `calls` for another key than the default one.
@@ -174,14 +183,17 @@ impl<'a> Checker<'a> {
         let call = call(self.key.borrow().clone());
         let (name, input_bytes) = (name_of(&call), call.input_bytes());
         let (answer, stats) = self.subject.call(call);
-        self.budget_needed.update(|budget| budget.max(self.limits.budget_for(input_bytes, &stats)));
+        // The headroom is for data that is larger than the samples, so a large input needs less of it.
+        let fuel = if input_bytes > ORDINARY_INPUT_BYTES { stats.fuel / 4 } else { stats.fuel };
+        let needed = self.limits.budget_for(input_bytes, &Stats { fuel, ..stats });
+        self.budget_needed.update(|budget| budget.max(needed));
         self.fuel.update(|fuel| fuel.saturating_add(stats.fuel));
         self.most.update(|most| Stats {
             fuel: most.fuel.max(stats.fuel),
             memory_bytes: most.memory_bytes.max(stats.memory_bytes),
             micros: most.micros.max(stats.micros),
         });
-        answer.map_err(|failure| failed(name, &failure, input_bytes))
+        answer.map_err(|failure| self.failed(name, &failure, input_bytes))
     }
 
     /// Returns a value and an operation from the plugin's generators, as far as it has them.
@@ -189,7 +201,7 @@ impl<'a> Checker<'a> {
         if self.is_past_deadline() {
             return Err(Stop::Inapplicable);
         }
-        let failed = |failure| failed("a generator failed", &failure, 0);
+        let failed = |failure| self.failed("a generator failed", &failure, 0);
         let value = self.subject.generate(seed).map_err(failed)?;
         Ok((value, self.subject.generate_operation(seed).map_err(failed)?))
     }
@@ -223,6 +235,10 @@ impl<'a> Checker<'a> {
 
     pub(super) fn resolve(&self, siblings: &[Sibling]) -> Outcome<Answer> {
         self.call(|key| Call::Resolve { key, siblings: siblings.to_vec() })
+    }
+
+    pub(super) fn three_way(&self, base: &Base, left: &Sibling, right: &Sibling) -> Outcome<Answer> {
+        self.call(|key| Call::ThreeWay { key, base: base.clone(), left: left.clone(), right: right.clone() })
     }
 
     /// Merges valid states. The plugin may reject them only because of their size (L9).
@@ -260,12 +276,34 @@ impl<'a> Checker<'a> {
     }
 
     pub(super) fn query(&self, state: &Bytes, path: &Bytes) -> Outcome<Answer> {
-        self.call(|key| Call::Query { key, state: state.clone(), path: path.clone() })
+        self.call(|key| Call::Query { key, state: state.clone(), path: path.clone() }).map_err(|mut stop| {
+            if let Stop::Violated(violation) = &mut stop {
+                violation.right = format!("an answer for the path {}", shown(path));
+            }
+            stop
+        })
     }
 
     /// Returns what a client reads of a replicated type's state, which is the query for the empty path.
     pub(super) fn read(&self, state: &Bytes) -> Outcome<Answer> {
         self.query(state, &Bytes::new())
+    }
+
+    /// Only a failure that would happen on every machine refuses a plugin.
+    fn failed(&self, reason: &'static str, failure: &Failure, input_bytes: u64) -> Stop {
+        let is_large = input_bytes > ORDINARY_INPUT_BYTES;
+        let is_warning = match failure {
+            Failure::Host(_) => return Stop::Inapplicable,
+            Failure::Timeout if self.is_past_deadline() => return Stop::Inapplicable,
+            Failure::Timeout => {
+                self.timed_out.update(|timed_out| timed_out || !is_large);
+                true
+            }
+            Failure::TooLarge { .. } | Failure::OutOfFuel | Failure::OutOfMemory => is_large,
+            _ => false,
+        };
+        let violation = Violation::new(reason, failure.to_string(), "an answer");
+        Violation { law: Some(Law::Resources), is_warning, ..violation }.into()
     }
 }
 
@@ -273,22 +311,10 @@ fn name_of(call: &Call) -> &'static str {
     match call {
         Call::Validate { .. } => "`validate` failed",
         Call::Resolve { .. } => "`resolve` failed",
-        Call::ThreeWay { .. } => "`merge` failed",
-        Call::Merge { .. } => "`merge` failed",
+        Call::Merge { .. } | Call::ThreeWay { .. } => "`merge` failed",
         Call::Fingerprint { .. } => "`fingerprint` failed",
         Call::Apply { .. } => "`apply` failed",
         Call::Retire { .. } => "`retire` failed",
         Call::Query { .. } => "`query` failed",
     }
-}
-
-fn failed(reason: &'static str, failure: &Failure, input_bytes: u64) -> Stop {
-    let is_large = input_bytes > ORDINARY_INPUT_BYTES;
-    let is_warning = match failure {
-        Failure::Host(_) => return Stop::Inapplicable,
-        Failure::TooLarge { .. } | Failure::OutOfFuel | Failure::OutOfMemory | Failure::Timeout => is_large,
-        _ => false,
-    };
-    let violation = Violation::new(reason, failure.to_string(), "an answer");
-    Violation { law: Some(Law::Resources), is_warning, ..violation }.into()
 }

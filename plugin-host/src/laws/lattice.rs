@@ -7,7 +7,14 @@ use bytes::Bytes;
 use crate::call::Answer;
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 use crate::laws::law::Law;
+use crate::laws::mutate::words;
 use crate::plugin::World;
+
+/// Larger states get only the query for the empty path.
+const QUERIED_BYTES_MAX: usize = 128;
+const COMMON_PATHS: [&str; 6] = ["average", "avg", "count", "max", "mean", "min"];
+/// The most paths that are taken from one answer.
+const NAMED_PATHS_MAX: usize = 6;
 
 pub(super) fn evaluate(checker: &Checker<'_>, law: Law, states: &[Bytes]) -> Outcome {
     let states: Vec<&Bytes> = states.iter().collect();
@@ -39,8 +46,34 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, states: &[Bytes]) -> Out
                 is_original,
             )
         }
-        _ => checker.merge(&states).and_then(|merged| checker.identity(&merged)).map(drop),
+        _ => {
+            checker.identity(&checker.merge(&states)?)?;
+            if checker.world == World::ReplicatedType { answers_queries(checker, states[0]) } else { Ok(()) }
+        }
     }
+}
+
+/// L8: no query traps. Only the plugin knows its paths, so this tries common ones, the words of what a client
+/// reads, and those of the answer for an unknown path, which often lists them.
+fn answers_queries(checker: &Checker<'_>, state: &Bytes) -> Outcome {
+    let read = checker.read(state)?;
+    if state.len() > QUERIED_BYTES_MAX {
+        return Ok(());
+    }
+    let mut paths = BTreeSet::from(COMMON_PATHS.map(Bytes::from));
+    for answer in [read, checker.query(state, &"unknown".into())?] {
+        let text = match answer {
+            Answer::Value(value) => value,
+            Answer::Rejected { message, .. } => message.into(),
+            _ => continue,
+        };
+        let names = words(&text)
+            .into_iter()
+            .map(|word| text.slice(word))
+            .filter(|word| word[0].is_ascii_alphabetic());
+        paths.extend(names.rev().take(NAMED_PATHS_MAX));
+    }
+    paths.iter().try_for_each(|path| checker.query(state, path).map(drop))
 }
 
 fn is_idempotent(checker: &Checker<'_>, state: &Bytes) -> Outcome {

@@ -23,11 +23,13 @@ pub enum Law {
     Resources,
     /// L9: valid input is merged, and the result depends on it.
     Merges,
+    /// L10: if only one side of a three-way merge has changed, the result is that side.
+    OneSided,
 }
 
 impl Law {
     /// All laws that can be checked on a single version of a plugin.
-    pub const ALL: [Law; 9] = [
+    pub const ALL: [Law; 10] = [
         Law::Deterministic,
         Law::Order,
         Law::Idempotent,
@@ -37,6 +39,7 @@ impl Law {
         Law::Canonical,
         Law::Resources,
         Law::Merges,
+        Law::OneSided,
     ];
 
     /// Returns the law's number in the documentation.
@@ -51,6 +54,7 @@ impl Law {
             Law::Canonical => "L6",
             Law::Resources => "L8",
             Law::Merges => "L9",
+            Law::OneSided => "L10",
         }
     }
 
@@ -59,28 +63,33 @@ impl Law {
         match (self, world) {
             (Law::Deterministic, _) => "the same input gives the same bytes twice",
             (Law::Order, World::Resolver) => "the order in which siblings are shown does not matter",
+            (Law::Order, World::ThreeWay) => "merge(b, x, y) = merge(b, y, x)",
             (Law::Order, _) => "merge(a, b) = merge(b, a)",
             (Law::Idempotent, World::Resolver) => "resolve([a]) = a, or another spelling of a",
+            (Law::Idempotent, World::ThreeWay) => "merge(b, x, x) = x",
             (Law::Idempotent, _) => "merge(a, a) = a",
             (Law::Associative, _) => "merge(merge(a, b), c) = merge(a, merge(b, c)) = merge(a, b, c)",
+            (Law::Settling, World::ThreeWay) => "merge(b, merge(b, x, y), y) = merge(b, x, y)",
             (Law::Settling, _) => "resolve([resolve(S), resolve(T)]) = resolve(S ∪ T)",
             (Law::Inflation, _) => {
                 "merge(s, apply(s, op)) = apply(s, op), retries change nothing, and replicas converge"
             }
-            (Law::Canonical, World::Resolver) => "answers are valid values",
+            (Law::Canonical, World::Resolver | World::ThreeWay) => "answers are valid values",
             (Law::Canonical, _) => {
                 "joins are valid states, and equal meanings have equal bytes or fingerprints"
             }
             (Law::Resources, _) => "valid input is answered within the limits, and nothing traps",
             (Law::Merges, _) => "valid input is merged, and the result depends on it",
+            (Law::OneSided, _) => "merge(b, b, x) = x",
         }
     }
 
     /// Returns whether plugins of `world` must satisfy the law.
     pub fn applies_to(self, world: World) -> bool {
         match self {
-            Law::Associative => world != World::Resolver,
-            Law::Settling => world == World::Resolver,
+            Law::Associative => !has_siblings(world),
+            Law::Settling => has_siblings(world),
+            Law::OneSided => world == World::ThreeWay,
             Law::Inflation => world == World::ReplicatedType,
             _ => true,
         }
@@ -88,6 +97,11 @@ impl Law {
 
     /// Returns whether a violation rejects the plugin. Otherwise it only causes a warning.
     pub fn refuses(self, world: World) -> bool {
-        !matches!((self, world), (Law::Order | Law::Settling, World::Resolver))
+        !matches!((self, world), (Law::Order, World::Resolver) | (Law::Settling, _))
     }
+}
+
+/// Returns whether plugins of `world` are given siblings, rather than states.
+pub(super) fn has_siblings(world: World) -> bool {
+    matches!(world, World::Resolver | World::ThreeWay)
 }

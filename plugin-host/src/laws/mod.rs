@@ -18,26 +18,29 @@ mod checker;
 #[cfg(test)]
 mod corpus_test;
 mod difference;
+mod edit;
 mod evaluate;
 mod history;
 mod lattice;
 mod law;
+mod merges;
 mod mutate;
 mod pool;
 mod report;
 mod resolver;
 mod search;
 mod shrink;
+mod three_way;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use crate::call::{KeyInfo, Sibling};
-use crate::host::Host;
+use crate::host::{Host, Staged, Trial};
 use crate::plugin::PluginHash;
-pub use case::{Case, Step, canonical};
-use checker::{Checker, Hosted};
+pub use case::{Case, Step, canonical, fold};
+use checker::Checker;
 pub use difference::{describe, difference};
 pub use law::Law;
 pub use report::{Counterexample, Finding, Report, Results, Verdict};
@@ -62,7 +65,7 @@ pub struct Options<'a> {
     pub seed: u64,
     /// The number of generated cases for each law.
     pub cases: u32,
-    /// No case starts after this much time. A call that is running ends within [`crate::Limits::wall`].
+    /// The check ends after this much time. A call that is running is stopped within a second.
     pub deadline: Option<Duration>,
     /// Called with the number of finished rounds.
     pub progress: &'a dyn Fn(u32),
@@ -77,11 +80,22 @@ impl Options<'_> {
 
 /// Checks a loaded plugin.
 pub fn check(host: &Host, plugin: &PluginHash, corpus: &Corpus, options: Options<'_>) -> Report {
-    let Some(loaded) = host.get(plugin) else { return Report::empty(*plugin, options.seed) };
-    let subject = Hosted { host, plugin };
-    let checker = Checker::new(&subject, loaded.world, host.limits(), &corpus.key, options.deadline);
+    host.trial(plugin)
+        .map_or_else(|| Report::empty(*plugin, options.seed), |trial| run(trial, corpus, options))
+}
+
+/// Checks an upload that is not loaded yet.
+pub fn check_staged(staged: &Staged, corpus: &Corpus, options: Options<'_>) -> Report {
+    run(staged.trial(), corpus, options)
+}
+
+fn run(trial: Trial<'_>, corpus: &Corpus, options: Options<'_>) -> Report {
+    let deadline = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
+    let trial = trial.until(deadline);
+    let loaded = trial.loaded();
+    let checker = Checker::new(&trial, loaded.world, trial.limits(), &corpus.key, deadline);
     let budget = corpus.key.budget.unwrap_or(loaded.description.budget);
-    Report { plugin: *plugin, budget, ..search::run(&checker, corpus, options) }
+    Report { plugin: loaded.hash, budget, ..search::run(&checker, corpus, options) }
 }
 
 /// Evaluates the `case` of an earlier [`Counterexample`] again, as `check` did under the law `found_under`.
@@ -93,6 +107,6 @@ pub fn replay(
     found_under: Law,
     case: Case,
 ) -> Option<(Law, Counterexample)> {
-    let (subject, world) = (Hosted { host, plugin }, host.get(plugin)?.world);
-    search::replay(&Checker::new(&subject, world, host.limits(), key, None), found_under, case)
+    let trial = host.trial(plugin)?;
+    search::replay(&Checker::new(&trial, trial.loaded().world, host.limits(), key, None), found_under, case)
 }

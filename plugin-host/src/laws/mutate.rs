@@ -16,6 +16,8 @@ const NUMBERS: &str = "0 1 2 9 10 100 -1 -0 0.0 0.1 0.2 0.3 1e2 1e16 1e308 NaN 1
 /// Text that parsers and comparisons tend to treat specially.
 const AFFIXES: [&str; 14] =
     [" ", "\n", "\r", "\0", "0", ".0", "+", "-", "a", "z", "é", "e\u{301}", "\u{1f986}", "\\u0061"];
+/// The start of each object that [`nested`] adds.
+const LEVEL: &[u8] = br#"{"a":"#;
 
 /// A SplitMix64 generator, so that a seed gives the same cases on every machine.
 pub(super) struct Rng(pub(super) u64);
@@ -53,8 +55,12 @@ fn runs(bytes: &[u8], belongs: impl Fn(&u8) -> bool) -> Vec<Range<usize>> {
     pieces.filter(|run| !run.is_empty()).collect()
 }
 
-fn words(bytes: &[u8]) -> Vec<Range<usize>> {
+pub(super) fn words(bytes: &[u8]) -> Vec<Range<usize>> {
     runs(bytes, u8::is_ascii_alphanumeric)
+}
+
+pub(super) fn numbers(bytes: &[u8]) -> Vec<Range<usize>> {
+    runs(bytes, u8::is_ascii_digit)
 }
 
 /// Returns the members of a JSON object or array, the items of a list, or the lines of a text.
@@ -96,7 +102,7 @@ fn change_word(rng: &mut Rng, bytes: &mut Vec<u8>) -> Option<()> {
 }
 
 fn change_number(rng: &mut Rng, bytes: &mut Vec<u8>) -> Option<()> {
-    let digits = rng.pick(&runs(bytes, u8::is_ascii_digit))?;
+    let digits = rng.pick(&numbers(bytes))?;
     let old = String::from_utf8_lossy(&bytes[digits.clone()]).into_owned();
     let number: u64 = old.parse().unwrap_or(0);
     let new = match rng.below(10) {
@@ -178,4 +184,14 @@ pub(super) fn enlarged(rng: &mut Rng, value: &[u8], size: usize) -> Option<Bytes
         }
     };
     Some([&value[..at], &inserted, &value[at..]].concat().into())
+}
+
+/// Returns a JSON value inside `depth` objects.
+pub(super) fn nested(value: &[u8], depth: usize) -> Bytes {
+    [&LEVEL.repeat(depth), value, &b"}".repeat(depth)].concat().into()
+}
+
+/// Undoes one level of [`nested`].
+pub(super) fn unnested(value: &Bytes) -> Option<Bytes> {
+    Some(value.slice_ref(value.strip_prefix(LEVEL)?.strip_suffix(b"}")?))
 }

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::call::{Sibling, Stats};
+use crate::call::{Base, Sibling, Stats};
 use crate::laws::case::{Case, Step};
 use crate::laws::checker::Violation;
 use crate::laws::difference::shown;
-use crate::laws::law::Law;
+use crate::laws::law::{Law, has_siblings};
 use crate::plugin::{PluginHash, World};
 
 /// With fewer distinct values than this, the report warns that little was tested.
@@ -35,7 +35,7 @@ pub struct Counterexample {
 
 impl Counterexample {
     pub(super) fn new(world: World, found_under: Law, case: Case, violation: Violation) -> Counterexample {
-        let noun = if world == World::Resolver { "sibling" } else { "state" };
+        let noun = if has_siblings(world) { "sibling" } else { "state" };
         let labels = (1..=case.items.len()).map(|number| format!("{noun} {number}")).collect();
         let Violation { reason, left, right, difference, .. } = violation;
         Counterexample { found_under, case, labels, reason, left, right, difference }
@@ -47,9 +47,22 @@ fn item_line(label: &str, item: &Sibling) -> String {
     if !label.starts_with("sibling") {
         return format!("{label}: {content}");
     }
-    let typed =
-        item.content_type.as_ref().map(|named| format!(" as {}", named.escape_debug())).unwrap_or_default();
+    let typed = typed(item.content_type.as_deref());
     format!("{label}: {content}{typed}   dots {:?}, at {}.{}", item.dots, item.millis, item.logical)
+}
+
+fn base_line(base: &Base) -> String {
+    match base {
+        Base::Value { value, content_type } => {
+            format!("base:      {}{}", shown(value), typed(content_type.as_deref()))
+        }
+        Base::None => "base:      none".into(),
+        Base::Lost => "base:      lost".into(),
+    }
+}
+
+fn typed(content_type: Option<&str>) -> String {
+    content_type.map(|named| format!(" as {}", named.escape_debug())).unwrap_or_default()
 }
 
 /// Names the actors 1, 2, 3 in the order of their first step.
@@ -73,10 +86,11 @@ fn step_lines(steps: &[Step]) -> Vec<String> {
 
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Case { key, items, steps, generator_seed } = &self.case;
+        let Case { key, items, base, steps, generator_seed } = &self.case;
         let items = self.labels.iter().zip(items).map(|(label, item)| item_line(label, item));
         let seed = generator_seed.iter().map(|seed| format!("seed: {}", shown(seed)));
-        let inputs: Vec<String> = items.chain(step_lines(steps)).chain(seed).collect();
+        let inputs: Vec<String> =
+            base.iter().map(base_line).chain(items).chain(step_lines(steps)).chain(seed).collect();
         writeln!(f, "      key: {}", shown(key))?;
         inputs.iter().take(LINES_MAX).try_for_each(|line| writeln!(f, "      {line}"))?;
         if inputs.len() > LINES_MAX {
@@ -146,6 +160,11 @@ pub struct Report {
     pub values: usize,
     /// How the cases of L9 ended.
     pub results: Results,
+    /// The number of finished rounds, each of which tries one case for every law.
+    pub rounds: u32,
+    /// Whether a call with an ordinary input ran out of time, which ends the check. A busy machine can cause
+    /// that, so it does not refuse the plugin.
+    pub timed_out: bool,
     /// Whether the deadline ended the check before all cases were tried.
     pub deadline_passed: bool,
     /// The peak resource use of any one call.
@@ -168,6 +187,8 @@ impl Report {
             rejected_generated: 0,
             values: 0,
             results: Results::default(),
+            rounds: 0,
+            timed_out: false,
             deadline_passed: false,
             most: Stats::default(),
             budget: 1,
@@ -177,7 +198,9 @@ impl Report {
 
     /// Returns whether every law was tried. If not, the absence of counterexamples means nothing.
     pub fn is_complete(&self) -> bool {
-        self.world.is_some() && self.findings.iter().all(|finding| finding.verdict != Verdict::NotTried)
+        self.world.is_some()
+            && !self.timed_out
+            && self.findings.iter().all(|finding| finding.verdict != Verdict::NotTried)
     }
 
     /// Returns the warnings that are not about a law: they say why the check is weaker than it looks, or that
@@ -232,18 +255,18 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(world) = self.world else { return write!(f, "plugin {} is not loaded", self.plugin) };
         for Finding { law, cases, verdict } in &self.findings {
-            let (number, meaning) = (law.number(), law.meaning(world));
+            let (number, meaning) = (format!("{:3}", law.number()), law.meaning(world));
             match verdict {
-                Verdict::Holds => writeln!(f, "  ok      {number}  {meaning}  ({cases} cases)")?,
-                Verdict::NotTried => writeln!(f, "  -       {number}  {meaning}  (not tried)")?,
-                Verdict::Warned(example) => writeln!(f, "  warn    {number}  {meaning}\n{example}")?,
-                Verdict::Refused(example) => writeln!(f, "  BROKEN  {number}  {meaning}\n{example}")?,
+                Verdict::Holds => writeln!(f, "  ok      {number} {meaning}  ({cases} cases)")?,
+                Verdict::NotTried => writeln!(f, "  -       {number} {meaning}  (not tried)")?,
+                Verdict::Warned(example) => writeln!(f, "  warn    {number} {meaning}\n{example}")?,
+                Verdict::Refused(example) => writeln!(f, "  BROKEN  {number} {meaning}\n{example}")?,
             }
         }
         self.notes().iter().try_for_each(|note| writeln!(f, "  warn    {note}"))?;
         let Results { merged, deleted, unresolved } = self.results;
         write!(f, "  inputs: {} distinct values", self.values)?;
-        if world == World::Resolver {
+        if has_siblings(world) {
             write!(f, "; conflicts: {merged} merged, {deleted} deleted, {unresolved} unresolved")?;
         }
         let Stats { fuel, memory_bytes, micros } = self.most;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::call::{Answer, Sibling};
-use crate::laws::case::canonical;
+use crate::laws::case::{agreed_type, canonical};
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 use crate::laws::law::Law;
 
@@ -21,14 +21,25 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, siblings: &[Sibling]) ->
         Law::Order => ignores_order(checker, siblings, &answer),
         Law::Settling => settles(checker, siblings, &answer),
         Law::Canonical => match &answer {
-            Answer::Keep { content_type: Some(named), .. } if named.len() > CONTENT_TYPE_BYTES_MAX => {
-                let length = format!("{} bytes", named.len());
-                Err(Violation::new("the content type is too long", length, "at most 255 bytes").into())
-            }
-            Answer::Keep { value, .. } => checker.require_valid(value),
+            Answer::Keep { value, content_type } => is_storable(checker, value, content_type.as_deref()),
             _ => Err(Stop::Inapplicable),
         },
         _ => Ok(()),
+    }
+}
+
+/// Requires a result that a node could store (L6).
+pub(super) fn is_storable(checker: &Checker<'_>, value: &Bytes, content_type: Option<&str>) -> Outcome {
+    match content_type.map(str::len) {
+        Some(length) if length > CONTENT_TYPE_BYTES_MAX => {
+            let violation = Violation::new(
+                "the content type is too long",
+                format!("{length} bytes"),
+                "at most 255 bytes",
+            );
+            Err(Violation { law: Some(Law::Canonical), ..violation }.into())
+        }
+        _ => checker.require_valid(value),
     }
 }
 
@@ -108,13 +119,10 @@ fn written_back(
         return Ok(only.clone());
     }
     let answer = checker.resolve(&siblings)?;
-    let mut types =
-        siblings.iter().filter(|sibling| sibling.content.is_some()).map(|sibling| &sibling.content_type);
-    let agreed = types.next().filter(|first| types.all(|other| other == *first)).cloned().flatten();
     let content_type = match &answer {
         Answer::Keep { value, content_type } => {
             checker.require_valid(value)?;
-            content_type.clone().or(agreed)
+            content_type.clone().or_else(|| agreed_type(&siblings))
         }
         _ => None,
     };

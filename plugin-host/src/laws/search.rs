@@ -1,17 +1,15 @@
 //! The search for counterexamples: runs the rounds, and turns their outcomes into a [`Report`].
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use crate::call::Answer;
 use crate::laws::case::Case;
-use crate::laws::checker::{Checker, Outcome, Stop, Violation};
-use crate::laws::difference::describe;
+use crate::laws::checker::{Checker, Stop, Violation};
 use crate::laws::evaluate::{evaluate, evaluate_if_valid};
 use crate::laws::law::Law;
+use crate::laws::merges::{self, Tally};
 use crate::laws::pool::{Pool, Shape};
-use crate::laws::report::{Counterexample, Finding, Report, Results, Verdict};
+use crate::laws::report::{Counterexample, Finding, Report, Verdict};
 use crate::laws::shrink::shrink;
 use crate::laws::{Corpus, Options};
 use crate::plugin::{PluginHash, World};
@@ -23,26 +21,19 @@ const LARGE_BYTES: [usize; 16] = [
 ];
 /// Once a call has used this much fuel, values stay below 20 kB, so that a slow plugin is checked in time.
 const SLOW_CALL_FUEL: u64 = 100_000_000;
-/// With this many distinct values, a merge must give more than one result (L9).
-const VALUES_FOR_CONSTANT_MIN: usize = 8;
-/// L9 is decided only after this many results.
-const RESULTS_MIN: u32 = 20;
 
 struct Search<'a> {
     checker: &'a Checker<'a>,
     findings: Vec<Finding>,
-    results: Results,
-    /// Up to two distinct results of L9's cases.
-    distinct: BTreeSet<Bytes>,
-    /// The first case of L9 and its result.
-    example: Option<(Case, Answer)>,
+    tally: Tally,
+    /// The latest result of a three-way merge, which becomes an input of later cases.
+    result: Option<Bytes>,
 }
 
 pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) -> Report {
     let laws: Vec<Law> = Law::ALL.into_iter().filter(|law| law.applies_to(checker.world)).collect();
     let findings = laws.iter().map(|&law| Finding { law, cases: 0, verdict: Verdict::NotTried }).collect();
-    let mut search =
-        Search { checker, findings, results: Results::default(), distinct: BTreeSet::new(), example: None };
+    let mut search = Search { checker, findings, tally: Tally::default(), result: None };
 
     let mut pool = Pool::new(checker, options.seed, corpus.operations.clone());
     let samples = corpus.values.iter().enumerate();
@@ -61,20 +52,24 @@ pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) 
         let shape = shape_of(rounds, checker);
         pool.grow();
         for &law in &laws {
-            // The largest values are slow, so only the laws that they most often violate get them.
-            let is_huge = matches!(shape, Shape::Large(100_000..));
-            let is_plain = law == Law::Merges || is_huge && !matches!(law, Law::Order | Law::Idempotent);
             if search.is_open(law)
-                && let Some(case) = pool.case(law, if is_plain { Shape::Few } else { shape })
+                && let Some(case) =
+                    pool.case(law, if takes(law, shape, checker.world) { shape } else { Shape::Few })
             {
                 search.try_case(law, case);
             }
+        }
+        if let Some(result) = search.result.take() {
+            pool.add_result(result);
         }
         std::mem::take(&mut pool.failed).into_iter().for_each(|case| search.try_case(Law::Resources, case));
         rounds += 1;
         (options.progress)(rounds);
     }
-    search.decide_merges(pool.len());
+    let deadline_passed = rounds < options.cases && checker.is_past_deadline();
+    if let Some((case, violation)) = search.tally.decide(checker, deadline_passed) {
+        search.record(Law::Merges, case, violation, false);
+    }
     for finding in &mut search.findings {
         if finding.verdict == Verdict::Holds && pool.len() < 2 {
             finding.verdict = Verdict::NotTried;
@@ -86,8 +81,10 @@ pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) 
         rejected_samples,
         rejected_generated: pool.rejected_generated,
         values: pool.len(),
-        results: search.results,
-        deadline_passed: rounds < options.cases && checker.is_past_deadline(),
+        results: search.tally.results,
+        rounds,
+        deadline_passed,
+        timed_out: checker.timed_out.get(),
         most: checker.most.get(),
         budget_needed: checker.budget_needed.get(),
         ..Report::empty(PluginHash([0; 32]), options.seed)
@@ -105,33 +102,26 @@ fn shape_of(round: u32, checker: &Checker<'_>) -> Shape {
     }
 }
 
-pub(super) fn replay(checker: &Checker<'_>, found_under: Law, case: Case) -> Option<(Law, Counterexample)> {
-    // The states that the author vouched for are not recorded, so these count as such.
-    checker.originals.borrow_mut().extend(case.values());
-    let violation = match evaluate_if_valid(checker, found_under, &case) {
-        Err(Stop::Violated(violation)) => *violation,
-        Ok(()) if found_under == Law::Merges => match result_of(checker, &case).ok()? {
-            answer @ (Answer::Delete | Answer::Unresolved(_)) => unmerged(&answer),
-            _ => return None,
-        },
-        _ => return None,
-    };
-    Some((
-        violation.law.unwrap_or(found_under),
-        Counterexample::new(checker.world, found_under, case, violation),
-    ))
-}
-
-/// Returns the plugin's result for a case.
-fn result_of(checker: &Checker<'_>, case: &Case) -> Outcome<Answer> {
-    match checker.world {
-        World::Resolver => checker.resolve(&case.items),
-        _ => checker.merge(&case.values().iter().collect::<Vec<_>>()).map(Answer::Value),
+/// Returns whether `law` gets cases of this shape.
+fn takes(law: Law, shape: Shape, world: World) -> bool {
+    match (law, shape) {
+        // The largest values are slow, so only the laws that they most often violate get them.
+        (_, Shape::Large(100_000..)) => matches!(law, Law::Order | Law::Idempotent),
+        (Law::Merges, _) => world == World::ThreeWay,
+        _ => true,
     }
 }
 
-fn unmerged(answer: &Answer) -> Violation {
-    Violation::new("concurrent values are not merged", describe(answer), "a value")
+pub(super) fn replay(checker: &Checker<'_>, found_under: Law, case: Case) -> Option<(Law, Counterexample)> {
+    // The states that the author vouched for are not recorded, so these count as such.
+    checker.originals.borrow_mut().extend(case.values());
+    let outcome = evaluate_if_valid(checker, found_under, &case)
+        .and_then(|result| result.map_or(Ok(()), |answer| merges::replay(checker, &case, &answer)));
+    let Err(Stop::Violated(violation)) = outcome else { return None };
+    Some((
+        violation.law.unwrap_or(found_under),
+        Counterexample::new(checker.world, found_under, case, *violation),
+    ))
 }
 
 impl Search<'_> {
@@ -153,9 +143,11 @@ impl Search<'_> {
     }
 
     /// Returns whether L8 is violated and calls are slow. A plugin that loops uses all its fuel in each case,
-    /// and is refused already.
+    /// and is refused already. A call that timed out would do so again.
     fn has_failing_calls(&mut self) -> bool {
-        !self.is_open(Law::Resources) && self.checker.most.get().fuel >= SLOW_CALL_FUEL
+        let has_timeout = self.checker.timed_out.get()
+            && matches!(self.finding(Law::Resources).verdict, Verdict::Warned(_));
+        has_timeout || !self.is_open(Law::Resources) && self.checker.most.get().fuel >= SLOW_CALL_FUEL
     }
 
     fn try_case(&mut self, law: Law, mut case: Case) {
@@ -173,14 +165,17 @@ impl Search<'_> {
             outcome = evaluate(checker, law, &case);
         }
         match outcome {
-            Ok(()) => {
+            Ok(result) => {
                 let finding = self.finding(law);
                 finding.cases += 1;
                 if finding.verdict == Verdict::NotTried {
                     finding.verdict = Verdict::Holds;
                 }
-                if law == Law::Merges {
-                    self.count_result(case);
+                if let Some(answer) = result {
+                    if let (Answer::Keep { value, .. }, World::ThreeWay) = (&answer, checker.world) {
+                        self.result = Some(value.clone());
+                    }
+                    self.tally.count(checker, case, answer);
                 }
             }
             Err(Stop::Violated(violation)) => self.record(law, case, *violation, true),
@@ -198,50 +193,12 @@ impl Search<'_> {
             Verdict::Warned(_) if is_warning => return,
             _ => finding.cases += 1,
         }
-        let (case, violation) =
-            if can_shrink { shrink(checker, found_under, case, violation) } else { (case, violation) };
+        let (case, violation) = if can_shrink && !checker.timed_out.get() {
+            shrink(checker, found_under, case, violation)
+        } else {
+            (case, violation)
+        };
         let example = Box::new(Counterexample::new(checker.world, found_under, case, violation));
         finding.verdict = if is_warning { Verdict::Warned(example) } else { Verdict::Refused(example) };
-    }
-
-    fn count_result(&mut self, case: Case) {
-        let Ok(answer) = result_of(self.checker, &case) else { return };
-        match &answer {
-            Answer::Keep { value, .. } | Answer::Value(value) => {
-                self.results.merged += 1;
-                if self.distinct.len() < 2 {
-                    let is_state = self.checker.world != World::Resolver;
-                    self.distinct.extend(if is_state {
-                        self.checker.identity(value).ok()
-                    } else {
-                        Some(value.clone())
-                    });
-                }
-            }
-            Answer::Delete => self.results.deleted += 1,
-            _ => self.results.unresolved += 1,
-        }
-        let is_merged = |answer: &Answer| matches!(answer, Answer::Keep { .. } | Answer::Value(_));
-        if self.example.as_ref().is_none_or(|(_, known)| is_merged(known) && !is_merged(&answer)) {
-            self.example = Some((case, answer));
-        }
-    }
-
-    /// Decides the part of L9 that no single case can violate: that merges happen, and use their input.
-    fn decide_merges(&mut self, values: usize) {
-        let Results { merged, deleted, unresolved } = self.results;
-        let total = merged + deleted + unresolved;
-        let Some((case, answer)) = self.example.take().filter(|_| total >= RESULTS_MIN) else { return };
-        let violation = if merged == 0 {
-            unmerged(&answer)
-        } else if merged * 10 < total {
-            unmerged(&answer).warning()
-        } else if self.distinct.len() < 2 && values >= VALUES_FOR_CONSTANT_MIN {
-            let reason = "all merges have the same result or fingerprint";
-            Violation::new(reason, describe(&answer), "a result that depends on the input")
-        } else {
-            return;
-        };
-        self.record(Law::Merges, case, violation, false);
     }
 }

@@ -1,16 +1,18 @@
 //! Shrinks a counterexample to fewer items and steps, and then to fewer and simpler bytes, as long as it
 //! remains valid and violates the same law.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::laws::case::{Case, Step, canonical};
+use crate::call::Base;
+use crate::laws::case::{Case, canonical};
 use crate::laws::checker::{Checker, Stop, Violation};
 use crate::laws::evaluate::evaluate_if_valid;
-use crate::laws::law::Law;
-use crate::laws::mutate::elements;
-use crate::plugin::World;
+use crate::laws::law::{Law, has_siblings};
+use crate::laws::mutate::{elements, unnested};
 
 /// The maximum number of candidates to try.
 const ATTEMPTS_MAX: u32 = 1_500;
@@ -22,7 +24,9 @@ const SIMPLIFIED_BYTES_MAX: usize = 16;
 /// Returns the smallest case found that has the same kind of violation as `case`.
 pub(super) fn shrink(checker: &Checker<'_>, law: Law, case: Case, violation: Violation) -> (Case, Violation) {
     let fuel_end = checker.fuel.get().saturating_add(FUEL_MAX);
-    let mut shrinker = Shrinker { checker, law, case, violation, attempts_left: ATTEMPTS_MAX, fuel_end };
+    let time_kept = checker.time_left().map(|left| left / 5 * 4);
+    let mut shrinker =
+        Shrinker { checker, law, case, violation, attempts_left: ATTEMPTS_MAX, fuel_end, time_kept };
     loop {
         let before = shrinker.case.clone();
         shrinker.pass();
@@ -39,19 +43,26 @@ struct Shrinker<'a> {
     violation: Violation,
     attempts_left: u32,
     fuel_end: u64,
-}
-
-/// Returns the values and operations of a case.
-fn contents(case: &mut Case) -> Vec<&mut Bytes> {
-    let operations = case.steps.iter_mut().filter_map(|step| match step {
-        Step::Apply { operation, .. } => Some(operation),
-        Step::Sync { .. } => None,
-    });
-    case.items.iter_mut().filter_map(|item| item.content.as_mut()).chain(operations).collect()
+    /// How much of the time before the deadline is kept for the other laws.
+    time_kept: Option<Duration>,
 }
 
 fn without(bytes: &[u8], range: Range<usize>) -> Bytes {
     [&bytes[..range.start], &bytes[range.end..]].concat().into()
+}
+
+/// Returns `bytes` without these elements and their separators.
+fn without_elements(bytes: &[u8], unwanted: &BTreeSet<&[u8]>) -> Bytes {
+    let (mut kept, mut from) = (Vec::new(), 0);
+    for element in elements(bytes).into_iter().filter(|element| unwanted.contains(&bytes[element.clone()])) {
+        kept.extend_from_slice(&bytes[from..element.start]);
+        from = element.end;
+        match bytes.get(from) {
+            Some(b',' | b';' | b'\n') => from += 1,
+            _ => drop(kept.pop_if(|last| *last == b',')),
+        }
+    }
+    [&kept, &bytes[from..]].concat().into()
 }
 
 impl Shrinker<'_> {
@@ -67,22 +78,35 @@ impl Shrinker<'_> {
                 (item.dots, item.millis, item.logical) = (vec![(number, 1)], 1_000, 0);
             }
         });
-        let count = contents(&mut self.case).len();
+        self.attempt(|case| {
+            if let Some(Base::Value { content_type, .. }) = &mut case.base {
+                *content_type = None;
+            }
+        });
+        while self.attempt(|case| {
+            for content in case.contents() {
+                *content = unnested(content).unwrap_or_else(|| content.clone());
+            }
+        }) {}
+        let count = self.case.contents().len();
+        if self.case.base.is_some() && count > 0 {
+            self.remove_shared_elements();
+        }
         for at in 0..count {
             self.remove_elements(at);
         }
         // A tie needs what the values have in common, so remove that from all of them at once.
         self.remove_runs(
-            |case| contents(case).iter().map(|content| content.len()).min().unwrap_or(0),
+            |case| case.contents().iter().map(|content| content.len()).min().unwrap_or(0),
             |case, run| {
-                contents(case).into_iter().for_each(|content| *content = without(content, run.clone()))
+                case.contents().into_iter().for_each(|content| *content = without(content, run.clone()))
             },
         );
         for at in 0..count {
             self.remove_runs(
-                |case| contents(case)[at].len(),
+                |case| case.contents()[at].len(),
                 |case, run| {
-                    let content = contents(case).swap_remove(at);
+                    let content = case.contents().swap_remove(at);
                     *content = without(content, run);
                 },
             );
@@ -90,13 +114,27 @@ impl Shrinker<'_> {
         }
     }
 
+    /// Removes runs of the first value's elements from all values, which leaves the edits of a base intact.
+    fn remove_shared_elements(&mut self) {
+        self.remove_runs(
+            |case| elements(case.contents()[0]).len(),
+            |case, run| {
+                let first = case.contents()[0].clone();
+                let unwanted = elements(&first).drain(run).map(|element| &first[element]).collect();
+                case.contents()
+                    .into_iter()
+                    .for_each(|content| *content = without_elements(content, &unwanted));
+            },
+        );
+    }
+
     /// Removes runs of elements together with their separators, which keeps JSON and lists valid.
     fn remove_elements(&mut self, at: usize) {
         for edge in [|element: &Range<usize>| element.start, |element: &Range<usize>| element.end] {
             self.remove_runs(
-                |case| elements(contents(case)[at]).len().saturating_sub(1),
+                |case| elements(case.contents()[at]).len().saturating_sub(1),
                 |case, run| {
-                    let content = contents(case).swap_remove(at);
+                    let content = case.contents().swap_remove(at);
                     let all = elements(content);
                     *content = without(content, edge(&all[run.start])..edge(&all[run.end]));
                 },
@@ -123,11 +161,11 @@ impl Shrinker<'_> {
     }
 
     fn simplify(&mut self, at: usize) {
-        let length = contents(&mut self.case)[at].len();
+        let length = self.case.contents()[at].len();
         for index in (0..length).filter(|_| length <= SIMPLIFIED_BYTES_MAX) {
             for plain in [b'a', b'0'] {
                 self.attempt(|case| {
-                    let content = contents(case).swap_remove(at);
+                    let content = case.contents().swap_remove(at);
                     if !b"ab01".contains(&content[index]) {
                         *content = [&content[..index], &[plain], &content[index + 1..]].concat().into();
                     }
@@ -137,7 +175,9 @@ impl Shrinker<'_> {
     }
 
     fn can_go_on(&self) -> bool {
-        self.attempts_left > 0 && self.checker.fuel.get() < self.fuel_end && !self.checker.is_past_deadline()
+        self.attempts_left > 0
+            && self.checker.fuel.get() < self.fuel_end
+            && self.checker.time_left().zip(self.time_kept).is_none_or(|(left, kept)| left > kept)
     }
 
     /// Keeps the changed case if it still has the violation, and returns whether it does.
@@ -152,7 +192,7 @@ impl Shrinker<'_> {
             let values: Vec<_> = case.items.iter().filter(|item| item.content.is_some()).cloned().collect();
             values.len() != canonical(values).len()
         };
-        if self.checker.world == World::Resolver && has_equal_values() {
+        if has_siblings(self.checker.world) && has_equal_values() {
             return false;
         }
         match evaluate_if_valid(self.checker, self.law, &case) {

@@ -155,6 +155,9 @@ impl Plugins {
         let former = std::mem::replace(&mut *attached, with_plugin.collect());
         for (name, _) in former.iter().filter(|(name, was)| attached.get(*name) != Some(was)) {
             self.shared.forget(name);
+            if !catalog.keyspaces.contains_key(name) {
+                self.shared.host.forget_logs(name);
+            }
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use super::Expected::{Lawful, NotChecked, Refused, Warned};
 use super::{Law, NOTHING, Native, assert_all};
 
@@ -248,5 +250,90 @@ fn merges_that_never_merge_are_found() {
             Native { merge: |_, states| union(states).filter(|merged| words(merged).count() <= 6), ..SET },
         ),
         ("forgets everything", Refused(Law::Merges), Native { merge: |_, _| Some(String::new()), ..SET }),
+    ]);
+}
+
+/// Merges JSON objects down to `depth`, below which the left one wins. Of other values, the greatest wins.
+fn deep(left: Value, right: Value, depth: u32) -> Value {
+    match (left, right) {
+        (Value::Object(mut left), Value::Object(right)) => {
+            for (name, right) in right.into_iter().filter(|_| depth > 0) {
+                let merged = left.remove(&name).map_or(right.clone(), |left| deep(left, right, depth - 1));
+                left.insert(name, merged);
+            }
+            left.sort_keys();
+            Value::Object(left)
+        }
+        (left, right) => std::cmp::max_by_key(left, right, |json| (json.is_object(), json.to_string())),
+    }
+}
+
+fn documents(states: &[&str], depth: u32) -> Option<String> {
+    let parsed = states.iter().map(|state| serde_json::from_str(state).unwrap());
+    Some(parsed.reduce(|left, right| deep(left, right, depth))?.to_string())
+}
+
+/// A register, written as `TIME:VALUE`. The greater value wins unless the times differ by more than `skew`.
+fn latest(states: &[&str], skew: u64) -> Option<String> {
+    let all = states.iter().map(|state| register(state).unwrap());
+    let (time, value) = all.reduce(|a, b| {
+        if a.0.abs_diff(b.0) > skew { a.max(b) } else { std::cmp::max_by_key(a, b, |r| (r.1, r.0)) }
+    })?;
+    Some(format!("{time}:{value}"))
+}
+
+fn register(state: &str) -> Option<(u64, &str)> {
+    let (digits, value) = state.split_once(':')?;
+    Some((digits.parse().ok().filter(|time: &u64| time.to_string() == digits)?, value))
+}
+
+#[test]
+fn tolerances_and_depth_limits_are_found() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let document = Native {
+        validate: |state| {
+            serde_json::from_str(state).is_ok_and(|mut json: Value| {
+                json.sort_all_objects();
+                json.is_object() && format!("{json}") == state
+            })
+        },
+        generate: |seed| Some(format!(r#"{{"a":{},"b":{{"c":{}}}}}"#, seed.first()?, seed.get(1)?)),
+        merge: |_, states| documents(states, u32::MAX),
+        ..NOTHING
+    };
+    let register = Native {
+        validate: |state| register(state).is_some(),
+        generate: |seed| {
+            let (time, value) = seed.split_first_chunk()?;
+            Some(format!("{}:{}", u32::from_le_bytes(*time), (STRING.generate)(value)?))
+        },
+        merge: |_, states| latest(states, 0),
+        ..NOTHING
+    };
+    assert_all(&[
+        ("document", Lawful, document),
+        (
+            "stops at depth 4",
+            Refused(Law::Order),
+            Native { merge: |_, states| documents(states, 4), ..document },
+        ),
+        (
+            "stops at depth 32",
+            Refused(Law::Order),
+            Native { merge: |_, states| documents(states, 32), ..document },
+        ),
+        ("register", Lawful, register),
+        (
+            "tolerates 50 ms of skew",
+            Refused(Law::Associative),
+            Native { merge: |_, states| latest(states, 50), ..register },
+        ),
+        (
+            "tolerates 5 s of skew",
+            Refused(Law::Associative),
+            Native { merge: |_, states| latest(states, 5_000), ..register },
+        ),
     ]);
 }

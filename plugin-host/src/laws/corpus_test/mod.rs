@@ -6,6 +6,7 @@
 mod lattices;
 mod replicated_types;
 mod resolvers;
+mod three_way;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,12 +14,14 @@ use bytes::Bytes;
 
 use super::checker::{Checker, Subject};
 use super::{Corpus, Law, Options, Report, Verdict, search};
-use crate::call::{Answer, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Stats};
+use crate::call::{Answer, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Stats};
 use crate::limits::Limits;
 use crate::plugin::World;
 
 /// The default of `merganser plugin check`.
 const CASES: u32 = 300;
+/// The cases of the check at upload. Three-way cases are slow, so their tests make do with these.
+const CASES_AT_UPLOAD: u32 = 100;
 
 /// A plugin whose values are text. `None` is a rejection.
 #[derive(Clone, Copy)]
@@ -27,6 +30,7 @@ struct Native {
     validate: fn(&str) -> bool,
     generate: fn(&[u8]) -> Option<String>,
     resolve: fn(&KeyInfo, &[Sibling]) -> Answer,
+    three_way: fn(&KeyInfo, &Base, &Sibling, &Sibling) -> Answer,
     merge: fn(&KeyInfo, &[&str]) -> Option<String>,
     fingerprint: fn(&str) -> Option<String>,
     apply: fn(Option<&str>, &Operation) -> Option<String>,
@@ -39,6 +43,7 @@ const NOTHING: Native = Native {
     validate: |_| true,
     generate: |_| None,
     resolve: |_, _| Answer::Delete,
+    three_way: |_, _, _, _| Answer::Delete,
     merge: |_, _| None,
     fingerprint: |_| None,
     apply: |_, _| None,
@@ -60,6 +65,7 @@ impl Subject for Native {
             }
             Call::Validate { .. } => rejected(),
             Call::Resolve { key, siblings } => (self.resolve)(key, siblings),
+            Call::ThreeWay { key, base, left, right } => (self.three_way)(key, base, left, right),
             Call::Merge { key, states } => {
                 value((self.merge)(key, &states.iter().map(|state| text(state)).collect::<Vec<_>>()))
             }
@@ -71,7 +77,6 @@ impl Subject for Native {
             }
             Call::Retire { state, actors, .. } => value(Some((self.retire)(text(state), actors))),
             Call::Query { state, path, .. } => value(Some((self.query)(text(state), path))),
-            Call::ThreeWay { .. } => rejected(),
         }));
         // About what parsing costs in Wasm. The checker limits its work by fuel.
         let stats = Stats { fuel: 10_000 + 300 * call.input_bytes(), ..Stats::default() };
@@ -109,7 +114,7 @@ enum Expected {
 fn assert_all(rows: &[(&str, Expected, Native)]) {
     let mut wrong = Vec::new();
     for (name, expected, plugin) in rows {
-        let report = check(plugin, CASES);
+        let report = check(plugin, if plugin.world == World::ThreeWay { CASES_AT_UPLOAD } else { CASES });
         let verdict = |law| &report.finding(law).expect("the law applies").verdict;
         let is_right = match *expected {
             Expected::Lawful => report.findings.iter().all(|finding| finding.verdict == Verdict::Holds),
@@ -121,10 +126,7 @@ fn assert_all(rows: &[(&str, Expected, Native)]) {
             wrong.push(format!("{name}: expected {expected:?}\n{report}"));
         }
         for finding in &report.findings {
-            // That all results are equal is a statement about many cases.
-            if let Verdict::Refused(example) = &finding.verdict
-                && !example.reason.starts_with("all merges")
-            {
+            if let Verdict::Refused(example) | Verdict::Warned(example) = &finding.verdict {
                 let replayed = with_checker(plugin, |checker| {
                     search::replay(checker, example.found_under, example.case.clone())
                 });
@@ -148,8 +150,34 @@ fn more_cases_use_more_values() {
 
 #[test]
 fn a_check_that_is_past_its_deadline_tries_nothing_and_says_so() {
-    let (limits, deadline) = (Limits::default(), Some(std::time::Duration::ZERO));
+    let (limits, deadline) = (Limits::default(), Some(std::time::Instant::now()));
     let checker = Checker::new(&lattices::SET, World::Lattice, &limits, &KeyInfo::default(), deadline);
     let report = search::run(&checker, &Corpus::default(), Options::new(1, CASES));
     assert!(report.deadline_passed && !report.is_complete() && report.cases() == 0, "{report}");
+}
+
+/// A plugin on a machine so busy that one call runs out of time.
+struct Stalled(Native, std::cell::Cell<u32>);
+
+impl Subject for Stalled {
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
+        self.1.update(|calls| calls + 1);
+        if self.1.get() == 200 { (Err(Failure::Timeout), Stats::default()) } else { self.0.call(call) }
+    }
+
+    fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
+        self.0.generate(seed)
+    }
+
+    fn generate_operation(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
+        self.0.generate_operation(seed)
+    }
+}
+
+#[test]
+fn a_call_that_times_out_makes_the_check_incomplete_and_refuses_nothing() {
+    let (plugin, limits) = (Stalled(lattices::SET, 0.into()), Limits::default());
+    let checker = Checker::new(&plugin, World::Lattice, &limits, &KeyInfo::default(), None);
+    let report = search::run(&checker, &Corpus::default(), Options::new(1, 10));
+    assert!(report.timed_out && !report.is_complete() && !report.refused(), "{report}");
 }

@@ -128,7 +128,20 @@ fn broken_queries_fingerprints_and_retirements_are_found() {
         },
         ..COUNTER
     };
+    fn mean(state: &str) -> String {
+        (total(state).parse::<usize>().unwrap() / decode(Some(state)).len()).to_string()
+    }
+    let named_mean = Native {
+        query: |state, path| match path {
+            b"" => total(state),
+            b"typical" => mean(state),
+            _ => "unknown path; use typical".into(),
+        },
+        ..COUNTER
+    };
     assert_all(&[
+        ("mean of nothing", Refused(Law::Resources), Native { query: |state, _| mean(state), ..COUNTER }),
+        ("mean of nothing, at a path", Refused(Law::Resources), named_mean),
         (
             "path must be text",
             Refused(Law::Resources),

@@ -89,7 +89,21 @@ fn broken_resolvers_are_found() {
         resolve: |_, siblings| values(siblings).max_by_key(|value| value.len()).map_or(Answer::Delete, keep),
         ..CART
     };
+    let tolerant = Native {
+        resolve: |_, siblings| {
+            let is_later = |a: &Sibling, b: &Sibling| match a.millis.abs_diff(b.millis) {
+                0..500 => a.content > b.content,
+                _ => a.millis > b.millis,
+            };
+            let latest = siblings.iter().reduce(|a, b| if is_later(a, b) { a } else { b });
+            latest
+                .and_then(|sibling| sibling.content.as_deref())
+                .map_or(Answer::Delete, |value| keep(text(value)))
+        },
+        ..CART
+    };
     assert_all(&[
+        ("latest wins, with a tolerance for skew", Warned(Law::Order), tolerant),
         ("not deterministic", Refused(Law::Deterministic), random),
         ("first quantity wins", Warned(Law::Order), FIRST_WINS),
         ("longest, with ties", Warned(Law::Order), longest),

@@ -5,10 +5,13 @@
 //! and never on the node's event loop. No guest state outlives a call. Tracking failures ([`crate::Breaker`])
 //! and mapping keyspaces to plugins are up to the caller.
 
+mod loading;
+mod trial;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -20,11 +23,15 @@ use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
 use crate::error::Error;
 use crate::exports::Running;
+use crate::journal::{Journal, LogEntry};
 use crate::limits::{BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
 use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::sandbox::Guest;
 use crate::text::printable;
+use loading::Loading;
+pub use trial::Staged;
+pub(crate) use trial::Trial;
 
 /// Runs plugins. `Send` and `Sync`; share it in an `Arc`.
 pub struct Host {
@@ -36,7 +43,11 @@ pub struct Host {
     large_linker: Linker<Guest>,
     watchdog: Watchdog,
     slots: Slots,
-    plugins: RwLock<BTreeMap<PluginHash, Arc<Plugin>>>,
+    /// The one slot of all law checks.
+    trial_slot: Slots,
+    plugins: Plugins,
+    /// The uploads that are [`Staged`].
+    staged: Plugins,
     compiler: Compiler,
     cache: Option<Cache>,
     /// Prevents compiling the same plugin twice at once, since compiling takes a core and much memory.
@@ -45,9 +56,23 @@ pub struct Host {
     guest_bytes: Arc<AtomicU64>,
 }
 
+type Plugins = RwLock<BTreeMap<PluginHash, Arc<Plugin>>>;
+
 struct Plugin {
     loaded: Loaded,
     compiled: Compiled,
+    journal: Journal,
+}
+
+/// What an instance is for, which decides its slot and where its log lines go.
+#[derive(Clone, Copy)]
+enum Purpose<'a> {
+    /// A call for a key. Its lines and its failure are also recorded in the journal.
+    Key(&'a Call, &'a Journal),
+    /// A description or a generated value.
+    Other,
+    /// A call of a law check, with the check's deadline.
+    Trial(Option<Instant>),
 }
 
 impl Host {
@@ -64,7 +89,9 @@ impl Host {
             large_linker: load::linker(&large)?,
             watchdog: Watchdog::start([&engine, &large], limits.wall)?,
             slots: Slots::new(limits.concurrent_calls),
+            trial_slot: Slots::new(1),
             plugins: RwLock::default(),
+            staged: RwLock::default(),
             compiler,
             cache,
             loading: Loading::default(),
@@ -87,18 +114,31 @@ impl Host {
 
     /// Admits a plugin like [`Host::load`], and compiles it at the given priority.
     pub fn load_with(&self, wasm: &[u8], priority: Priority) -> Result<Loaded, Error> {
+        self.admit(wasm, priority, &self.plugins).map(|plugin| plugin.loaded.clone())
+    }
+
+    /// Returns a loaded plugin. Otherwise adds it to `into`, and compiles it unless it is staged.
+    fn admit(&self, wasm: &[u8], priority: Priority, into: &Plugins) -> Result<Arc<Plugin>, Error> {
         if wasm.len() > self.limits.module_bytes_max {
             return Err(Error::TooLarge { bytes: wasm.len(), limit: self.limits.module_bytes_max });
         }
         let hash = PluginHash::of(wasm);
         let _guard = match self.find(&hash) {
-            Some(known) => return Ok(known.loaded.clone()),
+            Some(known) => return Ok(known),
             None => self.loading.lock(hash),
         };
         // Another thread may have loaded it in the meantime.
         if let Some(known) = self.find(&hash) {
-            return Ok(known.loaded.clone());
+            return Ok(known);
         }
+        let staged = self.staged.read().unwrap_or_else(PoisonError::into_inner).get(&hash).cloned();
+        let plugin = staged.map_or_else(|| self.described(hash, wasm, priority).map(Arc::new), Ok)?;
+        into.write().unwrap_or_else(PoisonError::into_inner).insert(hash, Arc::clone(&plugin));
+        Ok(plugin)
+    }
+
+    /// Compiles a plugin and has it describe itself.
+    fn described(&self, hash: PluginHash, wasm: &[u8], priority: Priority) -> Result<Plugin, Error> {
         let started = Instant::now();
         // Keep the marker until `describe` returns: loading native code and the first call can also crash the
         // process.
@@ -106,7 +146,7 @@ impl Host {
         let compiled = self.compiled(&hash, wasm, priority)?;
         let compile_ms = started.elapsed().as_millis() as u64;
 
-        let (description, _) = self.run(&hash, &compiled, 1, 0, |running| running.describe());
+        let (description, _) = self.run(&hash, &compiled, Purpose::Other, 1, 0, |running| running.describe());
         let description = description.map_err(Error::Describe)?;
         let loaded = Loaded {
             hash,
@@ -123,9 +163,7 @@ impl Host {
             compile_ms,
         };
         tracing::info!(plugin = %hash, name = loaded.description.name, world = %loaded.world, compile_ms, "plugin_loaded");
-        let plugin = Arc::new(Plugin { loaded: loaded.clone(), compiled });
-        self.plugins.write().unwrap_or_else(PoisonError::into_inner).insert(hash, plugin);
-        Ok(loaded)
+        Ok(Plugin { loaded, compiled, journal: Journal::default() })
     }
 
     /// Loads the plugin's native code from the cache, or compiles it.
@@ -185,7 +223,9 @@ impl Host {
             tracing::info!(plugin = %loaded.hash, name = loaded.description.name, "plugin_unloaded");
         }
         if let Some(cache) = &self.cache {
-            cache.keep(&self.engine, plugins);
+            let mut kept = plugins.clone();
+            kept.extend(self.staged.read().unwrap_or_else(PoisonError::into_inner).keys());
+            cache.keep(&self.engine, &kept);
         }
     }
 
@@ -198,31 +238,12 @@ impl Host {
     /// Runs one call in a fresh instance, and blocks until it returns or hits a limit. If
     /// [`Limits::concurrent_calls`] calls are already running, waits for one of them to finish first.
     pub fn call(&self, plugin: &PluginHash, call: Call) -> (Result<Answer, Failure>, Stats) {
-        let Some(plugin) = self.find(plugin) else {
-            return (Err(Failure::Missing), Stats::default());
-        };
-        if !call.is_supported_by(plugin.loaded.world) {
-            return (Err(Failure::WrongWorld), Stats::default());
-        }
-        let compiled = &plugin.compiled;
-        let budget = call.key().budget.unwrap_or(plugin.loaded.description.budget);
-        let (answer, stats) =
-            self.run(&plugin.loaded.hash, compiled, budget, call.input_bytes(), |running| {
-                running.invoke(&call)
-            });
-        (answer.and_then(|answer| self.within_limits(answer)), stats)
+        self.with_plugin(plugin, |plugin| self.invoke(plugin, &call, Purpose::Key(&call, &plugin.journal)))
     }
 
     /// Has the plugin generate a valid value or state from `seed`. Returns `None` if it has no generator.
     pub fn generate(&self, plugin: &PluginHash, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
-        let Some(plugin) = self.find(plugin) else {
-            return (Err(Failure::Missing), Stats::default());
-        };
-        let compiled = &plugin.compiled;
-        let (hash, budget) = (&plugin.loaded.hash, plugin.loaded.description.budget);
-        let (value, stats) =
-            self.run(hash, compiled, budget, seed.len() as u64, |running| running.generate(seed));
-        (value.map(|value| value.map(Bytes::from)), stats)
+        self.with_plugin(plugin, |plugin| self.value_from(plugin, seed, Purpose::Other))
     }
 
     /// Has the plugin generate an operation from `seed`. Returns `None` if it has no generator or no
@@ -232,17 +253,70 @@ impl Host {
         plugin: &PluginHash,
         seed: &[u8],
     ) -> (Result<Option<Bytes>, Failure>, Stats) {
-        let Some(plugin) = self.find(plugin) else {
-            return (Err(Failure::Missing), Stats::default());
-        };
-        let compiled = &plugin.compiled;
-        if plugin.loaded.world != World::ReplicatedType {
+        self.with_plugin(plugin, |plugin| self.operation_from(plugin, seed, Purpose::Other))
+    }
+
+    /// Returns the most recent log lines and failures of [`Host::call`] for a plugin, oldest first.
+    pub fn logs(&self, plugin: &PluginHash) -> Vec<LogEntry> {
+        self.find(plugin).map(|plugin| plugin.journal.entries()).unwrap_or_default()
+    }
+
+    /// Removes the entries of a keyspace from the logs of all plugins.
+    pub fn forget_logs(&self, keyspace: &str) {
+        let plugins = self.plugins.read().unwrap_or_else(PoisonError::into_inner);
+        plugins.values().for_each(|plugin| plugin.journal.forget(keyspace));
+    }
+
+    fn with_plugin<T>(
+        &self,
+        plugin: &PluginHash,
+        call: impl FnOnce(&Plugin) -> (Result<T, Failure>, Stats),
+    ) -> (Result<T, Failure>, Stats) {
+        self.find(plugin).map_or((Err(Failure::Missing), Stats::default()), |plugin| call(&plugin))
+    }
+
+    fn invoke(&self, plugin: &Plugin, call: &Call, purpose: Purpose<'_>) -> (Result<Answer, Failure>, Stats) {
+        let Plugin { loaded, compiled, .. } = plugin;
+        if !call.is_supported_by(loaded.world) {
+            return (Err(Failure::WrongWorld), Stats::default());
+        }
+        let budget = call.key().budget.unwrap_or(loaded.description.budget);
+        let (answer, stats) =
+            self.run(&loaded.hash, compiled, purpose, budget, call.input_bytes(), |running| {
+                running.invoke(call)
+            });
+        let answer = answer.and_then(|answer| self.within_limits(answer));
+        if let (Err(failure @ Failure::TooLarge { .. }), Purpose::Key(_, journal)) = (&answer, purpose) {
+            journal.record(call, Vec::new(), Some((failure, Vec::new())));
+        }
+        (answer, stats)
+    }
+
+    fn value_from(
+        &self,
+        plugin: &Plugin,
+        seed: &[u8],
+        purpose: Purpose<'_>,
+    ) -> (Result<Option<Bytes>, Failure>, Stats) {
+        let Plugin { loaded, compiled, .. } = plugin;
+        self.run(&loaded.hash, compiled, purpose, loaded.description.budget, seed.len() as u64, |running| {
+            Ok(running.generate(seed)?.map(Bytes::from))
+        })
+    }
+
+    fn operation_from(
+        &self,
+        plugin: &Plugin,
+        seed: &[u8],
+        purpose: Purpose<'_>,
+    ) -> (Result<Option<Bytes>, Failure>, Stats) {
+        let Plugin { loaded, compiled, .. } = plugin;
+        if loaded.world != World::ReplicatedType {
             return (Ok(None), Stats::default());
         }
-        let (hash, budget) = (&plugin.loaded.hash, plugin.loaded.description.budget);
-        let (op, stats) =
-            self.run(hash, compiled, budget, seed.len() as u64, |running| running.generate_operation(seed));
-        (op.map(|op| op.map(Bytes::from)), stats)
+        self.run(&loaded.hash, compiled, purpose, loaded.description.budget, seed.len() as u64, |running| {
+            Ok(running.generate_operation(seed)?.map(Bytes::from))
+        })
     }
 
     fn find(&self, plugin: &PluginHash) -> Option<Arc<Plugin>> {
@@ -254,25 +328,30 @@ impl Host {
         &self,
         hash: &PluginHash,
         compiled: &Compiled,
+        purpose: Purpose<'_>,
         budget: u32,
         input_bytes: u64,
         body: impl FnOnce(Running<'_>) -> wasmtime::Result<T>,
     ) -> (Result<T, Failure>, Stats) {
-        let _slot = self.slots.acquire();
+        let (slots, log_rate, deadline) = match purpose {
+            Purpose::Trial(deadline) => (&self.trial_slot, None, deadline),
+            Purpose::Key(..) | Purpose::Other => (&self.slots, Some(Arc::clone(&compiled.log_rate)), None),
+        };
+        let _slot = slots.acquire();
         let started = Instant::now();
         let guest = Guest::new(
             *hash,
             self.limits.memory_bytes(budget, input_bytes),
             &self.limits,
             Arc::clone(&self.guest_bytes),
-            Arc::clone(&compiled.log_rate),
+            log_rate,
         );
         let fuel = self.limits.fuel(budget, input_bytes);
 
         let mut store = Store::new(compiled.pre.engine(), guest);
         store.limiter(|guest| guest);
         store.set_fuel(fuel).expect("fuel is switched on in the engine");
-        store.set_epoch_deadline(self.watchdog.deadline_ticks);
+        store.set_epoch_deadline(self.watchdog.ticks(deadline));
         // Limit what a guest can make the host allocate. A slightly oversized answer must still be readable,
         // so that its size can be reported.
         store.set_hostcall_fuel(self.limits.answer_bytes_max.saturating_mul(2).saturating_add(64 << 10));
@@ -280,11 +359,16 @@ impl Host {
         // A panic in the engine is a host failure. It fails this call without killing the worker thread.
         let outcome = catch_unwind(AssertUnwindSafe(|| match compiled.pre.instantiate(&mut store) {
             Ok(instance) => body(Running { exports: &compiled.exports, store: &mut store, instance })
-                .map_err(|error| store.data().failure(&error)),
-            Err(error) => Err(store.data().failure_to_start(&error)),
+                .map_err(|error| store.data_mut().failure(&error)),
+            Err(error) => Err(store.data_mut().failure_to_start(&error)),
         }));
         let outcome = outcome.unwrap_or_else(|_| Err(Failure::Host("the engine panicked".into())));
-        store.data_mut().finish_log();
+        let (lines, backtrace) = store.data_mut().finish_log();
+        if let Purpose::Key(call, journal) = purpose
+            && (!lines.is_empty() || outcome.is_err())
+        {
+            journal.record(call, lines, outcome.as_ref().err().map(|failure| (failure, backtrace)));
+        }
         let stats = Stats {
             fuel: fuel - store.get_fuel().expect("fuel is switched on in the engine").min(fuel),
             memory_bytes: store.data().memory_bytes,
@@ -306,34 +390,5 @@ impl Host {
             Answer::Rejected { kind, message } => Ok(Answer::Rejected { kind, message: truncate(message) }),
             answer => Ok(answer),
         }
-    }
-}
-
-/// The plugins that are being loaded. A thread that loads the same plugin waits, while other loads proceed.
-#[derive(Default)]
-struct Loading {
-    hashes: Mutex<BTreeSet<PluginHash>>,
-    over: Condvar,
-}
-
-impl Loading {
-    fn lock(&self, hash: PluginHash) -> LoadGuard<'_> {
-        let hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.over.wait_while(hashes, |hashes| hashes.contains(&hash));
-        waited.unwrap_or_else(PoisonError::into_inner).insert(hash);
-        LoadGuard { loading: self, hash }
-    }
-}
-
-/// The exclusive right to load one plugin.
-struct LoadGuard<'a> {
-    loading: &'a Loading,
-    hash: PluginHash,
-}
-
-impl Drop for LoadGuard<'_> {
-    fn drop(&mut self) {
-        self.loading.hashes.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.hash);
-        self.loading.over.notify_all();
     }
 }

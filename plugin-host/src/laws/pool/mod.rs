@@ -3,14 +3,18 @@
 //! The pool grows in every round, with generated values, near copies and the plugin's own results. A value
 //! enters it only if `validate` accepts it for the default key.
 
+mod forks;
+mod histories;
+mod structures;
+
 use bytes::Bytes;
 
-use crate::call::{Answer, Sibling};
-use crate::laws::case::{Case, Step, canonical};
+use crate::call::{Answer, Base, Sibling};
+use crate::laws::case::{Case, canonical};
 use crate::laws::checker::{Checker, Stop};
 use crate::laws::difference::describe;
 use crate::laws::history;
-use crate::laws::law::Law;
+use crate::laws::law::{Law, has_siblings};
 use crate::laws::mutate::{Rng, enlarged, near_copy};
 use crate::plugin::World;
 
@@ -117,6 +121,13 @@ impl<'a> Pool<'a> {
         Ok(())
     }
 
+    /// Feeds the result of a case back into the pool.
+    pub(super) fn add_result(&mut self, result: Bytes) {
+        if result.len() <= KEPT_BYTES_MAX {
+            self.add_derived(result);
+        }
+    }
+
     /// Returns `value` if it is valid, and keeps it if it is small.
     fn add_derived(&mut self, value: Bytes) -> Option<Bytes> {
         if !self.derived.contains(&value) && !self.originals.contains(&value) {
@@ -208,6 +219,13 @@ impl<'a> Pool<'a> {
                 Ok(Answer::Keep { value, .. }) => value,
                 _ => return None,
             },
+            World::ThreeWay => {
+                let items = self.case_of(vec![one, other]).items;
+                match self.checker.three_way(&Base::None, &items[0], &items[1]) {
+                    Ok(Answer::Keep { value, .. }) => value,
+                    _ => return None,
+                }
+            }
             _ => self.checker.merge(&[&one, &other]).ok()?,
         };
         self.add_derived(result)
@@ -243,11 +261,34 @@ impl<'a> Pool<'a> {
         if law == Law::Inflation {
             return Some(self.history());
         }
+        let is_three_way = self.checker.world == World::ThreeWay;
+        if matches!((law, shape), (Law::Order | Law::Associative, Shape::Few))
+            && !is_three_way
+            && self.rng.one_in(4)
+            && let Some(case) = self.series()
+        {
+            return Some(case);
+        }
+        let mut case = if is_three_way { self.fork(law, shape) } else { self.conflict(law, shape) }?;
+        if shape == Shape::Few && self.rng.one_in(6) {
+            self.nest(&mut case);
+        }
+        Some(case)
+    }
+
+    /// Draws a case without a base.
+    fn conflict(&mut self, law: Law, shape: Shape) -> Option<Case> {
         let fewest = if matches!(law, Law::Associative | Law::Canonical | Law::Settling) { 3 } else { 2 };
         let values = match shape {
             Shape::Few => {
                 let count = fewest + self.rng.below(3).saturating_sub(1);
-                self.few(count)?
+                let mut values = self.few(count)?;
+                // The shortest value is often the empty one, on which code tends to fail.
+                if law == Law::Resources && self.rng.one_in(8) {
+                    let all = self.originals.iter().chain(&self.derived);
+                    values[0] = all.min_by_key(|value| (value.len(), *value))?.clone();
+                }
+                values
             }
             Shape::Many => self.many()?,
             Shape::Large(size) => {
@@ -303,7 +344,7 @@ impl<'a> Pool<'a> {
             content_type: None,
         });
         let items = items.collect();
-        let items = if self.checker.world == World::Resolver { canonical(items) } else { items };
+        let items = if has_siblings(self.checker.world) { canonical(items) } else { items };
         Case { key: self.checker.default_key.clone(), items, ..Case::default() }
     }
 
@@ -312,7 +353,7 @@ impl<'a> Pool<'a> {
         if self.rng.one_in(3) {
             case.key = Bytes::from_static(self.rng.pick(&KEYS).unwrap_or_default());
         }
-        if self.checker.world != World::Resolver {
+        if !has_siblings(self.checker.world) {
             return;
         }
         if self.rng.one_in(2) {
@@ -322,6 +363,7 @@ impl<'a> Pool<'a> {
             }
         }
         let tombstones = match self.rng.below(20) {
+            _ if self.checker.world == World::ThreeWay && case.items.len() < 2 => 0..0,
             0 if law == Law::Resources && case.items.len() == 2 => 0..2,
             0..=3 => {
                 let at = self.rng.below(case.items.len());
@@ -332,31 +374,6 @@ impl<'a> Pool<'a> {
         for item in &mut case.items[tombstones] {
             (item.content, item.content_type) = (None, None);
         }
-    }
-
-    /// Draws a history of three new actors. Their dots must not occur in any other state of the pool.
-    fn history(&mut self) -> Case {
-        let actors = [(); 3].map(|()| self.rng.next() >> 1);
-        let start = self.rng.pick(&self.originals).filter(|_| self.rng.one_in(4));
-        let length = if self.rng.one_in(20) { 40 } else { 1 + self.rng.below(8) };
-        // Few distinct operations meet each other often.
-        let operations: Vec<Bytes> = (0..4).filter_map(|_| self.rng.pick(&self.operations)).collect();
-        let steps = (0..length).filter_map(|_| {
-            let actor = self.rng.pick(&actors)?;
-            if self.rng.one_in(3) {
-                return Some(Step::Sync {
-                    from: self.rng.pick(&actors).filter(|from| *from != actor)?,
-                    to: actor,
-                });
-            }
-            let mut operation = self.rng.pick(&operations)?;
-            if self.rng.one_in(4) {
-                operation = near_copy(&mut self.rng, &operation, &operations[0]);
-            }
-            Some(Step::Apply { actor, operation, with_context: self.rng.one_in(3) })
-        });
-        let steps = steps.collect();
-        Case { steps, ..self.case_of(start.into_iter().collect()) }
     }
 }
 

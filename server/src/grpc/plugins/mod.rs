@@ -1,26 +1,33 @@
-//! The Plugins service: chunked uploads, listing and removal.
+//! The Plugins service: chunked uploads, listing, logs and removal.
 //!
-//! An upload is assembled here and passed to core, which has it compiled and distributed. It is aborted as
+//! An upload is assembled and law-checked here, and passed to core, which distributes it. It is aborted as
 //! soon as its announced or actual size exceeds the limit. Memory is charged only for bytes that have
 //! arrived, against a budget of a few modules, and a slow upload times out.
+
+mod law_check;
 
 use super::{Shared, body_timeout, node_stopping, problem};
 use crate::access::Requester;
 use crate::resolve::MODULE_BYTES_MAX;
 use bytes::{Bytes, BytesMut};
+use law_check::Checked;
+use merganser_core::model::catalog::Right;
 use merganser_core::model::plugin::{LawOutcome, World};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host::PluginHash;
 use merganser_proto::v1::plugins_server::Plugins;
 use merganser_proto::v1::{self, UploadReply, UploadRequest, upload_request::Part};
 use serde_json::json;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use std::sync::Arc;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Memory budget for all uploads that are being received or waiting to be compiled.
 const UPLOADS_BYTES_MAX: usize = 4 * MODULE_BYTES_MAX;
-/// Retry delay for an upload that exceeds the budget.
+/// The most complete uploads that wait for their law check or are being processed.
+const UPLOADS_MAX: usize = 16;
+/// Retry delay for an upload that exceeds these limits.
 const RETRY_AFTER_MS: u32 = 5_000;
 
 /// Implements `merganser.v1.Plugins`.
@@ -28,6 +35,10 @@ pub(crate) struct PluginsService {
     shared: Shared,
     /// The upload budget, with one permit per byte.
     budget: Semaphore,
+    /// One permit for each complete upload.
+    queue: Semaphore,
+    /// Held while a module is compiled and checked, so that only one is at a time.
+    checking: Arc<Mutex<()>>,
 }
 
 /// A received upload. Dropping it returns its bytes to the budget.
@@ -39,20 +50,38 @@ struct Upload<'a> {
 
 impl PluginsService {
     pub(crate) fn new(shared: Shared) -> PluginsService {
-        PluginsService { shared, budget: Semaphore::new(UPLOADS_BYTES_MAX) }
+        let (budget, queue) = (Semaphore::new(UPLOADS_BYTES_MAX), Semaphore::new(UPLOADS_MAX));
+        PluginsService { shared, budget, queue, checking: Arc::default() }
     }
 
-    async fn views(&self, requester: &Requester, request: AdminRequest) -> Result<Vec<PluginView>, Status> {
-        match self.shared.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
-            AdminReply::Plugins(views) => Ok(views),
-            AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("unexpected reply from core")),
-        }
-    }
-
-    async fn one(&self, requester: &Requester, request: AdminRequest) -> Result<PluginView, Status> {
-        let mut views = self.views(requester, request).await?;
-        views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
+    /// Checks an upload unless the catalog has its report, and has core store it.
+    async fn store(
+        &self,
+        requester: &Requester,
+        upload: &Upload<'_>,
+        hash: &str,
+    ) -> Result<PluginView, Status> {
+        let checking = Arc::clone(&self.checking).lock_owned().await;
+        let known = one(&self.shared, requester, AdminRequest::GetPlugin { plugin: hash.into() }).await;
+        // A name may look like the hash of another module.
+        let known =
+            known.ok().map(|view| view.entry).filter(|entry| PluginHash(entry.hash.0).to_string() == hash);
+        let (shared, requester) = (self.shared.clone(), requester.clone());
+        let (name, module) = (upload.name.clone(), upload.module.clone());
+        // This goes on if the client stops waiting, so that a module that compiles slowly is there on a retry.
+        let stored = tokio::spawn(async move {
+            let (law_check, _staged) = match known {
+                Some(entry) if entry.built_in || entry.law_check.is_some() => (entry.law_check, None),
+                _ => {
+                    let Checked { law_check, staged } =
+                        law_check::check(Arc::clone(&shared.host), module.clone()).await?;
+                    (Some(law_check), Some(staged))
+                }
+            };
+            drop(checking);
+            one(&shared, &requester, AdminRequest::UploadPlugin { name, module, law_check }).await
+        });
+        stored.await.map_err(|_| node_stopping())?
     }
 
     /// Receives the plugin's name and its whole module.
@@ -100,8 +129,7 @@ impl PluginsService {
     /// Reserves `bytes` of the budget, or fails. It never waits, because uploads that each hold part of the
     /// budget could deadlock.
     fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
-        let full = |_| problem::overloaded("too many concurrent plugin uploads; retry later", RETRY_AFTER_MS);
-        self.budget.try_acquire_many(bytes as u32).map_err(full)
+        self.budget.try_acquire_many(bytes as u32).map_err(|_| too_many_uploads())
     }
 
     fn to_proto(&self, view: &PluginView) -> v1::Plugin {
@@ -143,6 +171,27 @@ impl PluginsService {
     }
 }
 
+async fn views(
+    shared: &Shared,
+    requester: &Requester,
+    request: AdminRequest,
+) -> Result<Vec<PluginView>, Status> {
+    match shared.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
+        AdminReply::Plugins(views) => Ok(views),
+        AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
+        _ => Err(Status::internal("unexpected reply from core")),
+    }
+}
+
+async fn one(shared: &Shared, requester: &Requester, request: AdminRequest) -> Result<PluginView, Status> {
+    let mut views = views(shared, requester, request).await?;
+    views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
+}
+
+fn too_many_uploads() -> Status {
+    problem::overloaded("too many concurrent plugin uploads; retry later", RETRY_AFTER_MS)
+}
+
 /// Returns the next part of an upload that began at `started` and has delivered `bytes` so far.
 async fn next(
     parts: &mut Streaming<UploadRequest>,
@@ -173,11 +222,11 @@ impl Plugins for PluginsService {
     ) -> Result<Response<UploadReply>, Status> {
         let requester = Requester::of(&request)?;
         let upload = self.receive(&mut request.into_inner()).await?;
-        let (name, module) = (upload.name.clone(), upload.module.clone());
-        let hash = blake3::hash(&module).to_string();
-        let what = json!({ "plugin": name, "hash": hash });
-        let taken_in = self.one(&requester, AdminRequest::UploadPlugin { name, module, law_check: None });
-        let view = requester.change(what, self.shared.throttle.upload(taken_in)).await?;
+        let _place = self.queue.try_acquire().map_err(|_| too_many_uploads())?;
+        let hash = blake3::hash(&upload.module).to_string();
+        let what = json!({ "plugin": upload.name, "hash": hash });
+        let stored = self.store(&requester, &upload, &hash);
+        let view = requester.change(what, self.shared.throttle.upload(stored)).await?;
         let directory = &self.shared.directory;
         Ok(Response::new(UploadReply {
             plugin: Some(self.to_proto(&view)),
@@ -192,7 +241,8 @@ impl Plugins for PluginsService {
     ) -> Result<Response<v1::GetPluginReply>, Status> {
         let requester = Requester::of(&request)?;
         let view =
-            self.one(&requester, AdminRequest::GetPlugin { plugin: request.into_inner().plugin }).await?;
+            one(&self.shared, &requester, AdminRequest::GetPlugin { plugin: request.into_inner().plugin })
+                .await?;
         Ok(Response::new(v1::GetPluginReply { plugin: Some(self.to_proto(&view)) }))
     }
 
@@ -200,14 +250,32 @@ impl Plugins for PluginsService {
         &self,
         request: Request<v1::ListPluginsRequest>,
     ) -> Result<Response<v1::ListPluginsReply>, Status> {
-        let views = self.views(&Requester::of(&request)?, AdminRequest::ListPlugins).await?;
+        let views = views(&self.shared, &Requester::of(&request)?, AdminRequest::ListPlugins).await?;
         Ok(Response::new(v1::ListPluginsReply {
             plugins: views.iter().map(|view| self.to_proto(view)).collect(),
         }))
     }
 
-    async fn logs(&self, _: Request<v1::PluginLogsRequest>) -> Result<Response<v1::PluginLogsReply>, Status> {
-        Err(Status::unimplemented("this node keeps no plugin logs"))
+    async fn logs(
+        &self,
+        request: Request<v1::PluginLogsRequest>,
+    ) -> Result<Response<v1::PluginLogsReply>, Status> {
+        let requester = Requester::of(&request)?;
+        let view =
+            one(&self.shared, &requester, AdminRequest::GetPlugin { plugin: request.into_inner().plugin })
+                .await?;
+        let all = self.shared.host.logs(&PluginHash(view.entry.hash.0));
+        let readable = all.into_iter().filter(|entry| requester.has(Right::Read, &entry.keyspace));
+        let entries = readable.map(|entry| v1::PluginLogEntry {
+            at_ms: entry.at_ms,
+            level: entry.level.into(),
+            keyspace: entry.keyspace,
+            key: entry.key,
+            function: entry.function.into(),
+            message: entry.message,
+            backtrace: entry.backtrace,
+        });
+        Ok(Response::new(v1::PluginLogsReply { entries: entries.collect() }))
     }
 
     async fn remove(
@@ -217,8 +285,9 @@ impl Plugins for PluginsService {
         let requester = Requester::of(&request)?;
         let plugin = request.into_inner().plugin;
         let what = json!({ "plugin": plugin });
-        let view =
-            requester.change(what, self.one(&requester, AdminRequest::RemovePlugin { plugin })).await?;
+        let view = requester
+            .change(what, one(&self.shared, &requester, AdminRequest::RemovePlugin { plugin }))
+            .await?;
         Ok(Response::new(v1::RemovePluginReply { plugin: Some(self.to_proto(&view)) }))
     }
 }

@@ -1,0 +1,83 @@
+//! The calls of a law check, and uploads that are compiled only to be checked.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use super::{Host, Plugin, Purpose};
+use crate::call::{Answer, Call, Failure, Stats};
+use crate::compile::Priority;
+use crate::error::Error;
+use crate::limits::Limits;
+use crate::plugin::{Loaded, PluginHash};
+
+/// A compiled upload that the cluster may yet refuse. While it lives, [`Host::load`] takes over its code
+/// instead of compiling again. Unless that has happened, dropping it leaves nothing behind.
+pub struct Staged {
+    host: Arc<Host>,
+    plugin: Arc<Plugin>,
+}
+
+/// Calls a plugin for the law checker. The calls have an instance slot of their own, so no other call waits
+/// for them, and they write no logs.
+pub(crate) struct Trial<'a> {
+    host: &'a Host,
+    plugin: Arc<Plugin>,
+    deadline: Option<Instant>,
+}
+
+impl Host {
+    /// Admits and compiles a plugin like [`Host::load`], but does not load it.
+    pub fn stage(self: &Arc<Host>, wasm: &[u8]) -> Result<Staged, Error> {
+        let plugin = self.admit(wasm, Priority::Background, &self.staged)?;
+        Ok(Staged { host: Arc::clone(self), plugin })
+    }
+
+    pub(crate) fn trial(&self, plugin: &PluginHash) -> Option<Trial<'_>> {
+        Some(Trial { host: self, plugin: self.find(plugin)?, deadline: None })
+    }
+}
+
+impl Staged {
+    pub(crate) fn trial(&self) -> Trial<'_> {
+        Trial { host: &self.host, plugin: Arc::clone(&self.plugin), deadline: None }
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        let (host, hash) = (&self.host, &self.plugin.loaded.hash);
+        host.staged.write().unwrap_or_else(PoisonError::into_inner).remove(hash);
+        if let Some(cache) = host.cache.as_ref().filter(|_| !host.contains(hash)) {
+            cache.remove(&host.engine, hash);
+        }
+    }
+}
+
+impl Trial<'_> {
+    /// Stops a call that is running at the deadline.
+    pub(crate) fn until(self, deadline: Option<Instant>) -> Self {
+        Trial { deadline, ..self }
+    }
+
+    pub(crate) fn loaded(&self) -> &Loaded {
+        &self.plugin.loaded
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.host.limits
+    }
+
+    pub(crate) fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats) {
+        self.host.invoke(&self.plugin, call, Purpose::Trial(self.deadline))
+    }
+
+    pub(crate) fn generate(&self, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
+        self.host.value_from(&self.plugin, seed, Purpose::Trial(self.deadline))
+    }
+
+    pub(crate) fn generate_operation(&self, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
+        self.host.operation_from(&self.plugin, seed, Purpose::Trial(self.deadline))
+    }
+}
