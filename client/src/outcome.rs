@@ -8,6 +8,7 @@ use crate::{
     error::Error,
     keyspace::{Keyspace, key_of_write},
     limits::check_key,
+    retry::WriteAttempts,
     uncertain::Uncertain,
 };
 use bytes::Bytes;
@@ -52,15 +53,17 @@ impl Uncertain {
     /// A node that knows the outcome of an earlier attempt does not apply the write again; see `request_id`
     /// in `kv.proto` for the limits of this deduplication. In an `lww` keyspace, the write keeps the time of
     /// its first attempt.
+    ///
+    /// If the retry fails, for whatever reason, the write is still [`Error::Uncertain`].
     pub async fn retry(&self) -> Result<Written, Error> {
-        match &self.pending {
-            Some(pending) => {
-                Keyspace::from_ref(&pending.keyspace)
-                    .send_write(&pending.request, Some(pending.first_sent))
-                    .await
-            }
-            None => Err(Error::Uncertain(Box::new(self.clone()))),
-        }
+        let earlier = Error::Uncertain(Box::new(self.clone()));
+        let Some(pending) = &self.pending else { return Err(earlier) };
+        let keyspace = Keyspace::from_ref(&pending.keyspace);
+        keyspace.send_write(&pending.request, Some(pending.first_sent)).await.map_err(|error| {
+            let mut fate = WriteAttempts::default();
+            fate.record(&earlier);
+            fate.outcome(error)
+        })
     }
 
     /// Returns whether a contacted replica has the write or a version that replaced it.

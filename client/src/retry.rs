@@ -93,7 +93,7 @@ pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitte
 /// Returns whether another attempt may have a different result.
 pub(crate) fn is_retryable(error: &Error) -> bool {
     use Error::{
-        ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded,
+        ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded, Stale,
         Unavailable, Uncertain, UnknownSeal,
     };
     is_internal(error)
@@ -109,6 +109,7 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
                 | DiskFull { .. }
                 | ClockSkew { .. }
                 | KeyTooHot { .. }
+                | Stale { .. }
                 | UnknownSeal
         )
 }
