@@ -38,7 +38,8 @@ async fn run(cluster: &LocalCluster, script: &str, arguments: &[&str]) -> Result
 #[test]
 fn each_readme_shows_its_example() -> Result<()> {
     for (language, block) in LANGUAGES {
-        let readme = fs::read_to_string(file(&format!("clients/{language}/README.md")))?;
+        let path = format!("clients/{language}/README.md");
+        let readme = fs::read_to_string(file(&path)).context(path)?;
         let (_, rest) = readme.split_once(&format!("```{block}\n")).context("the README has no example")?;
         let (shown, _) = rest.split_once("```").context("the code block does not end")?;
         let files = fs::read_dir(file(&format!("examples/{language}")))?.flatten();
