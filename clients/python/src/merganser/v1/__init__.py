@@ -1,1 +1,1 @@
-"""The generated gRPC stubs of the package `merganser.v1`."""
+"""The generated gRPC stubs of the package merganser.v1."""
