@@ -99,6 +99,15 @@ patiently at b put documents one --file "$documents/js-2.0.0-changes.automerge"
 if supports put --sort; then
     for sort in 1 2; do at a put plain partition "item $sort" --sort $sort --blind; done
 fi
+has_ancestors() { "$program" keyspace create --help | grep -e --ancestors >/dev/null; }
+if has_ancestors; then
+    create edits json-merge --write-back-never
+    patiently at a put edits one '{"milk":1,"tea":1}' --blind
+    at a get edits one --read ALL --context-file base-context >/dev/null
+    cp base-context other-context
+    at a put edits one '{"milk":1}' --context-file base-context
+    at b put edits one '{"eggs":6,"milk":1,"tea":1}' --context-file other-context
+fi
 # More than a memtable holds, so that what came before is in a table and what follows is in a log.
 filler=$(printf '%01900d' 0)
 for _ in $(seq 600); do at a put latest filler "$filler" --blind 2>/dev/null; done
@@ -161,6 +170,11 @@ for key in counters/{visits,deleted,to-delete} sets/one maps/one documents/one; 
 done
 if supports put --sort; then
     for sort in 1 2; do answer get plain partition --sort $sort --read ALL --strict; done
+fi
+if has_ancestors; then
+    patiently at a get edits one --read ALL --strict
+    answer get edits one --read ALL --strict
+    answer keyspace show edits
 fi
 for keyspace in plain latest carts registers counters sets maps documents single single-counters late; do
     answer keyspace show $keyspace

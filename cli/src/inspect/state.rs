@@ -160,7 +160,10 @@ fn version_text(version: &Version) -> String {
         None => String::new(),
     };
     let expires = version.expires_at.map_or_else(String::new, |at| format!("  expires at {}", at.0));
-    format!("{content} at {}.{}{expires}{merged}", version.stamp.millis, version.stamp.logical)
+    let ancestry = version.ancestry.as_ref().map_or_else(String::new, |it| {
+        format!("  lineage {}  ancestors {}", dots(&it.lineage.dots), size(it.past.len() as u64))
+    });
+    format!("{content} at {}.{}{expires}{merged}{ancestry}", version.stamp.millis, version.stamp.logical)
 }
 
 fn version_json(dot: &str, version: &Version) -> Value {
@@ -177,6 +180,11 @@ fn version_json(dot: &str, version: &Version) -> Value {
             "merged_from": receipt.merged_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "plugin": receipt.plugin.to_string(),
             "policy_epoch": receipt.epoch,
+        })),
+        "ancestry": version.ancestry.as_ref().map(|ancestry| json!({
+            "era": ancestry.lineage.era.map(|era| hex(&era)),
+            "lineage": dots(&ancestry.lineage.dots),
+            "past_bytes": ancestry.past.len(),
         })),
     })
 }

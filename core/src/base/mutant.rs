@@ -231,8 +231,9 @@ impl Mutant {
     /// `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` in `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
-    /// `writes/condition/condition_test`, and `SetsAsideLastCopy` in `membership/last_copies_test`.
-    pub const ALL: [Mutant; 80] = [
+    /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
+    /// `LineageSpansCollection` in `writes/ancestors_test`.
+    pub const ALL: [Mutant; 79] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -312,6 +313,5 @@ impl Mutant {
         Mutant::ImportBeneathLoadedKey,
         Mutant::OlderBaseServes,
         Mutant::LineageIsContext,
-        Mutant::LineageSpansCollection,
     ];
 }

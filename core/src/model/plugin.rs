@@ -4,7 +4,6 @@
 //! limits and caches compiled modules.
 
 use crate::base::id::{ActorId, Dot};
-use crate::model::three_way::Base;
 use crate::model::version::{DotSet, Stamp};
 use bytes::Bytes;
 
@@ -28,6 +27,44 @@ impl World {
     /// Returns whether plugins of this world serve the `resolver` policy. The others serve `lattice`.
     pub fn resolves(self) -> bool {
         matches!(self, World::Resolver | World::ThreeWay)
+    }
+}
+
+/// The common ancestor of the two sides of a merge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Base {
+    /// Both sides descend from this value, and from no later one.
+    Value {
+        /// The value.
+        value: Bytes,
+        /// Its content type, if known.
+        content_type: Option<Bytes>,
+    },
+    /// Both sides descend from several concurrent values, whose merge is the base. `three_way::fold` computes it,
+    /// so a plugin never gets this variant.
+    Merged {
+        /// Two or more values.
+        siblings: Vec<PluginSibling>,
+        /// The base for merging in each value after the first.
+        bases: Vec<Base>,
+    },
+    /// Both sides started from nothing.
+    None,
+    /// The ancestor is not known.
+    Lost,
+}
+
+impl Base {
+    /// Returns the total size of the values in it.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Base::Value { value, .. } => value.len(),
+            Base::Merged { siblings, bases } => {
+                let values = siblings.iter().filter_map(|sibling| sibling.content.as_ref());
+                values.map(Bytes::len).chain(bases.iter().map(Base::size_bytes)).sum()
+            }
+            Base::None | Base::Lost => 0,
+        }
     }
 }
 

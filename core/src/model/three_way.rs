@@ -6,7 +6,7 @@
 
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::plugin::{PluginAnswer, PluginSibling};
+use crate::model::plugin::{Base, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, Lineage, Past, Siblings};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -15,44 +15,6 @@ use std::collections::BTreeMap;
 const INNER_CALLS_MAX: usize = 64;
 /// Once this many bytes of earlier values have been restored for one read, further bases are lost.
 const RESTORED_BYTES_MAX: usize = 32 << 20;
-
-/// The common ancestor of the two sides of a merge.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Base {
-    /// Both sides descend from this value, and from no later one.
-    Value {
-        /// The value.
-        value: Bytes,
-        /// Its content type, if known.
-        content_type: Option<Bytes>,
-    },
-    /// Both sides descend from several concurrent values, whose merge is the base. [`fold`] computes it, so a
-    /// plugin never gets this variant.
-    Merged {
-        /// Two or more values.
-        siblings: Vec<PluginSibling>,
-        /// The base for merging in each value after the first.
-        bases: Vec<Base>,
-    },
-    /// Both sides started from nothing.
-    None,
-    /// The ancestor is not known.
-    Lost,
-}
-
-impl Base {
-    /// Returns the total size of the values in it.
-    pub fn size_bytes(&self) -> usize {
-        match self {
-            Base::Value { value, .. } => value.len(),
-            Base::Merged { siblings, bases } => {
-                let values = siblings.iter().filter_map(|sibling| sibling.content.as_ref());
-                values.map(Bytes::len).chain(bases.iter().map(Base::size_bytes)).sum()
-            }
-            Base::None | Base::Lost => 0,
-        }
-    }
-}
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
 pub(crate) fn bases(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Vec<Base> {

@@ -1,8 +1,8 @@
 //! Resolves a conflict with a three-way plugin, which takes one call for each pair of values.
 
 use super::convert;
-use merganser_core::model::plugin::{PluginAnswer, PluginCall, PluginSibling};
-use merganser_core::model::three_way::{Base, fold};
+use merganser_core::model::plugin::{Base, PluginAnswer, PluginCall, PluginSibling};
+use merganser_core::model::three_way::fold;
 use merganser_plugin_host::{self as host, Answer, Call, Failure, Host, KeyInfo, Stats};
 
 /// Siblings and their common ancestors.

@@ -8,9 +8,9 @@ use super::{Check, violated};
 use crate::history::{END, History, KeyIndex};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
-use merganser_core::model::plugin::PluginSibling;
-use merganser_core::model::three_way::Base;
-use merganser_core::model::version::{Lineage, Past, Version};
+use merganser_core::model::plugin::{Base, PluginSibling};
+use merganser_core::model::request::Basis;
+use merganser_core::model::version::{DotSet, Lineage, Past, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The writes that a value descends from, since its era began.
@@ -59,25 +59,29 @@ impl Descents {
         self.of_token.insert(token.clone(), descent);
     }
 
-    /// Checks a version. `token` is the context with which a client wrote it.
+    /// Checks a version. `basis` is that of the client's request, if a client wrote it.
     pub fn on_version(
         &mut self,
         history: &History,
         key: KeyIndex,
         (dot, version): &(Dot, Version),
-        token: Option<&Bytes>,
+        basis: Option<&Basis>,
     ) -> Check {
         let Some(ancestry) = version.ancestry.as_ref().filter(|_| !self.of_dot.contains_key(dot)) else {
             return Ok(());
         };
         let value = version.content.value().cloned();
-        let mut descent = match token.and_then(|token| self.of_token.get(token)) {
-            Some(descent) => descent.clone(),
-            // A write-back or a put on the condition of absence reads the key itself. Others have read nothing.
+        let of_client = match basis {
+            Some(Basis::Context(token) | Basis::Unchanged(token)) => self.of_token.get(token).cloned(),
+            Some(Basis::Blind) => Some(Descent::default()),
+            _ => None,
+        };
+        let mut descent = match of_client {
+            Some(descent) => descent,
+            // A write-back or a put on the condition of absence reads the key itself.
             None => {
                 let mut read = ancestry.lineage.clone();
-                read.dots =
-                    read.dots.minus(&merganser_core::model::version::DotSet::single(*dot, dot.counter - 1));
+                read.dots = read.dots.minus(&DotSet::single(*dot, dot.counter - 1));
                 let descent = self.of_read(history, key, &history.dots[dot].merged_from, &read);
                 let seen = if version.receipt.is_some() { value.clone() } else { None };
                 self.values.entry((key, descent.clone())).or_default().insert(seen);

@@ -5,9 +5,8 @@ use crate::history::KeyIndex;
 use crate::properties::Check;
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
-use merganser_core::model::plugin::PluginCall;
-use merganser_core::model::request::{Basis, GetReply, Operation};
-use merganser_core::model::three_way::Base;
+use merganser_core::model::plugin::{Base, PluginCall};
+use merganser_core::model::request::{GetReply, Operation};
 use merganser_core::model::version::{Context, KeyState};
 
 impl World {
@@ -16,14 +15,11 @@ impl World {
         for entry in siblings.iter().filter(|(_, version)| version.ancestry.is_some()) {
             let op = self.history.dots[&entry.0].op;
             let attempt = self.attempts.iter().rfind(|attempt| Some(attempt.op) == op);
-            let token = match attempt.map(|attempt| &attempt.request.operation) {
-                Some(
-                    Operation::Put { basis: Basis::Context(token) | Basis::Unchanged(token), .. }
-                    | Operation::Delete { basis: Basis::Context(token) | Basis::Unchanged(token), .. },
-                ) => Some(token),
+            let basis = match attempt.map(|attempt| &attempt.request.operation) {
+                Some(Operation::Put { basis, .. } | Operation::Delete { basis, .. }) => Some(basis),
                 _ => None,
             };
-            self.descents.on_version(&self.history, key, entry, token)?;
+            self.descents.on_version(&self.history, key, entry, basis)?;
         }
         Ok(())
     }

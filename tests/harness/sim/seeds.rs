@@ -104,15 +104,8 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
         options.collect_period_ms = 20;
     }
-    if let Bug::Core(Mutant::OlderBaseServes | Mutant::LineageIsContext | Mutant::LineageSpansCollection) =
-        bug
-    {
+    if let Bug::Core(Mutant::OlderBaseServes | Mutant::LineageIsContext) = bug {
         options.tune_for_ancestors(&mut SeededRng::new(options.seed).fork(9));
-    }
-    if bug == Bug::Core(Mutant::LineageSpansCollection) {
-        // Values expire at once, so that keys are collected and written again.
-        (options.collect_period_ms, options.ttl_permille, options.ttl_ms_max) = (5, 900, 5);
-        (options.faults, options.clients, options.think_us_max) = (0, 2, 200_000);
     }
     if bug == Bug::Core(Mutant::NoGcMarker) {
         // Some messages must be in transit for longer than a GC round takes.

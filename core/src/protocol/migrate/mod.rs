@@ -141,3 +141,5 @@ pub fn inherited(record: Record) -> Result<Metadata, Malformed> {
 
 #[cfg(test)]
 mod migrate_test;
+#[cfg(test)]
+mod protocol_5_test;

@@ -10,11 +10,11 @@ use super::{Action, Awaits, Read, Reads, Task, view_cache};
 use crate::base::id::{OpId, Ticket};
 use crate::base::mutant::MutantSource;
 use crate::cluster::view::{self, View, ViewStep};
-use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::plugin::{Base, PluginAnswer, PluginCall};
 use crate::model::request::{
     GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
 };
-use crate::model::three_way::{self, Base};
+use crate::model::three_way;
 use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::Goal;

@@ -4,6 +4,8 @@
 //! validates a request against the current catalog and computes the entries that `consensus` then proposes.
 
 pub(super) mod attaching;
+#[cfg(test)]
+mod attaching_test;
 mod basics;
 #[cfg(test)]
 mod basics_test;
