@@ -149,7 +149,7 @@ async fn heal_and_read(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
          keeps both. The reader gets both, and a context that covers both:",
     );
     let seen = stage.run(&["get", "carts", stage.key(), "--siblings", "--read", "ALL"]).await?;
-    stage.expect(&seen, r#"{"milk":1}"#)?;
+    stage.expect(&seen, r#"{\"milk\":1}"#)?;
     stage.expect(&seen, "eggs")?;
     stage.say("`or-set`: a built-in CRDT plugin. Tea was added and bread removed; both changes apply:");
     stage.run_and_expect(&["query", "lists", stage.key(), "--read", "ALL"], r#"["milk","tea"]"#).await?;
