@@ -57,8 +57,8 @@ pub(crate) fn allowed(bytes: usize) -> Duration {
 }
 
 /// A request body that ends in `DEADLINE_EXCEEDED` if it is late.
-pub(crate) struct TimedBody {
-    body: Body,
+pub(crate) struct TimedBody<B> {
+    body: B,
     bytes: usize,
     began: Instant,
     /// Created lazily, because most requests arrive at once.
@@ -66,13 +66,13 @@ pub(crate) struct TimedBody {
     metrics: Arc<Metrics>,
 }
 
-impl TimedBody {
-    pub(crate) fn new(body: Body, metrics: Arc<Metrics>) -> TimedBody {
+impl<B> TimedBody<B> {
+    pub(crate) fn new(body: B, metrics: Arc<Metrics>) -> TimedBody<B> {
         TimedBody { body, bytes: 0, began: Instant::now(), timer: None, metrics }
     }
 }
 
-impl HttpBody for TimedBody {
+impl<B: HttpBody<Data = Bytes, Error = Status> + Unpin> HttpBody for TimedBody<B> {
     type Data = Bytes;
     type Error = Status;
 

@@ -28,7 +28,7 @@ pub(super) const DROPPED: &Param = &Param {
 pub(super) const KEEP: &Param = &Param {
     name: "keep_ms",
     place: Place::Required,
-    kind: Kind::U64,
+    kind: Kind::I64,
     about: "It says how long the keyspace can be restored, at most one year. 0 deletes its keys immediately.",
 };
 pub(super) const PLUGIN: &Param = &Param {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tonic::body::Body;
@@ -23,6 +24,9 @@ const PIECE_BYTES: usize = 64 << 10;
 const BUDGET_BYTES_MIN: usize = 16 << 20;
 /// Retry delay for a request that exceeds the budget.
 const RETRY_AFTER_MS: u32 = 1_000;
+/// For how long, and for how many bytes, the rest of a refused request is read and discarded.
+pub(super) const LINGER: Duration = Duration::from_secs(2);
+pub(super) const LINGER_BYTES_MAX: usize = 64 << 20;
 
 /// The memory budget of all HTTP bodies that are being received or sent.
 pub(super) struct Buffers {
@@ -37,6 +41,21 @@ pub(super) type Limit = Option<(&'static str, usize)>;
 
 pub(super) fn whole(bytes: Bytes) -> Body {
     Body::new(Full::new(bytes))
+}
+
+/// Discards the rest of a refused HTTP/2 request. A response before its end resets the stream, and some clients,
+/// such as curl 7, then report the reset instead of the response.
+pub(super) async fn discard(mut body: Body) {
+    let mut bytes = 0;
+    let discard = async {
+        while bytes < LINGER_BYTES_MAX
+            && !body.is_end_stream()
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            bytes += frame.data_ref().map_or(0, Bytes::len);
+        }
+    };
+    let _ = tokio::time::timeout(LINGER, discard).await;
 }
 
 impl Buffers {
@@ -60,7 +79,7 @@ impl Buffers {
     pub(super) async fn receive(
         &self,
         headers: &HeaderMap,
-        body: Body,
+        body: &mut Body,
         limit: Limit,
     ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Status> {
         if body.is_end_stream() {
@@ -167,8 +186,8 @@ mod tests {
     async fn refusal(buffers: &Buffers, pieces: &[usize]) -> StatusCode {
         let frames: Vec<_> =
             pieces.iter().map(|size| Ok::<_, Status>(Frame::data(Bytes::from(vec![0; *size])))).collect();
-        let body = Body::new(StreamBody::new(tokio_stream::iter(frames).chain(tokio_stream::pending())));
-        let status = buffers.receive(&HeaderMap::new(), body, Some(("value", MIB))).await.unwrap_err();
+        let mut body = Body::new(StreamBody::new(tokio_stream::iter(frames).chain(tokio_stream::pending())));
+        let status = buffers.receive(&HeaderMap::new(), &mut body, Some(("value", MIB))).await.unwrap_err();
         failure::response(&status).status()
     }
 

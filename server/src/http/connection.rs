@@ -4,6 +4,7 @@
 //! deadlines instead.
 
 use super::Api;
+use super::body::{LINGER, LINGER_BYTES_MAX};
 use crate::accept::{Caller, Socket};
 use crate::metrics::Metrics;
 use hyper::body::Incoming;
@@ -33,9 +34,6 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection stays open while its client neither sends a request nor reads a response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
-/// For how long, and for how many bytes, the rest of a refused request is discarded. Closing a socket with
-/// unread bytes resets it, and the client would not learn why it was refused.
-const LINGER: (Duration, u64) = (Duration::from_secs(2), 64 << 20);
 
 /// Serves the HTTP/1 connections of `incoming`, and sends the others to `http2`. Once `stopping` is true, it
 /// stops accepting, and returns when the requests in flight are answered.
@@ -155,9 +153,9 @@ async fn serve_http1<F: Future<Output = hyper::Response<Body>>>(
     })
     .await;
     if is_in_time && !is_stopping {
-        let mut rest = connection.into_parts().io.into_inner().socket.take(LINGER.1);
-        // However this ends, the socket is closed next.
-        let _ = tokio::time::timeout(LINGER.0, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
+        let mut rest = connection.into_parts().io.into_inner().socket.take(LINGER_BYTES_MAX as u64);
+        // Closing a socket with unread bytes resets it, and the client would not learn why it was refused.
+        let _ = tokio::time::timeout(LINGER, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
     }
 }
 

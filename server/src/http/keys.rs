@@ -63,12 +63,12 @@ pub(super) const SIBLINGS: &Param =
 pub(super) const BLIND: &Param = &query("blind", Kind::Flag, "Writes without a context deliberately.");
 pub(super) const TTL: &Param = &query(
     "ttl_ms",
-    Kind::U64,
+    Kind::I64,
     "The time after which the value reads as deleted. 0 means never. The default is the keyspace's.",
 );
 pub(super) const RETRY_OF: &Param = &query(
     "retry_of_ms_ago",
-    Kind::U64,
+    Kind::I64,
     "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win.",
 );
 pub(super) const CONTEXT: &Param =

@@ -35,7 +35,7 @@ use browser::Hosts;
 use bytes::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, Version};
 use ids::Ids;
 use params::Args;
 use routes::Action;
@@ -87,10 +87,16 @@ impl Api {
 
     /// Answers a request, whose extensions hold its [`Caller`](crate::accept::Caller).
     async fn answer(&self, request: Request<Body>) -> Response<Body> {
-        let is_head = request.method() == Method::HEAD;
-        let mut response = match self.try_answer(request).await {
+        let (head, mut body) = request.into_parts();
+        let (is_head, is_http2) = (head.method == Method::HEAD, head.version == Version::HTTP_2);
+        let mut response = match self.try_answer(head, &mut body).await {
             Ok(response) => response,
-            Err(status) => failure::response(&status).map(body::whole),
+            Err(status) => {
+                if is_http2 {
+                    body::discard(body).await;
+                }
+                failure::response(&status).map(body::whole)
+            }
         };
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         browser::confine(response.headers_mut());
@@ -101,8 +107,7 @@ impl Api {
         response
     }
 
-    async fn try_answer(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let (mut head, body) = request.into_parts();
+    async fn try_answer(&self, mut head: Parts, body: &mut Body) -> Result<Response<Body>, Status> {
         self.hosts.check(&head)?;
         let route = routes::find(&head.method, head.uri.path())?;
         browser::check_origin(&head)?;

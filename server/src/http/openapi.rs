@@ -81,7 +81,7 @@ fn parameter(param: &Param) -> Value {
     let schema = match param.kind {
         Kind::Flag => json!({ "type": "boolean" }),
         Kind::U32 => unsigned(u32::MAX.into()),
-        Kind::U64 => unsigned(u64::MAX),
+        Kind::I64 => unsigned(i64::MAX.cast_unsigned()),
         Kind::Text | Kind::Bytes => json!({ "type": "string" }),
         Kind::Hex => json!({ "type": "string", "pattern": HEX_PATTERN }),
         Kind::Tag => json!({ "type": "string", "pattern": "^(W/)?\"?([0-9a-fA-F]{2})+\"?$" }),

@@ -40,10 +40,11 @@ pub(super) enum Place {
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
-    /// `true` or `false`. The name alone means `true`.
+    /// `true` or `false`. The name alone means `true`. An empty value, as from an unset variable, is refused.
     Flag,
     U32,
-    U64,
+    /// Not negative. OpenAPI has no unsigned type.
+    I64,
     Text,
     Bytes,
     Hex,
@@ -76,13 +77,15 @@ impl Args {
 
         let in_query = || params.iter().filter(|param| !matches!(param.place, Place::Path | Place::Header));
         for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let (name, value) =
+                pair.split_once('=').map_or((pair, None), |(name, value)| (name, Some(value)));
             let Some(param) = in_query().find(|param| param.name == name) else {
                 let known: Vec<_> = in_query().map(|param| param.name).collect();
                 let known = if known.is_empty() { "none".into() } else { known.join(", ") };
                 let reason = format!("has the unknown parameter {name:?}; this request takes {known}");
                 return Err(invalid("query", reason));
             };
+            let value = value.unwrap_or(if let Kind::Flag = param.kind { "true" } else { "" });
             args.add(param, decoded(param.name, &value.replace('+', " "))?)?;
         }
         if let Some(missing) = in_query().find(|param| param.place == Place::Required && !args.has(param)) {
@@ -175,10 +178,9 @@ fn parse(kind: Kind, given: Vec<u8>) -> Result<Value, String> {
         position(words).map(|index| Value::Number(index as u64)).ok_or_else(|| words.join(" or "))
     };
     match kind {
-        Kind::Flag if given.is_empty() => Ok(Value::Number(1)),
         Kind::Flag => choice(&["false", "true"]),
         Kind::U32 => number(u32::MAX.into()),
-        Kind::U64 => number(u64::MAX),
+        Kind::I64 => number(i64::MAX.cast_unsigned()),
         Kind::Text if str::from_utf8(&given).is_err() => Err("UTF-8".into()),
         Kind::Text | Kind::Bytes => Ok(Value::Bytes(given.into())),
         Kind::Hex => {

@@ -71,7 +71,15 @@ async fn long_headers_deep_json_and_malformed_requests_are_refused() {
         let refused =
             http.send("PATCH", "/v1/keyspaces/k", &[], nested).await.refused(400, "invalid_argument");
         assert!(refused["detail"].as_str().unwrap().contains("recursion limit"), "{refused}");
-        for query in ["blind=yes", "blind&blind", "blind&ttl_ms=-1", "blind&write=9", "blind&key_hex"] {
+        for query in [
+            "blind=yes",
+            "blind=",
+            "blind&blind",
+            "blind&ttl_ms=-1",
+            "blind&retry_of_ms_ago=9223372036854775808",
+            "blind&write=9",
+            "blind&key_hex",
+        ] {
             http.send("PUT", &key(&format!("a?{query}")), &[], "").await.refused(400, "invalid_argument");
         }
     }
