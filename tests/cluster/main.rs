@@ -10,6 +10,7 @@
 mod addresses;
 mod certificates;
 mod crash;
+mod curl;
 mod export;
 mod hostile;
 mod members;
