@@ -13,6 +13,7 @@ mod crash;
 mod curl;
 mod export;
 mod hostile;
+mod languages;
 mod members;
 mod network_partition;
 mod operator;
