@@ -320,9 +320,9 @@ fn tolerances_and_depth_limits_are_found() {
             Native { merge: |_, states| documents(states, 4), ..document },
         ),
         (
-            "stops at depth 32",
+            "stops at depth 8",
             Refused(Law::Order),
-            Native { merge: |_, states| documents(states, 32), ..document },
+            Native { merge: |_, states| documents(states, 8), ..document },
         ),
         ("register", Lawful, register),
         (

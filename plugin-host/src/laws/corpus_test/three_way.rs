@@ -95,7 +95,8 @@ fn members(sides: [Option<&Value>; 3], depth: u32, conflict: fn(&Value) -> (usiz
             let member = |name: &String| {
                 Some((name.clone(), members(sides.map(|side| side?.get(name)), depth - 1, conflict)?))
             };
-            Some(Value::Object(left.keys().chain(right.keys()).filter_map(member).collect()))
+            let names: BTreeSet<&String> = left.keys().chain(right.keys()).collect();
+            Some(Value::Object(names.into_iter().filter_map(member).collect()))
         }
         _ => [left, right].into_iter().flatten().max_by_key(conflict),
     })
@@ -132,8 +133,9 @@ fn document_with(three_way: fn(&KeyInfo, &Base, &Sibling, &Sibling) -> Answer) -
 }
 
 fn tags(texts: [&str; 3]) -> Answer {
-    let sets = texts
-        .map(|text| text.split('\n').map(str::trim).filter(|tag| !tag.is_empty()).collect::<BTreeSet<_>>());
+    let sets = texts.map(|text| {
+        text.split('\n').map(str::trim_ascii).filter(|tag| !tag.is_empty()).collect::<BTreeSet<_>>()
+    });
     let is_kept = |tag: &&&str| changed(sets.each_ref().map(|set| set.contains(**tag)), |left, _| left);
     keep(sets[1].union(&sets[2]).filter(is_kept).map(|tag| format!("{tag}\n")).collect::<String>())
 }
@@ -185,7 +187,7 @@ fn lawful_three_way_merges_pass() {
         ),
         (
             "cart that drops quantities of zero",
-            Warned(Law::OneSided),
+            Warned(Law::Idempotent),
             cart_with(|_, b, l, r| cart_by(b, [l, r], |all| highest(all.map(|n| n.filter(|n| *n > 0))))),
         ),
     ]);

@@ -23,8 +23,9 @@ const SEED: u64 = 1;
 const CASES: u32 = 100;
 /// With fewer cases for each law before the deadline, the check is incomplete.
 const CASES_MIN: u32 = 10;
-/// Together with compiling, this must fit into the 30 s that earlier clients wait for an upload.
-const DEADLINE: Duration = Duration::from_secs(5);
+/// The time for all cases, and the further time for [`CASES_MIN`] of them if the node is busy. Together with
+/// compiling, the first must fit into the 30 s that earlier clients wait for an upload.
+const DEADLINES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(15)];
 
 /// The result of a check.
 pub(super) struct Checked {
@@ -39,11 +40,8 @@ pub(super) async fn check(host: Arc<Host>, module: Bytes) -> Result<Checked, Sta
     // If the thread does not start or panics, `done` is dropped.
     let _ = std::thread::Builder::new().name("plugin-check".into()).spawn(move || {
         niceness::lower_thread_priority();
-        let _ = done.send(host.stage(&module).map(|staged| {
-            let options = Options { deadline: Some(DEADLINE), ..Options::new(SEED, CASES) };
-            let report = laws::check_staged(&staged, &Corpus::default(), options);
-            Checked { law_check: law_check(report), staged }
-        }));
+        let checked = |staged| Checked { law_check: law_check(report(&staged, DEADLINES)), staged };
+        let _ = done.send(host.stage(&module).map(checked));
     });
     match outcome.await.unwrap_or_else(|_| Err(Error::Host("the thread of the law check failed".into()))) {
         Ok(checked) => Ok(checked),
@@ -55,6 +53,17 @@ pub(super) async fn check(host: Arc<Host>, module: Bytes) -> Result<Checked, Sta
             let reason = error.to_string();
             Err(problem::admin_status(AdminProblem::InvalidArgument { field: "module", reason }))
         }
+    }
+}
+
+fn report(staged: &Staged, [first, further]: [Duration; 2]) -> Report {
+    let run = |cases, deadline| {
+        let options = Options { deadline: Some(deadline), ..Options::new(SEED, cases) };
+        laws::check_staged(staged, &Corpus::default(), options)
+    };
+    match run(CASES, first) {
+        cut if cut.deadline_passed && cut.rounds < CASES_MIN && !cut.refused() => run(CASES_MIN, further),
+        report => report,
     }
 }
 
@@ -104,11 +113,15 @@ mod tests {
     }
 
     #[test]
-    fn a_lawful_plugin_that_the_node_has_no_time_for_is_incomplete() {
+    fn a_busy_node_gets_further_time_and_never_fails_a_lawful_plugin() {
         let host = Arc::new(Host::new(merganser_plugin_host::Limits::default()).unwrap());
-        let staged = host.stage(merganser_plugin_host::built_in()[0].wasm).unwrap();
-        let options = Options { deadline: Some(Duration::ZERO), ..Options::new(SEED, CASES) };
-        let checked = law_check(laws::check_staged(&staged, &Corpus::default(), options));
-        assert_eq!(checked.outcome, LawOutcome::Incomplete, "{}", checked.report);
+        let lww = merganser_plugin_host::built_in().iter().find(|plugin| plugin.name == "lww").unwrap();
+        let staged = host.stage(lww.wasm).unwrap();
+        for (further, outcome) in
+            [(Duration::ZERO, LawOutcome::Incomplete), (Duration::MAX, LawOutcome::Passed)]
+        {
+            let checked = law_check(report(&staged, [Duration::ZERO, further]));
+            assert_eq!(checked.outcome, outcome, "{}", checked.report);
+        }
     }
 }
