@@ -6,13 +6,16 @@
 //!
 //! The queue is bounded in bytes. Each lane may use half of that bound, so that it cannot crowd out the
 //! others.
+//!
+//! Waking a thread costs more than a small call. So a worker is woken only if a call can start and no other
+//! worker is about to take one; each worker that takes a call wakes the next if another can start.
 
 use super::Lane;
 use super::poison::Subject;
 use super::three_way::Conflict;
 use merganser_core::base::id::Ticket;
 use merganser_plugin_host::Call;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A lane is slow if its calls take at least this long on average.
@@ -55,6 +58,12 @@ struct State {
     closed: bool,
 }
 
+impl State {
+    fn is_slow(&self, lane: &Lane) -> bool {
+        self.paces.get(lane).is_some_and(|micros| *micros >= SLOW_MICROS)
+    }
+}
+
 #[derive(Default)]
 struct Waiting {
     jobs: VecDeque<Job>,
@@ -87,6 +96,7 @@ impl Lanes {
 
     pub(super) fn push(&self, lane: Lane, job: Job) {
         let mut state = self.state.lock();
+        let is_worker_coming = self.startable(&state).is_some();
         state.bytes += job.bytes;
         let waiting = state.lanes.entry(lane.clone()).or_default();
         let first = waiting.jobs.is_empty();
@@ -95,8 +105,16 @@ impl Lanes {
         if first {
             state.ready.push_back(lane);
         }
-        drop(state);
-        self.arrived.notify_one();
+        if !is_worker_coming {
+            self.wake_if_startable(state);
+        }
+    }
+
+    fn wake_if_startable(&self, state: MutexGuard<State>) {
+        if self.startable(&state).is_some() {
+            drop(state);
+            self.arrived.notify_one();
+        }
     }
 
     /// Waits for the next job, or returns `None` once closed. Call [`Lanes::done`] after running it.
@@ -107,6 +125,7 @@ impl Lanes {
                 return None;
             }
             if let Some(taken) = self.next(&mut state) {
+                self.wake_if_startable(state);
                 return Some(taken);
             }
             self.arrived.wait(&mut state);
@@ -120,15 +139,17 @@ impl Lanes {
         self.arrived.notify_all();
     }
 
-    fn next(&self, state: &mut State) -> Option<Taken> {
-        let is_slow = |lane: &Lane| state.paces.get(lane).is_some_and(|micros| *micros >= SLOW_MICROS);
-        let may_run = |lane: &Lane| {
+    /// Returns the position in `ready` of the first lane whose next call can start.
+    fn startable(&self, state: &State) -> Option<usize> {
+        state.ready.iter().position(|lane| {
             state.lanes.get(lane).is_some_and(|waiting| waiting.running < self.running_max)
-                && (!is_slow(lane) || state.slow_running < self.running_max)
-        };
-        let position = state.ready.iter().position(may_run)?;
-        let lane = state.ready.remove(position)?;
-        let slow = is_slow(&lane);
+                && (state.slow_running < self.running_max || !state.is_slow(lane))
+        })
+    }
+
+    fn next(&self, state: &mut State) -> Option<Taken> {
+        let lane = state.ready.remove(self.startable(state)?)?;
+        let slow = state.is_slow(&lane);
         let waiting = state.lanes.get_mut(&lane)?;
         let job = waiting.jobs.pop_front()?;
         waiting.running += 1;
@@ -141,7 +162,8 @@ impl Lanes {
         Some(Taken { lane, job, slow })
     }
 
-    /// Records that a call has ended after `micros`. `slow` is the flag with which it was taken.
+    /// Records that a call has ended after `micros`. `slow` is the flag with which it was taken. The worker
+    /// must call [`Lanes::take`] next, because jobs may have been waiting for this call to end.
     pub(super) fn done(&self, lane: &Lane, slow: bool, micros: u64) {
         let mut state = self.state.lock();
         state.slow_running -= usize::from(slow);
@@ -160,9 +182,6 @@ impl Lanes {
                 state.paces.insert(lane.clone(), micros);
             }
         }
-        drop(state);
-        // Jobs of this lane, or of other slow lanes, may have been waiting for this call to end.
-        self.arrived.notify_one();
     }
 
     pub(super) fn waiting_bytes(&self) -> usize {
@@ -285,6 +304,29 @@ mod tests {
         run(false, 20_000);
         (0..6).for_each(|_| run(true, 0));
         run(false, 0);
+    }
+
+    #[test]
+    fn every_call_that_can_start_gets_a_worker() {
+        let lanes = Lanes::new(4, 1_000);
+        // No call ends until three run at once.
+        let all_running = std::sync::Barrier::new(4);
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    while let Some(taken) = lanes.take() {
+                        all_running.wait();
+                        lanes.done(&taken.lane, taken.slow, 0);
+                    }
+                });
+            }
+            for _ in 0..200 {
+                (0..3).for_each(|ticket| push(&lanes, "a", ticket));
+                all_running.wait();
+            }
+            lanes.close();
+        });
+        assert_eq!(lanes.waiting_bytes(), 0);
     }
 
     #[test]
