@@ -107,18 +107,20 @@ async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
             .map(Into::into)
             .collect()
     };
-    for key in 0..100_u8 {
-        kv.put(put(&[key], "trap")).await.unwrap();
-    }
     let is_open = |line: &String| line.starts_with("merganser_plugin_breaker_open") && line.ends_with(" 1.0");
-    assert!(series().await.iter().any(is_open));
+    // On a busy machine, a put is acknowledged before its plugin call has ended.
+    let mut keys = 0..u16::MAX;
+    while !series().await.iter().any(is_open) {
+        kv.put(put(&keys.next().expect("the breaker opens").to_be_bytes(), "trap")).await.unwrap();
+    }
 
     // The keyspace can be restored, so its plugin stays loaded.
     KeyspacesClient::drop(&mut keyspaces, DropKeyspaceRequest { name: "k".into(), keep_ms: 3_600_000 })
         .await
         .unwrap();
     cluster.wait(0, |topology| topology.keyspaces.is_empty()).await;
-    assert_eq!(series().await, [""; 0]);
+    let all_gone = async { while !series().await.is_empty() {} };
+    tokio::time::timeout(std::time::Duration::from_secs(60), all_gone).await.expect("the series are removed");
 
     keyspaces.restore(RestoreKeyspaceRequest { name: "k".into() }).await.unwrap();
     assert_eq!(kv.put(put(b"a", "sound")).await.unwrap().into_inner().unvalidated, "");

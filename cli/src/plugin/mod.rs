@@ -172,7 +172,7 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
                 reply.ready.join(", ")
             );
             if !reply.waiting.is_empty() {
-                text += &format!("; {} will get it when they are back", reply.waiting.join(", "));
+                text += &format!("; not yet on {}, which may be down or still compiling it", reply.waiting.join(", "));
             }
             let next = format!("merganser keyspace set KEYSPACE --policy {policy}:{}", plugin.name);
             match failed {

@@ -80,6 +80,13 @@ pub struct LawCheck {
     pub report: String,
 }
 
+impl LawCheck {
+    /// Returns whether the check passed or failed, so that repeating it would add nothing.
+    pub fn is_decided(&self) -> bool {
+        self.outcome != LawOutcome::Incomplete
+    }
+}
+
 /// The outcome of a [`LawCheck`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LawOutcome {

@@ -12,7 +12,7 @@ use crate::resolve::MODULE_BYTES_MAX;
 use bytes::{Bytes, BytesMut};
 use law_check::Checked;
 use merganser_core::model::catalog::Right;
-use merganser_core::model::plugin::{LawOutcome, World};
+use merganser_core::model::plugin::{LawCheck, LawOutcome, World};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host::PluginHash;
 use merganser_proto::v1::plugins_server::Plugins;
@@ -54,7 +54,7 @@ impl PluginsService {
         PluginsService { shared, budget, queue, checking: Arc::default() }
     }
 
-    /// Checks an upload unless the catalog has its report, and has core store it.
+    /// Checks an upload unless the catalog has a verdict on it, and has core store it.
     async fn store(
         &self,
         requester: &Requester,
@@ -71,7 +71,11 @@ impl PluginsService {
         // This goes on if the client stops waiting, so that a module that compiles slowly is there on a retry.
         let stored = tokio::spawn(async move {
             let (law_check, _staged) = match known {
-                Some(entry) if entry.built_in || entry.law_check.is_some() => (entry.law_check, None),
+                Some(entry)
+                    if entry.built_in || entry.law_check.as_ref().is_some_and(LawCheck::is_decided) =>
+                {
+                    (entry.law_check, None)
+                }
                 _ => {
                     let Checked { law_check, staged } =
                         law_check::check(Arc::clone(&shared.host), module.clone()).await?;

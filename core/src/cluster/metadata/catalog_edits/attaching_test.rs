@@ -73,3 +73,15 @@ fn a_three_way_plugin_brings_ancestors_and_cannot_do_without() {
         "{reply:?}"
     );
 }
+
+#[test]
+fn uploading_again_replaces_an_incomplete_check_and_no_other() {
+    use LawOutcome::{Failed, Incomplete, Passed};
+    let cluster = &mut Cluster::new(3);
+    for (found, kept) in [(Incomplete, Incomplete), (Failed, Failed), (Incomplete, Failed), (Passed, Failed)]
+    {
+        upload(cluster, "slow", "v1", World::Resolver, Some(found));
+        let checks = cluster.nodes[1].catalog().plugins.values().filter_map(|it| it.law_check.as_ref());
+        assert_eq!(checks.map(|check| check.outcome).collect::<Vec<_>>(), [kept]);
+    }
+}

@@ -196,7 +196,11 @@ impl MetadataService {
         let is_named = self.plugins().any(&is_same);
         let means_it = |plugin: &PluginEntry| plugin.hash == hash;
         let is_latest = name.is_empty() || self.plugin(&name).is_ok_and(means_it);
-        let is_checked = |plugin: &PluginEntry| plugin.built_in || plugin.law_check.is_some();
+        // A check that came to a verdict replaces an incomplete one.
+        let is_decided = law_check.as_ref().is_some_and(LawCheck::is_decided);
+        let is_checked = |plugin: &PluginEntry| {
+            plugin.built_in || plugin.law_check.as_ref().is_some_and(|old| old.is_decided() || !is_decided)
+        };
         let adds_check = law_check.is_some()
             && self.catalog().protocol() >= Protocol::V5
             && !self.plugins().filter(|plugin| is_same(plugin)).any(is_checked);
