@@ -48,7 +48,7 @@ const CASES: [Case; 6] = [
         ancestors: None,
     },
     Case { name: "put 10 KB", request: Request::Put, policy: "siblings", ancestors: None },
-    Case { name: "put with 8 ancestors", request: Request::Put, policy: "siblings", ancestors: Some(8) },
+    Case { name: "put with 16 ancestors", request: Request::Put, policy: "siblings", ancestors: Some(16) },
     Case {
         name: "put validated by json-merge",
         request: Request::Put,

@@ -103,7 +103,7 @@ struct Settings {
     /// lattice:PLUGIN [default: siblings].
     #[arg(long)]
     policy: Option<String>,
-    /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 8
+    /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 16
     /// for a three-way plugin, otherwise 0].
     #[arg(long, value_name = "COUNT")]
     ancestors: Option<u32>,

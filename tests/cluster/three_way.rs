@@ -8,7 +8,7 @@ use merganser_client::{Entry, Error, Keyspace, Quorum};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use serde_json::{Value, json};
 
-/// The number of edits on each side, which is far more than the 8 ancestors that a version keeps.
+/// The number of edits on each side, which is more than the 16 ancestors that a version keeps.
 const EDITS: usize = 30;
 
 /// Makes a client's nth edit: it adds, changes or removes one of its fields, at the top or in a shared object.

@@ -272,7 +272,7 @@ type KeyspaceSettings struct {
 	// epoch. 0 = the budget that the plugin declares.
 	PluginBudget uint32 `protobuf:"varint,21,opt,name=plugin_budget,json=pluginBudget,proto3" json:"plugin_budget,omitempty"`
 	// How many earlier values each version keeps, from 0 to 32, so that a three-way plugin gets the common
-	// ancestor of two siblings. Absent = 8 if the policy names a three-way plugin and the keyspace keeps none so
+	// ancestor of two siblings. Absent = 16 if the policy names a three-way plugin and the keyspace keeps none so
 	// far; otherwise 0 on create and unchanged on update. Only for `siblings` and `resolver` policies.
 	Ancestors     *uint32 `protobuf:"varint,22,opt,name=ancestors,proto3,oneof" json:"ancestors,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -16,7 +16,7 @@ pub const SIBLINGS_MAX_DEFAULT: u32 = 64;
 /// Default delay between the last client write and the owner's write-back (R3).
 pub const WRITE_BACK_DELAY_MS_DEFAULT: u32 = 5_000;
 /// How many earlier values a version keeps for a three-way plugin, unless the keyspace says otherwise.
-pub const ANCESTORS_DEFAULT: u32 = 8;
+pub const ANCESTORS_DEFAULT: u32 = 16;
 /// Maximum of [`Settings::ancestors`].
 pub const ANCESTORS_MAX: u32 = 32;
 /// Maximum time to live: 100 years.
