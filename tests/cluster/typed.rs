@@ -61,8 +61,10 @@ async fn commands_work_as_people_type_them_and_errors_suggest_a_fix() {
     assert_eq!(ask("get notes a").await.stdout, LATIN1);
     assert_eq!(text(&ask("scan notes a --from m --prefix b").await), "");
 
-    assert!(refusal(&ask("keyspace create tags --policy or-set").await).contains("use lattice:or-set"));
-    text(&ask("keyspace create tags --policy lattice:or-set").await);
+    assert!(
+        refusal(&ask("keyspace create tags --policy resolver:or-set").await).contains("use lattice:or-set")
+    );
+    assert!(text(&ask("keyspace create tags --policy OR-Set").await).contains("lattice:or-set"));
     fs::write(dir.join("operation"), "\u{feff}{\"add\":\"x\"}").unwrap();
     assert!(refusal(&ask("apply tags t --file operation").await).contains("byte order mark"));
     fs::write(dir.join("empty"), "").unwrap();
