@@ -24,7 +24,7 @@ const FOR_ALL: [&str; 4] = [
     "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 /// Methods that any authenticated user may call, without any rights.
-const FOR_PRINCIPALS: [&str; 10] = [
+const FOR_PRINCIPALS: [&str; 11] = [
     "merganser.v1.Cluster/Topology",
     "merganser.v1.Keyspaces/Get",
     "merganser.v1.Keyspaces/List",
@@ -35,6 +35,7 @@ const FOR_PRINCIPALS: [&str; 10] = [
     "merganser.v1.Kv/Pipeline",
     "merganser.v1.Plugins/Get",
     "merganser.v1.Plugins/List",
+    "merganser.v1.Plugins/Logs",
     "merganser.v1.Principals/WhoAmI",
 ];
 

@@ -20,7 +20,7 @@ use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::{Options, Report, run};
 
 /// The number of ordinary seeds in the long run (docs/internals/testing.md).
-const SEEDS: u64 = 1_000;
+const SEEDS: u64 = 1_500;
 const OPS: u64 = 200;
 /// The number of seeds within which each mutant must be detected.
 const BUDGET: u64 = 500;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The letter of each numbered series, and its highest number.
-const SERIES: [(char, u32); 4] = [('P', 8), ('R', 19), ('L', 8), ('C', 14)];
+const SERIES: [(char, u32); 4] = [('P', 8), ('R', 20), ('L', 10), ('C', 14)];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -17,7 +17,7 @@ fn files(under: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         if path.is_symlink()
             || name.starts_with('.')
-            || ["target", "data", "artifacts"].contains(&name.as_str())
+            || ["target", "node_modules", "data", "artifacts"].contains(&name.as_str())
         {
             continue;
         }
