@@ -78,6 +78,16 @@ impl SortRange {
         SortRange { from: Bytes::copy_from_slice(prefix), to }
     }
 
+    /// Returns the range that contains only this sort key.
+    pub fn only(sort: &[u8]) -> SortRange {
+        SortRange { from: Bytes::copy_from_slice(sort), to: [sort, &[0]].concat().into() }
+    }
+
+    /// Returns whether the range contains `from` and no other sort key.
+    pub fn is_single(&self) -> bool {
+        self.to.strip_suffix(&[0]) == Some(&self.from[..])
+    }
+
     /// Returns the intersection of two ranges.
     #[must_use]
     pub fn and(self, other: SortRange) -> SortRange {

@@ -183,8 +183,15 @@ impl Pair {
         let mut catalog = Catalog::default();
         let revision = Revision { counter: 1, stamp: Stamp { millis: 1, logical: 0 }, node: NodeId(0) };
         let settings = Settings { n: 2, r: 1, w: 2, ..Settings::new(Policy::Siblings) };
-        let entry =
-            KeyspaceEntry { id, name: KEYSPACE.into(), settings, epoch: 1, former: Vec::new(), revision };
+        let entry = KeyspaceEntry {
+            id,
+            name: KEYSPACE.into(),
+            settings,
+            epoch: 1,
+            former: Vec::new(),
+            previous: None,
+            revision,
+        };
         catalog.keyspaces.insert(KEYSPACE.into(), entry);
         let names = ["a", "b"];
         let ring = |name: &str| RingNode::new(NodeId::from_name(name), "", 1.0, VNODES_DEFAULT);

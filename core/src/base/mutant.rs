@@ -222,6 +222,32 @@ pub enum Mutant {
     LineageIsContext,
     /// A lineage also covers the dots that its coordinator issued before the key was garbage collected.
     LineageSpansCollection,
+    /// A resolution is stored without waiting for its log entry.
+    ResolvesBeforeLog,
+    /// The part that marks a log entry as complete is written first.
+    FirstPartFirst,
+    /// Resolutions that are only shown to a reader are not logged.
+    LogsOnlyWriteBack,
+    /// A slot whose counts are unknown is taken to have no conflicts.
+    UnknownCountIsZero,
+    /// Watches are notified when a write is submitted, not when it can be read.
+    WatchNotifiesEarly,
+    /// A watch follows changes only from the end of its listing.
+    WatchListsFirst,
+    /// A watch may read without the serving node's copy.
+    WatchSkipsOwnCopy,
+    /// A watch treats the changes during its reads as delivered.
+    WatchClearsAfterRead,
+    /// A watch accepts a cursor of an earlier boot or subscription.
+    WatchKeepsOldCursor,
+    /// A node keeps its actor when it learns of a restored keyspace.
+    RestoreKeepsActor,
+    /// A node replaces its actor only if it sees the restore in progress.
+    RenewOnlyWhileRestoring,
+    /// Imports are accepted after the restore is complete.
+    ImportAfterOpen,
+    /// A restored keyspace starts at policy epoch 1.
+    EpochRestarts,
 }
 
 impl Mutant {

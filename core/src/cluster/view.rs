@@ -11,10 +11,11 @@ use crate::model::request::{
 };
 use crate::model::target::Target;
 use crate::model::version::{
-    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings, Stamp, expiry,
+    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings, Stamp, codec,
+    expiry,
 };
 use crate::runtime::plugin_calls::{key_info, reason, within_limit};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 /// The maximum number of excluded operands that a reason lists.
 const NAMED_MAX: usize = 3;
@@ -29,6 +30,11 @@ pub(crate) struct View {
 }
 
 impl View {
+    /// Returns whether the keyspace has a conflict log, and this view of `state` hides one of several versions.
+    pub(crate) fn must_be_logged(&self, entry: &KeyspaceEntry, state: &KeyState, now: Millis) -> bool {
+        entry.settings.conflict_log_ms.is_some() && distinct(now, state) > self.siblings.len().max(1)
+    }
+
     /// Identifies the one value that the reader gets, if there is at most one.
     pub(crate) fn shown(&self) -> Shown {
         match &self.siblings[..] {
@@ -88,6 +94,25 @@ pub(crate) fn view(target: &Target, state: &KeyState, want: Want) -> ViewStep {
         KeyState::Lww(register) => ViewStep::Ready(lww(register)),
         KeyState::Lattice(fragments) => lattice(target, fragments, want),
     }
+}
+
+/// Returns the view that shows all siblings.
+pub(crate) fn of_siblings(target: &Target, state: &KeyState) -> View {
+    match view(target, state, Want::Siblings) {
+        ViewStep::Ready(view) => view,
+        ViewStep::CallPlugin(_) => unreachable!("showing siblings needs no plugin"),
+    }
+}
+
+/// Returns the view for [`Want::State`]. `state` includes expired versions, so that it keeps its digest.
+pub(crate) fn of_state(state: &KeyState, now: Millis) -> View {
+    if !state.is_live(now) {
+        return nothing();
+    }
+    let mut encoded = BytesMut::new();
+    codec::put_record(&mut encoded, &codec::record(state));
+    let siblings = vec![SiblingView::of(encoded.freeze(), Vec::new(), state.stamp())];
+    View { presence: Presence::Found, siblings, ..nothing() }
 }
 
 /// Returns the view, given the result of the plugin call.
@@ -170,8 +195,12 @@ fn nothing() -> View {
 
 /// Returns the siblings that remain after applying the keyspace's delete semantics (R8).
 fn candidates(entry: &KeyspaceEntry, siblings: &Siblings) -> Vec<SiblingView> {
-    let all = canonical_siblings(siblings);
-    match entry.settings.delete_semantics {
+    remaining(entry.settings.delete_semantics, canonical_siblings(siblings))
+}
+
+/// Like [`candidates`], for siblings in canonical form.
+pub(crate) fn remaining(delete_semantics: DeleteSemantics, all: Vec<SiblingView>) -> Vec<SiblingView> {
+    match delete_semantics {
         DeleteSemantics::PluginDecides => all,
         DeleteSemantics::DeleteWins if all.iter().any(|sibling| sibling.content.is_none()) => Vec::new(),
         DeleteSemantics::UpdateWins | DeleteSemantics::DeleteWins => {
@@ -204,15 +233,7 @@ fn causal(target: &Target, siblings: &Siblings, want: Want) -> ViewStep {
             ViewStep::Ready(View { presence, siblings, resolution: Resolution::NoneNeeded })
         }
         (Policy::Resolver(_), _) => {
-            let siblings = candidates
-                .into_iter()
-                .map(|sibling| PluginSibling {
-                    dots: sibling.dots,
-                    stamp: sibling.stamp,
-                    content: sibling.content,
-                    content_type: sibling.content_type,
-                })
-                .collect();
+            let siblings = candidates.into_iter().map(for_plugin).collect();
             ViewStep::CallPlugin(PluginCall::Resolve { key: key_info(target), siblings, bases: Vec::new() })
         }
         _ => ViewStep::Ready(View {
@@ -221,6 +242,12 @@ fn causal(target: &Target, siblings: &Siblings, want: Want) -> ViewStep {
             resolution: Resolution::Siblings,
         }),
     }
+}
+
+pub(crate) fn for_plugin(
+    SiblingView { dots, stamp, content, content_type, .. }: SiblingView,
+) -> PluginSibling {
+    PluginSibling { dots, stamp, content, content_type }
 }
 
 fn lww(register: &Register) -> View {

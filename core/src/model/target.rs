@@ -2,7 +2,7 @@
 //! arrives.
 
 use crate::base::ring::{RingToken, token};
-use crate::model::catalog::{KeyspaceEntry, Policy};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -43,8 +43,7 @@ impl Target {
     /// Returns how long after the last client write a resolution is written back (R3), or `None` if it never
     /// is.
     pub(crate) fn write_back_delay_ms(&self) -> Option<u32> {
-        let settings = &self.entry.settings;
-        settings.write_back_delay_ms.filter(|_| matches!(settings.policy, Policy::Resolver(_)))
+        self.entry.settings.effective_write_back_delay_ms()
     }
 
     /// Returns the keyspace's replication factor, N.

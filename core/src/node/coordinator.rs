@@ -52,11 +52,17 @@ impl Node {
                 Action::Scan(page, wanted) => self.enter_scans(now, effects, |component, ctx, place| {
                     component.begin(ctx, place, page, wanted)
                 }),
-                Action::Get { origin, request, deadline } => {
+                Action::Coordinate { origin, request, deadline } => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                         component.coordinate(ctx, cluster_view, origin, request, deadline)
                     })
                 }
+                Action::WriteBack(read, answer) => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.store_resolution(ctx, cluster_view, read, answer)
+                    })
+                }
+                Action::WriteBackPostponed => self.request_conflict_sweep(now, effects),
                 Action::PollPage(page) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                         component.poll_page(ctx, cluster_view, page)

@@ -51,7 +51,9 @@ enum Oversized {
 
 fn handle_oversized(message: &mut Message, size_bytes: usize) -> Oversized {
     match message {
-        Message::Replicate { op: Some(op), .. } | Message::Hint { op, .. } => Oversized::Refused(*op),
+        Message::Replicate { op: Some(op), .. } | Message::Hint { op, .. } | Message::Import { op, .. } => {
+            Oversized::Refused(*op)
+        }
         Message::ReadReply { answer, .. } => {
             *answer = ReadAnswer::Refused(Refusal::TooLarge);
             Oversized::Replaced

@@ -4,11 +4,15 @@
 use super::Node;
 use crate::base::id::Millis;
 use crate::base::maintenance::{DrainView, Order};
+use crate::protocol::event::Effects;
+use crate::request_path::coordinator::Coordinator;
 
 impl Node {
-    pub(crate) fn on_order(&mut self, now: Millis, order: Order) {
+    pub(crate) fn on_order(&mut self, now: Millis, order: Order, effects: &mut Effects) {
         match order {
+            Order::ReleaseWatches => self.enter_coordinator(now, effects, Coordinator::release_polls),
             Order::Drain => {
+                self.enter_coordinator(now, effects, Coordinator::release_polls);
                 if self.membership.drain.order() {
                     self.hints.hand_over(now, &mut self.node_services.timers);
                 }

@@ -7,6 +7,7 @@ use crate::cluster::metadata::MetadataService;
 use crate::model::layout::{Ledger, Metadata};
 use crate::protocol::admin::MetadataLogView;
 use crate::protocol::event::Effects;
+use crate::request_path::coordinator::Coordinator;
 use crate::runtime::step::StepContext;
 
 impl Node {
@@ -18,9 +19,14 @@ impl Node {
         effects: &mut Effects,
         handler: impl FnOnce(&mut MetadataService, &mut StepContext, &mut Membership),
     ) {
+        let before = self.metadata().head;
         let mut ctx = self.node_services.step_context(now, effects);
         handler(&mut self.keyspaces, &mut ctx, &mut self.membership);
         self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
+        if self.metadata().head != before {
+            self.enter_coordinator(now, effects, Coordinator::watches_follow_catalog);
+            self.request_conflict_sweep(now, effects);
+        }
         self.follow_plan(now, effects);
         self.run_membership_actions(now, effects);
     }

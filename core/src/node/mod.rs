@@ -14,6 +14,7 @@ use crate::model::boot;
 use crate::model::catalog::Catalog;
 use crate::model::config::Config;
 use crate::model::layout::Ledger;
+use crate::model::request::Operation;
 use crate::protocol::event::{Effects, Event};
 use crate::protocol::message::Message;
 use crate::request_path::coordinator::Coordinator;
@@ -115,6 +116,7 @@ impl Node {
         self.enter_scrub(now, effects, |scrub, ctx, _| scrub.start(ctx));
         self.enter_tombstone_gc(now, effects, |tombstone_gc, ctx, _| tombstone_gc.start(ctx));
         self.enter_purge(now, effects, |purge, ctx| purge.start(ctx));
+        self.request_conflict_sweep(now, effects);
     }
 
     /// Handles one event and appends the resulting effects.
@@ -136,7 +138,9 @@ impl Node {
     fn dispatch(&mut self, now: Millis, event: Event, effects: &mut Effects) {
         match event {
             Event::Client { ticket, request } => {
-                self.node_services.client_work.note(now);
+                if !matches!(request.operation, Operation::Watch(_)) {
+                    self.node_services.client_work.note(now);
+                }
                 let origin = Origin::Client { ticket, cost: None, under_replicated: None };
                 self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                     component.begin(ctx, cluster_view, origin, request)
@@ -147,7 +151,7 @@ impl Node {
                     component.admin(ctx, membership, ticket, request)
                 })
             }
-            Event::Order(order) => self.on_order(now, order),
+            Event::Order(order) => self.on_order(now, order, effects),
             Event::Message { from, message } => self.on_message(now, from, message, effects),
             Event::Link { peer, up } => {
                 if up {
@@ -156,6 +160,9 @@ impl Node {
                 self.node_services.parked.forget(peer);
                 self.keyspaces.link_changed(peer);
                 self.enter_membership(now, effects, |component, ctx| component.link_changed(ctx, peer, up));
+                self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.watch_link_changed(ctx, cluster_view, peer)
+                });
             }
             Event::ReadDone { ticket, result } => self.on_read_done(now, ticket, result, effects),
             Event::Damaged { ranges } => self.on_damage(now, ranges, effects),
@@ -214,6 +221,16 @@ impl Node {
                     component.serve_read(ctx, &components.cluster_view(), read, keyspace, &key, as_fallback)
                 });
             }
+            Message::Import { op, keyspace, key, record, .. } => {
+                let sent = PeerState { from, keyspace, key, record };
+                self.enter_replica(now, effects, |component, ctx, components| {
+                    component.import(ctx, components, sent, op)
+                });
+            }
+            Message::ReadReply { op, answer, .. } if self.coordinator.is_gathering(op) => self
+                .enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.on_copy(ctx, cluster_view, (op, from), answer)
+                }),
             Message::ReadReply { op, answer, .. } => {
                 self.enter_reads(now, effects, |component, ctx, cluster_view| {
                     component.on_reply(ctx, cluster_view, from, op, answer)
@@ -235,7 +252,9 @@ impl Node {
                 });
             }
             Message::Pages(_, pages) => {
-                self.enter_scans(now, effects, |scans, ctx, place| scans.message(ctx, place, from, pages));
+                self.enter_scans_with_trees(now, effects, |scans, ctx, place, trees| {
+                    scans.message(ctx, place, trees, from, pages)
+                });
             }
             Message::Count(_, wanted) => {
                 self.enter_anti_entropy(now, effects, |trees, ctx, place| {

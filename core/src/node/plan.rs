@@ -13,6 +13,7 @@ use crate::base::mutant::mutant;
 use crate::base::ring::PlanVersion;
 use crate::protocol::event::Effects;
 use crate::protocol::message::Message;
+use crate::request_path::coordinator::Coordinator;
 use crate::request_path::writes::Displaced;
 
 impl Node {
@@ -81,6 +82,7 @@ impl Node {
         self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
             component.replan(ctx, cluster_view)
         });
+        self.enter_coordinator(now, effects, Coordinator::abandon_gatherings);
         let displaced = self
             .enter_writes(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
         self.enter_reads(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));

@@ -76,6 +76,10 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, looked, answer)
                     })
                 }
+                Action::Log(resolved) => self.enter_coordinator(now, effects, |component, ctx, _| {
+                    component.log_resolution(ctx, resolved)
+                }),
+                Action::Recheck(storage_key, at) => self.coordinator.watches.recheck(&storage_key, at),
                 Action::Shown(shown, value) => self.writes.shown_values.insert(shown, value),
                 Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
                 Action::ProcessOperands(target) => self.enter_replica(now, effects, |component, ctx, _| {

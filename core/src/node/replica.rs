@@ -80,6 +80,12 @@ impl Node {
                 Action::Gather(target, wanted) => self.enter_hints(now, effects, |component, ctx, place| {
                     component.gather(ctx, place, &target, wanted)
                 }),
+                Action::Stored(_) if self.coordinator.watches.is_unused() => {}
+                Action::Stored(storage_key) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.key_changed(ctx, cluster_view, &storage_key)
+                    })
+                }
                 Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
             }
         }

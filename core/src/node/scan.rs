@@ -5,6 +5,7 @@ use crate::base::id::{Millis, OpId};
 use crate::cluster::placement::Placement;
 use crate::protocol::event::Effects;
 use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::AntiEntropy;
 use crate::services::scan::Scans;
 
 impl Node {
@@ -15,6 +16,15 @@ impl Node {
         effects: &mut Effects,
         handler: impl FnOnce(&mut Scans<OpId>, &mut StepContext, &Placement),
     ) {
+        self.enter_scans_with_trees(now, effects, |scans, ctx, place, _| handler(scans, ctx, place));
+    }
+
+    pub(super) fn enter_scans_with_trees(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        handler: impl FnOnce(&mut Scans<OpId>, &mut StepContext, &Placement, &AntiEntropy),
+    ) {
         let mut members = self.members_now();
         // Members that run the earlier release do not support scans, and neither does this node while it uses
         // their protocol.
@@ -22,7 +32,7 @@ impl Node {
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.node_services.config.node, ring, keyspaces, copies, members };
         let mut ctx = self.node_services.step_context(now, effects);
-        handler(&mut self.scans, &mut ctx, &place);
+        handler(&mut self.scans, &mut ctx, &place, &self.anti_entropy);
         for (page, ended) in self.scans.ended() {
             self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                 component.page_found(ctx, cluster_view, page, ended)

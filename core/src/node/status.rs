@@ -93,6 +93,27 @@ impl Node {
             ),
             ("set_aside", "lattice operands quarantined (excluded from merging)", c.quarantined),
             ("write_backs", "resolutions stored by this node as owner", c.write_backs),
+            (
+                "conflict_log_entries",
+                "entries written to conflict logs, including repeats",
+                c.resolutions_logged,
+            ),
+            (
+                "conflict_log_misses",
+                "resolutions shown to a reader that could not be logged",
+                c.resolutions_unlogged,
+            ),
+            (
+                "write_backs_postponed",
+                "resolutions not stored because they could not be logged",
+                c.write_backs_postponed,
+            ),
+            (
+                "watches",
+                "watch requests that this node is serving or forwarding",
+                self.coordinator.watches.len() as u64,
+            ),
+            ("watch_resets", "watches that had to list their keys again", c.watch_resets),
             ("breakers_tripped", "keys whose automatic resolution stopped", c.breakers),
             ("amnesias", "times this node found that its own data had been lost or rolled back", c.amnesias),
             ("dots_reused", "dots seen with two values", c.dots_reused),

@@ -75,7 +75,10 @@ impl Node {
             }),
             Some(Component::Membership) => self
                 .enter_membership(now, effects, |component, ctx| component.on_scanned(ctx, ticket, result)),
-            Some(Component::Reads | Component::Writes | Component::Replica) | None => {}
+            Some(Component::Writes) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                component.write_backs.swept(ctx, cluster_view, ticket, result)
+            }),
+            Some(Component::Reads | Component::Replica) | None => {}
         }
     }
 

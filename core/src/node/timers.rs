@@ -5,6 +5,7 @@
 use super::Node;
 use crate::base::id::Millis;
 use crate::protocol::event::Effects;
+use crate::request_path::coordinator::Coordinator;
 use crate::runtime::step::Timer;
 use crate::services::anti_entropy::AntiEntropy;
 use crate::services::handoff::Hints;
@@ -63,6 +64,24 @@ impl Node {
                 Timer::Census(op) => {
                     self.enter_census(now, effects, |component, ctx, place| component.woken(ctx, place, op))
                 }
+                Timer::ConflictSweep => {
+                    self.enter_writes_with_trees(now, effects, |component, ctx, cluster_view, trees| {
+                        component.write_backs.continue_sweep(ctx, cluster_view, trees)
+                    })
+                }
+                Timer::ConflictLog(op) => self.enter_coordinator(now, effects, |component, ctx, _| {
+                    component.log_row_written(ctx, op, false)
+                }),
+                Timer::AllCopies(op) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.end_gathering(ctx, cluster_view, op)
+                    })
+                }
+                Timer::Watch(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.poll_timed_out(ctx, cluster_view, op)
+                }),
+                Timer::WatchQueue => self.enter_coordinator(now, effects, Coordinator::continue_queued_polls),
+                Timer::Subscriptions => self.enter_coordinator(now, effects, Coordinator::check_watches),
                 Timer::Purge => self.purge_due(now, effects),
                 Timer::Import => self.continue_import(now, effects),
                 Timer::Transfer => {

@@ -67,6 +67,9 @@ impl Node {
                     self.enter_replica(now, effects, |component, ctx, components| {
                         component.release(ctx, components, id)
                     });
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.reset_watches(ctx, cluster_view, &slots)
+                    });
                 }
                 Action::Damaged(ranges) => self.on_damage(now, ranges, effects),
                 Action::Removed(ranges) => {

@@ -10,6 +10,7 @@ use crate::request_path::admitted::Goal;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::{Action, Writes};
 use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::AntiEntropy;
 
 impl Node {
     /// Calls a write handler, then runs the actions that it queued.
@@ -18,6 +19,17 @@ impl Node {
         now: Millis,
         effects: &mut Effects,
         handler: impl FnOnce(&mut Writes, &mut StepContext, &ClusterView) -> T,
+    ) -> T {
+        self.enter_writes_with_trees(now, effects, |component, ctx, cluster_view, _| {
+            handler(component, ctx, cluster_view)
+        })
+    }
+
+    pub(super) fn enter_writes_with_trees<T>(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        handler: impl FnOnce(&mut Writes, &mut StepContext, &ClusterView, &AntiEntropy) -> T,
     ) -> T {
         let Node { node_services, keyspaces, membership, tombstone_gc, .. } = self;
         let ctx = &mut node_services.step_context(now, effects);
@@ -29,7 +41,7 @@ impl Node {
             membership,
             gc_markers: &tombstone_gc.gc_markers,
         };
-        let result = handler(&mut self.writes, ctx, &cluster_view);
+        let result = handler(&mut self.writes, ctx, &cluster_view, &self.anti_entropy);
         let count = self.writes.actions.commit();
         self.run_write_actions(now, count, effects);
         result
@@ -72,6 +84,11 @@ impl Node {
         result: Result<(), Refusal>,
         effects: &mut Effects,
     ) {
+        if self.coordinator.is_gathering(op) {
+            return self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                component.on_imported(ctx, cluster_view, (op, from), result.is_ok())
+            });
+        }
         if self.hints.is_replaying(op) {
             return self.enter_hints(now, effects, |component, ctx, place| {
                 component.answered(ctx, place, from, op, result)
@@ -98,6 +115,11 @@ impl Node {
         self.enter_writes(now, effects, |component, ctx, cluster_view| {
             component.write_backs.conflict_seen(ctx, cluster_view, target, latest)
         });
+    }
+
+    /// Asks for a search for conflicts that have no write-back scheduled.
+    pub(super) fn request_conflict_sweep(&mut self, now: Millis, effects: &mut Effects) {
+        self.writes.write_backs.sweep.request(&mut self.node_services.step_context(now, effects));
     }
 
     /// Starts the reads for keys whose write-backs are due.

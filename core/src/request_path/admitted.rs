@@ -2,6 +2,7 @@
 
 use crate::base::id::{Millis, OpId};
 use crate::base::ring::Primaries;
+use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::Need;
 use crate::model::request::{Problem, Want, WriteId};
 use crate::model::target::Target;
@@ -38,6 +39,7 @@ pub(crate) enum Goal {
 }
 
 /// The result of an internal read that this node made for one of its writes.
+#[derive(Clone)]
 pub(crate) struct PreReadResult {
     pub(crate) target: Target,
     /// The join of all replies.
@@ -48,4 +50,13 @@ pub(crate) struct PreReadResult {
     pub(crate) quorum: Result<(), Problem>,
     /// Whether the state covers the context that the read was required to reach.
     pub(crate) caught_up: Result<(), Problem>,
+}
+
+/// A view that hides a version, in a keyspace that has a conflict log.
+pub(crate) struct Resolved {
+    pub(crate) read: PreReadResult,
+    /// The plugin's answer, or `None` if no plugin was called.
+    pub(crate) answer: Option<PluginAnswer>,
+    /// Whether the resolution is to be stored once it is logged.
+    pub(crate) is_write_back: bool,
 }

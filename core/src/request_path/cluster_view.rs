@@ -3,7 +3,7 @@
 use crate::base::id::NodeId;
 use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, Primaries, Ring};
-use crate::cluster::membership::Membership;
+use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::Protocol;
 use crate::model::config::Config;
@@ -61,7 +61,17 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether both this node and `node` use protocol version 4 or later.
     pub(crate) fn speaks_v4(&self, node: NodeId) -> bool {
-        self.config.protocol.min(self.membership.protocol_of(node)) >= Protocol::V4
+        self.speaks(node, Protocol::V4)
+    }
+
+    /// Returns whether both this node and `node` use this protocol version or a later one.
+    pub(crate) fn speaks(&self, node: NodeId, protocol: Protocol) -> bool {
+        self.config.protocol.min(self.membership.protocol_of(node)) >= protocol
+    }
+
+    /// Returns whether a node is reachable and not suspected of having failed.
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        self.is_reachable(node) && self.membership.state_of(node) == MemberState::Up
     }
 
     /// Returns whether a key's absence here proves that this node never acknowledged it. That is not so while

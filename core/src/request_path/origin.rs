@@ -21,6 +21,10 @@ pub(crate) enum Origin {
     Collection,
     /// A scan page that needs a full get for one key.
     Scan { page: OpId, place: usize },
+    /// A watch that reads the key at this place of its reply or, without one, lists keys.
+    Watch { poll: OpId, place: Option<u32> },
+    /// A write to a conflict log. Its outcome arrives like that of a forwarded request.
+    ConflictLog(OpId),
 }
 
 impl Origin {
@@ -32,7 +36,11 @@ impl Origin {
                 Origin::Client { ticket, cost, under_replicated }
             }
             Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
-            Origin::Owner | Origin::Collection | Origin::Scan { .. } => self,
+            Origin::Owner
+            | Origin::Collection
+            | Origin::Scan { .. }
+            | Origin::Watch { .. }
+            | Origin::ConflictLog(_) => self,
         }
     }
 
@@ -53,10 +61,13 @@ impl Origin {
         self
     }
 
-    /// Delivers the outcome and releases the request's cost. For a scan page, use the coordinator's `answer`
-    /// instead.
+    /// Delivers the outcome and releases the request's cost. For a scan or watch, use the coordinator's
+    /// `answer` instead.
     pub(crate) fn answer(self, ctx: &mut StepContext, cluster_view: &ClusterView, mut outcome: Outcome) {
-        debug_assert!(!matches!(self, Origin::Scan { .. }), "the outcome of a scan's get goes to its page");
+        debug_assert!(
+            !matches!(self, Origin::Scan { .. } | Origin::Watch { .. }),
+            "the coordinator takes this outcome"
+        );
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
         let cost = match self {
             Origin::Client { ticket, cost, under_replicated } => {
@@ -74,7 +85,11 @@ impl Origin {
                 ctx.send(node, Message::Forwarded { op, outcome });
                 cost
             }
-            Origin::Owner | Origin::Collection | Origin::Scan { .. } => None,
+            Origin::ConflictLog(op) => {
+                ctx.send(ctx.config.node, Message::Forwarded { op, outcome });
+                None
+            }
+            Origin::Owner | Origin::Collection | Origin::Scan { .. } | Origin::Watch { .. } => None,
         };
         if let Some(cost) = cost {
             ctx.load().release(cost);

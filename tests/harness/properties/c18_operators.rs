@@ -186,6 +186,7 @@ mod tests {
             settings,
             epoch: 1,
             former: Vec::new(),
+            previous: None,
             revision,
         };
         let mut catalog = Catalog::default();

@@ -8,27 +8,32 @@ use super::{Check, violated};
 use merganser_core::model::catalog::{Catalog, Protocol};
 use merganser_core::protocol::message::{ConsensusMessage, Message};
 use merganser_core::services::anti_entropy::Exchange;
+use merganser_core::services::scan::Pages;
 
 /// Returns whether a receiver with protocol `speaks` does not know this message, and so ignores it.
 pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
-    speaks < Protocol::V4 && is_new(message)
+    speaks < introduced_by(message)
 }
 
-/// Returns whether only the latest release knows this message, so that senders must check the receiver's
-/// version.
-fn is_new(message: &Message) -> bool {
+/// Returns the oldest protocol that has this message.
+fn introduced_by(message: &Message) -> Protocol {
     match message {
-        Message::Pages(..) | Message::Count(..) | Message::Counted(..) => true,
-        Message::Tree(_, Exchange::All { .. }) => true,
-        Message::Forward { request, .. } => request.operation.is_new(),
-        _ => false,
+        Message::Import { .. } | Message::Pages(_, Pages::Request { only_conflicts: true, .. }) => {
+            Protocol::V6
+        }
+        Message::Pages(..)
+        | Message::Count(..)
+        | Message::Counted(..)
+        | Message::Tree(_, Exchange::All { .. }) => Protocol::V4,
+        Message::Forward { request, .. } => request.operation.protocol(),
+        _ => Protocol::OLDEST,
     }
 }
 
 /// Checks a message against the protocol version that the sender knows for the receiver. The receiver may
 /// have restarted with another version by the time it arrives.
 pub fn on_sent(to: &str, speaks: Protocol, message: &Message) -> Check {
-    if speaks < Protocol::V4 && is_new(message) {
+    if speaks < introduced_by(message) {
         let text =
             format!("{to} speaks protocol {speaks}, but is sent a message that its release does not know");
         return violated("C27", format!("{text}: {message:?}"));

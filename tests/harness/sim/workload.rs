@@ -92,8 +92,15 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
             });
         }
         let revision = Revision { counter: 1, stamp: Stamp { millis: 1, logical: 0 }, node: NodeId(0) };
-        let entry =
-            KeyspaceEntry { id, name: (*name).to_string(), settings, epoch: 1, former: Vec::new(), revision };
+        let entry = KeyspaceEntry {
+            id,
+            name: (*name).to_string(),
+            settings,
+            epoch: 1,
+            former: Vec::new(),
+            previous: None,
+            revision,
+        };
         catalog.keyspaces.insert((*name).to_string(), entry);
     }
     (catalog, keys)

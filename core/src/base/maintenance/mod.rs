@@ -20,6 +20,8 @@ pub enum Order {
     Drain,
     /// Ends a drain.
     Serve,
+    /// Answers all waiting watches, so that a shutdown does not wait for them.
+    ReleaseWatches,
     /// Changes the rate limits of background work.
     Pace {
         /// The rate limit of repair and, separately, of hint replay.

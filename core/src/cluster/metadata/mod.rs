@@ -31,6 +31,7 @@ mod catalog_edits;
 mod consensus;
 mod plugin_distribution;
 mod rebalancing;
+mod restores;
 
 use catalog_edits::change_request::ChangeRequest;
 use catalog_edits::operators::WaitingOperator;
@@ -90,6 +91,8 @@ pub(crate) struct MetadataService {
     retained_modules: BTreeSet<PluginHash>,
     /// The distinct replication factors of all keyspaces, cached for the same reason.
     replication_factors: BTreeSet<usize>,
+    /// The keyspaces that were restored from backups, for which this node has already replaced its actor.
+    restored: BTreeSet<KeyspaceId>,
     /// Signs context tokens with the catalog's keys.
     token_signer: TokenSigner,
     /// The metadata that this node's migration produced, until a decree with its entries has been chosen.
@@ -129,6 +132,7 @@ impl MetadataService {
             ids_to_purge: catalog.ids_to_purge(),
             retained_modules: catalog.retained_modules(),
             replication_factors: replication_factors_of(catalog),
+            restored: restores::restored_in(catalog, config),
             ledger,
         };
         keyspaces.index_all();

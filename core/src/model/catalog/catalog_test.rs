@@ -21,6 +21,7 @@ fn entry(name: &str, millis: u64) -> KeyspaceEntry {
         name: name.into(),
         settings,
         epoch: 3,
+        previous: None,
         former: vec![PluginRef { name: "set".into(), hash: PluginHash([6; 32]) }],
         revision: Revision { counter: millis, stamp: Stamp { millis, logical: 1 }, node: NodeId(9) },
     }

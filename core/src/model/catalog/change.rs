@@ -1,6 +1,6 @@
 //! A partial update of a keyspace's settings. Whether the update is allowed is checked in `cluster::metadata`.
 
-use super::{DeleteSemantics, OnUnvalidated, Policy, Settings};
+use super::{Compaction, DeleteSemantics, OnUnvalidated, Policy, Settings};
 use crate::base::record::Durability;
 use bytes::Bytes;
 
@@ -37,6 +37,14 @@ pub struct Change {
     pub on_unvalidated: Option<OnUnvalidated>,
     /// How many earlier values each version keeps.
     pub ancestors: Option<u32>,
+    /// The retention of the conflict log. `Some(None)` deletes the log.
+    pub conflict_log_ms: Option<Option<u64>>,
+    /// The compaction strategy.
+    pub compaction: Option<Compaction>,
+    /// Returns to the previous policy, before the other fields are applied.
+    pub rollback: bool,
+    /// Completes a restore, which opens the keyspace to clients.
+    pub finish_restore: bool,
     /// Allows attaching a plugin that failed its law check.
     pub allow_unlawful_plugin: bool,
     /// Allows a switch to another lattice module, although states of the current one may be stored.
@@ -68,6 +76,9 @@ impl Change {
         set(&mut settings.sloppy, &self.sloppy);
         set(&mut settings.on_unvalidated, &self.on_unvalidated);
         set(&mut settings.ancestors, &self.ancestors);
+        set(&mut settings.conflict_log_ms, &self.conflict_log_ms);
+        set(&mut settings.compaction, &self.compaction);
+        settings.restore.iter_mut().for_each(|restore| restore.is_complete |= self.finish_restore);
         settings
     }
 }

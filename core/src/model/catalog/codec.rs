@@ -4,9 +4,9 @@
 //! metadata alive.
 
 use super::{
-    AccessToken, COUNTER_MAX, DeleteSemantics, FORMER_PLUGINS_MAX, GRANTS_MAX, KeyspaceEntry, OnUnvalidated,
-    PRINCIPALS_MAX, PluginEntry, PluginRef, Policy, Principal, Principals, Revision, Settings, TOKENS_MAX,
-    TokenHash,
+    AccessToken, COUNTER_MAX, Compaction, DeleteSemantics, FORMER_PLUGINS_MAX, GRANTS_MAX, KeyspaceEntry,
+    OnUnvalidated, PRINCIPALS_MAX, PluginEntry, PluginRef, Policy, PreviousPolicy, Principal, Principals,
+    Restore, Revision, Settings, TOKENS_MAX, TokenHash,
 };
 use crate::base::id::{NodeId, PluginHash};
 use crate::base::record::Durability;
@@ -16,6 +16,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// Set in the kind of a policy or world if the entry has the fields of protocol 5 after that byte.
 const EXTENDED: u8 = 16;
+/// Set in the kind of a policy if the keyspace's entry ends with the fields of protocol 6.
+const EXTENDED_V6: u8 = 32;
+/// The flags that begin those fields.
+const LEVELED: u8 = 1;
+const RESTORED: u8 = 2;
+const RESTORE_COMPLETE: u8 = 4;
+const PREVIOUS: u8 = 8;
 
 pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {
     b.varint(revision.counter);
@@ -37,12 +44,7 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     let settings = &entry.settings;
     b.bytes(entry.name.as_bytes());
     [settings.n, settings.r, settings.w, settings.siblings_max].iter().for_each(|n| b.varint(u64::from(*n)));
-    let kind = match settings.policy {
-        Policy::Siblings => 0,
-        Policy::Lww => 1,
-        Policy::Resolver(_) => 2,
-        Policy::Lattice(_) => 3,
-    };
+    let kind = policy_kind(&settings.policy) | if entry.needs_v6() { EXTENDED_V6 } else { 0 };
     match settings.ancestors {
         0 => b.put_u8(kind),
         ancestors => b.put_slice(&[kind | EXTENDED, ancestors as u8]),
@@ -52,11 +54,7 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     }
     b.bytes(&settings.plugin_config);
     b.varint(u64::from(settings.plugin_budget.unwrap_or(0)));
-    b.put_u8(match settings.delete_semantics {
-        DeleteSemantics::UpdateWins => 0,
-        DeleteSemantics::DeleteWins => 1,
-        DeleteSemantics::PluginDecides => 2,
-    });
+    put_delete_semantics(b, settings.delete_semantics);
     b.put_u8(match settings.durability {
         Durability::Sync => 0,
         Durability::Interval => 1,
@@ -71,6 +69,93 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     b.varint(entry.former.len() as u64);
     entry.former.iter().for_each(|plugin| put_plugin_ref(b, plugin));
     put_revision(b, entry.revision);
+    if entry.needs_v6() {
+        put_v6(b, entry);
+    }
+}
+
+fn put_v6(b: &mut BytesMut, KeyspaceEntry { settings, previous, .. }: &KeyspaceEntry) {
+    let flags = [
+        (LEVELED, settings.compaction == Compaction::Leveled),
+        (RESTORED, settings.restore.is_some()),
+        (RESTORE_COMPLETE, settings.restore.as_ref().is_some_and(|restore| restore.is_complete)),
+        (PREVIOUS, previous.is_some()),
+    ];
+    b.put_u8(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
+    b.varint(settings.conflict_log_ms.unwrap_or(0));
+    if let Some(Restore { source, epoch, .. }) = &settings.restore {
+        b.bytes(source.as_bytes());
+        b.varint(*epoch);
+    }
+    if let Some(PreviousPolicy { policy, plugin_config, plugin_budget }) = previous {
+        b.put_u8(policy_kind(policy));
+        policy.plugin().into_iter().for_each(|plugin| put_plugin_ref(b, plugin));
+        b.bytes(plugin_config);
+        b.varint(u64::from(plugin_budget.unwrap_or(0)));
+    }
+}
+
+fn read_v6(
+    r: &mut Reader,
+    KeyspaceEntry { settings, previous, .. }: &mut KeyspaceEntry,
+) -> Result<(), Malformed> {
+    let flags = r.u8("keyspace flags")?;
+    if flags & !(LEVELED | RESTORED | RESTORE_COMPLETE | PREVIOUS) != 0 {
+        return Err(Malformed("keyspace flags"));
+    }
+    if flags & LEVELED != 0 {
+        settings.compaction = Compaction::Leveled;
+    }
+    settings.conflict_log_ms = Some(r.varint("conflict log")?).filter(|ms| *ms > 0);
+    if flags & RESTORED != 0 {
+        let (source, epoch) = (r.string("restore")?, r.varint("restore")?);
+        settings.restore = Some(Restore { source, epoch, is_complete: flags & RESTORE_COMPLETE != 0 });
+    }
+    if flags & PREVIOUS != 0 {
+        let kind = r.u8("policy")?;
+        *previous = Some(PreviousPolicy {
+            policy: read_policy(r, kind)?,
+            plugin_config: Bytes::copy_from_slice(&r.bytes("plugin config")?),
+            plugin_budget: Some(r.varint_u32("plugin budget")?).filter(|budget| *budget > 0),
+        });
+    }
+    Ok(())
+}
+
+fn policy_kind(policy: &Policy) -> u8 {
+    match policy {
+        Policy::Siblings => 0,
+        Policy::Lww => 1,
+        Policy::Resolver(_) => 2,
+        Policy::Lattice(_) => 3,
+    }
+}
+
+fn read_policy(r: &mut Reader, kind: u8) -> Result<Policy, Malformed> {
+    match kind {
+        0 => Ok(Policy::Siblings),
+        1 => Ok(Policy::Lww),
+        2 => read_plugin_ref(r).map(Policy::Resolver),
+        3 => read_plugin_ref(r).map(Policy::Lattice),
+        _ => Err(Malformed("policy")),
+    }
+}
+
+pub(crate) fn put_delete_semantics(b: &mut BytesMut, semantics: DeleteSemantics) {
+    b.put_u8(match semantics {
+        DeleteSemantics::UpdateWins => 0,
+        DeleteSemantics::DeleteWins => 1,
+        DeleteSemantics::PluginDecides => 2,
+    });
+}
+
+pub(crate) fn read_delete_semantics(r: &mut Reader) -> Result<DeleteSemantics, Malformed> {
+    match r.u8("delete semantics")? {
+        0 => Ok(DeleteSemantics::UpdateWins),
+        1 => Ok(DeleteSemantics::DeleteWins),
+        2 => Ok(DeleteSemantics::PluginDecides),
+        _ => Err(Malformed("delete semantics")),
+    }
 }
 
 fn put_plugin_ref(b: &mut BytesMut, plugin: &PluginRef) {
@@ -93,25 +178,12 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
     }
     let kind = r.u8("policy")?;
     let ancestors = if kind & EXTENDED != 0 { u32::from(r.u8("ancestors")?) } else { 0 };
-    let policy = match kind & !EXTENDED {
-        0 => Policy::Siblings,
-        1 => Policy::Lww,
-        kind @ (2 | 3) => {
-            let plugin = read_plugin_ref(r)?;
-            if kind == 2 { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) }
-        }
-        _ => return Err(Malformed("policy")),
-    };
+    let policy = read_policy(r, kind & !(EXTENDED | EXTENDED_V6))?;
     // Copy the bytes: a slice would keep the buffer of the whole metadata alive.
     let plugin_config = Bytes::copy_from_slice(&r.bytes("plugin config")?);
     let plugin_budget = u32::try_from(r.varint("plugin budget")?).map_err(|_| Malformed("plugin budget"))?;
     let plugin_budget = Some(plugin_budget).filter(|budget| *budget > 0);
-    let delete_semantics = match r.u8("delete semantics")? {
-        0 => DeleteSemantics::UpdateWins,
-        1 => DeleteSemantics::DeleteWins,
-        2 => DeleteSemantics::PluginDecides,
-        _ => return Err(Malformed("delete semantics")),
-    };
+    let delete_semantics = read_delete_semantics(r)?;
     let durability = match r.u8("durability")? {
         0 => Durability::Sync,
         1 => Durability::Interval,
@@ -140,7 +212,6 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
         n,
         r: siblings_r,
         w,
-        policy,
         plugin_config,
         plugin_budget,
         delete_semantics,
@@ -152,13 +223,19 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
         sloppy,
         on_unvalidated,
         ancestors,
+        ..Settings::new(policy)
     };
-    settings.check().map_err(|_| Malformed("settings"))?;
     let id = KeyspaceEntry::id_of(&name);
     let epoch = r.varint("epoch")?;
     let count = super::bounded(r.count(33, "former plugins")?, FORMER_PLUGINS_MAX, "former plugins")?;
     let former = (0..count).map(|_| read_plugin_ref(r)).collect::<Result<_, _>>()?;
-    Ok(KeyspaceEntry { id, name, settings, epoch, former, revision: read_revision(r)? })
+    let mut entry =
+        KeyspaceEntry { id, name, settings, epoch, former, previous: None, revision: read_revision(r)? };
+    if kind & EXTENDED_V6 != 0 {
+        read_v6(r, &mut entry)?;
+    }
+    entry.settings.check().map_err(|_| Malformed("settings"))?;
+    Ok(entry)
 }
 
 pub(super) fn put_plugin(b: &mut BytesMut, entry: &PluginEntry) {

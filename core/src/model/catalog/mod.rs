@@ -22,9 +22,9 @@ pub use principal::{
 };
 pub use revision::Revision;
 pub use settings::{
-    ANCESTORS_DEFAULT, ANCESTORS_MAX, DeleteSemantics, N_MAX, OnUnvalidated, PLUGIN_BUDGET_MAX,
-    PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy, SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX,
-    WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
+    ANCESTORS_DEFAULT, ANCESTORS_MAX, CONFLICT_LOG_MS_MAX, Compaction, DeleteSemantics, N_MAX, OnUnvalidated,
+    PLUGIN_BUDGET_MAX, PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy, Restore, SIBLINGS_MAX_DEFAULT, Settings,
+    TTL_MS_MAX, WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
 };
 
 use crate::base::id::{DiskId, KeyspaceId, NodeId, PluginHash};
@@ -65,11 +65,67 @@ pub struct KeyspaceEntry {
     pub epoch: u64,
     /// Modules that the keyspace used earlier, newest first. They are kept to allow a rollback.
     pub former: Vec<PluginRef>,
+    /// The policy of the previous epoch, to which a rollback returns. Kept since protocol 6.
+    pub previous: Option<PreviousPolicy>,
     /// The change that last wrote this entry.
     pub revision: Revision,
 }
 
+/// The settings that made up an earlier policy epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousPolicy {
+    /// The policy.
+    pub policy: Policy,
+    /// Its plugin's configuration.
+    pub plugin_config: Bytes,
+    /// Its plugin's budget.
+    pub plugin_budget: Option<u32>,
+}
+
+/// Begins the name of each conflict log. No user can create such a name.
+const LOG_PREFIX: &str = "-conflict-log.";
+
 impl KeyspaceEntry {
+    /// Returns the name of the internal keyspace that holds the conflict log of the keyspace `name`.
+    pub fn log_name(name: &str) -> String {
+        // The hash keeps long names distinct when they are shortened.
+        format!("{LOG_PREFIX}{name:.24}.{:.24}", blake3::hash(name.as_bytes()).to_hex().as_str())
+    }
+
+    /// Returns whether this is the name of a conflict log, which clients can neither list nor use directly.
+    pub fn is_log_name(name: &str) -> bool {
+        name.starts_with(LOG_PREFIX)
+    }
+
+    /// Returns whether clients can see and use this keyspace.
+    pub fn is_visible(&self) -> bool {
+        !KeyspaceEntry::is_log_name(&self.name) && !self.settings.is_restoring()
+    }
+
+    /// Returns the policy to which a rollback returns.
+    pub fn rollback_target(&self) -> Option<PreviousPolicy> {
+        // A change before protocol 6 recorded only the module.
+        self.previous.clone().or_else(|| {
+            let (plugin, Settings { policy, plugin_config, plugin_budget, .. }) =
+                (self.former.first()?.clone(), self.settings.clone());
+            let policy = if matches!(policy, Policy::Lattice(_)) {
+                Policy::Lattice(plugin)
+            } else {
+                Policy::Resolver(plugin)
+            };
+            Some(PreviousPolicy { policy, plugin_config, plugin_budget })
+        })
+    }
+
+    /// Returns whether the entry has fields that releases before protocol 6 cannot read.
+    pub(crate) fn needs_v6(&self) -> bool {
+        let Settings { conflict_log_ms, compaction, restore, .. } = &self.settings;
+        conflict_log_ms.is_some()
+            || *compaction != Compaction::default()
+            || restore.is_some()
+            || self.previous.is_some()
+    }
+
     /// Derives a keyspace id from a name. Never returns 0, which is reserved for the node's own records.
     pub fn id_of(name: &str) -> KeyspaceId {
         let hash = blake3::hash(name.as_bytes());

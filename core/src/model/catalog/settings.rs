@@ -25,6 +25,10 @@ pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
 pub const N_MAX: u32 = 32;
 /// Maximum write-back delay: one week.
 pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
+/// Longest retention of a conflict log: one year.
+pub const CONFLICT_LOG_MS_MAX: u64 = 365 * 86_400_000;
+/// Longest [`Restore::source`] in bytes.
+const RESTORE_SOURCE_BYTES_MAX: usize = 256;
 
 /// How a keyspace resolves conflicts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +93,28 @@ pub enum OnUnvalidated {
     Refuse,
 }
 
+/// How each node's storage engine compacts a keyspace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Compaction {
+    /// Writes less, and uses more disk space.
+    #[default]
+    SizeTiered,
+    /// Uses less disk space, and writes more.
+    Leveled,
+}
+
+/// Marks a keyspace whose keys come from a backup. The mark outlasts the restore, so that a node that was down
+/// meanwhile also learns that the keys may contain dots of its actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// Identifies the backup, so that only the same restore can be resumed.
+    pub source: String,
+    /// The keyspace's policy epoch in the backup. Stored lattice operands refer to epochs up to this one.
+    pub epoch: u64,
+    /// Whether clients may use the keyspace. Imports are refused from then on.
+    pub is_complete: bool,
+}
+
 /// A keyspace's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -123,6 +149,12 @@ pub struct Settings {
     pub on_unvalidated: OnUnvalidated,
     /// How many earlier values each version keeps for three-way merges (R20).
     pub ancestors: u32,
+    /// How long resolutions stay in the conflict log. `None` means that there is no log.
+    pub conflict_log_ms: Option<u64>,
+    /// The compaction strategy.
+    pub compaction: Compaction,
+    /// Set if the keyspace is, or was, restored from a backup.
+    pub restore: Option<Restore>,
 }
 
 impl Settings {
@@ -145,7 +177,21 @@ impl Settings {
             sloppy: true,
             on_unvalidated: OnUnvalidated::Keep,
             ancestors: 0,
+            conflict_log_ms: None,
+            compaction: Compaction::default(),
+            restore: None,
         }
+    }
+
+    /// Returns whether a restore is incomplete, so that the keyspace is hidden from clients.
+    pub fn is_restoring(&self) -> bool {
+        self.restore.as_ref().is_some_and(|restore| !restore.is_complete)
+    }
+
+    /// Returns the write-back delay, or `None` if no resolutions are stored at present.
+    pub(crate) fn effective_write_back_delay_ms(&self) -> Option<u32> {
+        self.write_back_delay_ms
+            .filter(|_| matches!(self.policy, Policy::Resolver(_)) && !self.is_restoring())
     }
 
     /// Validates the settings. An error names the field and the reason.
@@ -172,6 +218,27 @@ impl Settings {
         }
         if self.ancestors > 0 && self.policy.kind() != Kind::Causal {
             return Err(("ancestors", "needs a siblings or resolver policy".into()));
+        }
+        match self.conflict_log_ms {
+            Some(_) if self.policy.kind() != Kind::Causal => {
+                let reason = "needs a siblings or resolver policy; to log what last-writer-wins drops, use resolver:lww";
+                return Err(("conflict_log_ms", reason.into()));
+            }
+            Some(ms) if !(1..=CONFLICT_LOG_MS_MAX).contains(&ms) => {
+                return Err((
+                    "conflict_log_ms",
+                    format!("must be at most {CONFLICT_LOG_MS_MAX} (one year), is {ms}"),
+                ));
+            }
+            _ => {}
+        }
+        if let Some(Restore { source, epoch, .. }) = &self.restore {
+            if !(1..=RESTORE_SOURCE_BYTES_MAX).contains(&source.len()) {
+                return Err(("source", format!("must have 1 to {RESTORE_SOURCE_BYTES_MAX} bytes")));
+            }
+            if !(1..=super::COUNTER_MAX).contains(epoch) {
+                return Err(("policy_epoch", format!("must be 1 to {}, is {epoch}", super::COUNTER_MAX)));
+            }
         }
         if self.siblings_max == 0 {
             return Err(("siblings_max", "must be at least 1".into()));

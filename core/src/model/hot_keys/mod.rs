@@ -89,6 +89,7 @@ pub(crate) fn target(key: &str) -> Target {
         settings: Settings::new(Policy::Siblings),
         epoch: 1,
         former: Vec::new(),
+        previous: None,
         revision: Revision { counter: 0, stamp: Default::default(), node: crate::base::id::NodeId(0) },
     };
     Target::new(std::sync::Arc::new(entry), key.as_bytes())

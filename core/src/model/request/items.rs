@@ -130,6 +130,28 @@ impl LoneValues {
     }
 }
 
+impl Item {
+    /// Returns the approximate size of the item in a reply.
+    pub fn size_bytes(&self) -> usize {
+        let result = self.got.as_deref().map(|got| got.as_ref().map_or(256, |reply| reply.size_bytes() + 16));
+        self.key.len() + 8 + result.unwrap_or(0)
+    }
+
+    /// Replaces a result that no page can hold with an error, and returns that result.
+    pub fn fit_to_page(&mut self) -> Option<GetReply> {
+        let (size_bytes, limit_bytes) = (self.size_bytes() as u64, SCAN_PAGE_BYTES_MAX as u64);
+        if size_bytes <= limit_bytes {
+            return None;
+        }
+        self.got.replace(Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into())?.ok()
+    }
+
+    /// Returns whether a get found that the key has no value.
+    pub(crate) fn is_gone(&self) -> bool {
+        matches!(self.got.as_deref(), Some(Ok(reply)) if reply.presence != Presence::Found)
+    }
+}
+
 impl Piece {
     pub(crate) fn first_key(&self) -> &[u8] {
         match self {
@@ -147,11 +169,7 @@ impl Piece {
     pub fn size_bytes(&self) -> usize {
         match self {
             Piece::Values(values) => values.rows.size_bytes() + values.rows.count() * ITEM_OVERHEAD_BYTES,
-            Piece::Item(Item { key, got }) => {
-                let said =
-                    got.as_deref().map(|got| got.as_ref().map_or(256, |reply| reply.size_bytes() + 16));
-                key.len() + 8 + said.unwrap_or(0)
-            }
+            Piece::Item(item) => item.size_bytes(),
         }
     }
 }

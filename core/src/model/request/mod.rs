@@ -4,18 +4,22 @@
 //! different next step for the caller. Wire formats and gRPC status codes are defined elsewhere.
 
 mod items;
+mod states;
+mod watch;
 
 use crate::base::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
 use crate::base::key::SortRange;
-use crate::base::record::Durability;
+use crate::base::record::{Durability, Record};
 use crate::base::uptime::Uptime;
-use crate::model::catalog::MissingRight;
+use crate::model::catalog::{MissingRight, Protocol};
 use crate::model::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, TokenSigner};
 use bytes::Bytes;
 
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use items::{Item, LoneValue, LoneValues, Piece};
+pub use states::{Inspection, KeyExport, OpenConflict};
+pub use watch::{WATCH_WAIT_MS_MAX, Watch, WatchReply};
 
 /// Longest content type in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
@@ -81,6 +85,23 @@ pub struct Request {
     pub operation: Operation,
 }
 
+impl Request {
+    /// Creates a request that only primaries count for, with the default timeout.
+    pub fn strict(keyspace: String, key: Bytes, level: Level, operation: Operation) -> Request {
+        let sloppiness = Sloppiness::Strict;
+        Request {
+            keyspace,
+            key,
+            level,
+            sloppiness,
+            timeout_ms: None,
+            until: None,
+            retry_of_ms_ago: None,
+            operation,
+        }
+    }
+}
+
 /// An operation on a key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
@@ -136,6 +157,15 @@ pub enum Operation {
     Scan(Scan),
     /// Looks up whether an earlier write to the key took effect.
     GetOutcome(WriteId),
+    /// Waits for changes to keys of one partition.
+    Watch(Watch),
+    /// Reads the copy of each primary, without repairing any.
+    Inspect,
+    /// Merges a state from a backup into a keyspace that is being restored. No dot is issued.
+    Import {
+        /// The encoded state.
+        record: Record,
+    },
 }
 
 /// One of several equal parts of the ring, so that a keyspace can be scanned in parallel.
@@ -176,24 +206,35 @@ pub struct Scan {
 impl Operation {
     /// Returns whether the operation changes the key.
     pub fn is_write(&self) -> bool {
-        matches!(self, Operation::Put { .. } | Operation::Delete { .. } | Operation::Apply { .. })
+        matches!(
+            self,
+            Operation::Put { .. }
+                | Operation::Delete { .. }
+                | Operation::Apply { .. }
+                | Operation::Import { .. }
+        )
     }
 
-    /// Returns whether the operation is unsupported by nodes that run the earlier release.
-    pub fn is_new(&self) -> bool {
+    /// Returns the oldest protocol in which the operation can be forwarded.
+    pub fn protocol(&self) -> Protocol {
         match self {
-            Operation::Put { basis, .. } | Operation::Delete { basis, .. } => basis.is_condition(),
-            Operation::Get { at_least, .. } => !at_least.is_empty(),
-            // The earlier release supports one context.
-            Operation::Query { at_least, .. } => at_least.len() > 1,
-            Operation::Apply { .. } => false,
-            Operation::Scan(_) | Operation::GetOutcome(_) => true,
+            Operation::Watch(_)
+            | Operation::Inspect
+            | Operation::Import { .. }
+            | Operation::Get { want: Want::State, .. } => Protocol::V6,
+            Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition() => {
+                Protocol::V4
+            }
+            Operation::Get { at_least, .. } if !at_least.is_empty() => Protocol::V4,
+            Operation::Query { at_least, .. } if at_least.len() > 1 => Protocol::V4,
+            Operation::Scan(_) | Operation::GetOutcome(_) => Protocol::V4,
+            _ => Protocol::OLDEST,
         }
     }
 
     /// Returns whether the operation stores new data, so that a full disk must reject it.
     pub fn brings_value(&self) -> bool {
-        matches!(self, Operation::Put { .. } | Operation::Apply { .. })
+        matches!(self, Operation::Put { .. } | Operation::Apply { .. } | Operation::Import { .. })
     }
 }
 
@@ -204,6 +245,9 @@ pub enum Want {
     Resolved,
     /// All siblings; no plugin is called.
     Siblings,
+    /// For a backup: one sibling whose content is the joined state, as `codec::put_record` encodes it. There is none
+    /// if the key has no live value.
+    State,
 }
 
 /// What a write is based on.
@@ -243,6 +287,12 @@ pub enum Outcome {
     Scanned(ScanReply),
     /// The result of looking up an earlier write.
     LookedUp(OutcomeReply),
+    /// The result of a watch.
+    Watched(WatchReply),
+    /// The result of reading all copies of a key.
+    Inspected(Box<Inspection>),
+    /// The replicas that stored an imported state.
+    Imported(Acks),
     /// The request failed.
     Failed(Problem),
 }
@@ -255,8 +305,9 @@ impl Outcome {
             | Outcome::Wrote(WriteReply { acks, .. })
             | Outcome::Queried(QueryReply { acks, .. })
             | Outcome::LookedUp(OutcomeReply { acks, .. })
+            | Outcome::Imported(acks)
             | Outcome::Failed(Problem::Uncertain { acks, .. }) => Some(acks),
-            Outcome::Scanned(_) | Outcome::Failed(_) => None,
+            Outcome::Watched(_) | Outcome::Inspected(_) | Outcome::Scanned(_) | Outcome::Failed(_) => None,
         }
     }
 
@@ -267,7 +318,8 @@ impl Outcome {
             Outcome::Wrote(reply) => reply.context.len(),
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
             Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
-            Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
+            Outcome::Watched(reply) => reply.items.iter().map(Item::size_bytes).sum(),
+            Outcome::Inspected(_) | Outcome::Imported(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
         }
     }
 }
@@ -464,6 +516,25 @@ pub enum Show {
     /// Like `Counts`, but from the counters that one replica maintains on its write path. Fast but
     /// approximate.
     KeptCounts,
+    /// Only the keys that have conflicting versions, in [`ScanReply::conflicts`]. No values are read.
+    Conflicts,
+    /// The digest of each key's state, in [`ScanReply::states`].
+    Digests,
+    /// Like `Digests`, with the encoded states. A page ends with the state that exceeds `bytes_max`.
+    States {
+        /// The size limit of the page's states, from 1 to [`SCAN_BYTES_MAX`].
+        bytes_max: u32,
+    },
+}
+
+impl Show {
+    /// Returns the size limit of a page's values, or `None` if no values are read.
+    pub fn bytes_max(self) -> Option<u32> {
+        match self {
+            Show::Values { bytes_max } | Show::States { bytes_max } => Some(bytes_max),
+            _ => None,
+        }
+    }
 }
 
 /// Statistics of a set of keys.
@@ -490,6 +561,10 @@ pub struct Counts {
 pub struct ScanReply {
     /// The keys, each as of some point after the request. No key appears twice in a scan.
     pub pieces: Vec<Piece>,
+    /// The keys, instead of `pieces`, for [`Show::Conflicts`].
+    pub conflicts: Vec<OpenConflict>,
+    /// The keys, instead of `pieces`, for [`Show::Digests`] and [`Show::States`].
+    pub states: Vec<KeyExport>,
     /// The page token for the next page, or `None` at the end. A short or empty page may still have a
     /// successor.
     pub next: Option<Bytes>,

@@ -73,7 +73,7 @@ impl Lineage {
     }
 
     /// Returns those of `all` that lie within this lineage, and within no other such one, by their index.
-    pub(crate) fn latest_within(&self, all: &[&Lineage]) -> Vec<usize> {
+    pub fn latest_within(&self, all: &[&Lineage]) -> Vec<usize> {
         let mut latest: Vec<usize> = Vec::new();
         for (index, lineage) in all.iter().enumerate().filter(|(_, lineage)| lineage.within(self)) {
             if !latest.iter().any(|other| lineage.within(all[*other])) {

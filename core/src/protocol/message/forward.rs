@@ -8,9 +8,11 @@ use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
 use crate::model::catalog::{MissingRight, Right};
-use crate::model::request::{OutcomeReply, Piece, Segment, WriteEffect, WriteId};
+use crate::model::request::{OutcomeReply, Piece, Segment, Watch, WatchReply, WriteEffect, WriteId};
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
+
+const NEVER_FORWARDED: &str = "the node that receives this request serves it";
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -34,7 +36,11 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     match &request.operation {
         Operation::Get { want, at_least } => {
             b.put_u8(if at_least.is_empty() { 1 } else { 7 });
-            b.put_u8(u8::from(*want == Want::Siblings));
+            b.put_u8(match want {
+                Want::Resolved => 0,
+                Want::Siblings => 1,
+                Want::State => 2,
+            });
             put_contexts(b, at_least);
         }
         Operation::Put { value, content_type, basis, request_id, ttl_ms, base } => {
@@ -79,12 +85,19 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
                 Show::Keys => 0,
                 Show::Counts => 1,
                 Show::KeptCounts => u64::MAX,
+                Show::Conflicts | Show::Digests | Show::States { .. } => unreachable!("{NEVER_FORWARDED}"),
                 Show::Values { bytes_max } => u64::from(bytes_max) + 2,
             });
             put_optional(b, scan.page.as_ref());
             b.varint(u64::from(scan.segment.index));
             b.varint(u64::from(scan.segment.count));
         }
+        Operation::Watch(Watch { sort, cursor, wait_ms }) => {
+            b.put_u8(12);
+            [&sort.from, &sort.to, cursor].into_iter().for_each(|field| b.bytes(field));
+            b.varint(u64::from(*wait_ms));
+        }
+        Operation::Inspect | Operation::Import { .. } => unreachable!("{NEVER_FORWARDED}"),
         Operation::GetOutcome(WriteId::Request(id)) => {
             b.put_u8(9);
             b.put_slice(&id.0);
@@ -151,13 +164,23 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         }),
         9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
         10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
+        12 => Operation::Watch(Watch {
+            sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
+            cursor: r.bytes("cursor")?,
+            wait_ms: r.varint_u32("wait")?,
+        }),
         _ => return Err(Malformed("operation")),
     };
     Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
 }
 
 fn read_want(r: &mut Reader) -> Result<Want, Malformed> {
-    Ok(if r.u8("want")? == 0 { Want::Resolved } else { Want::Siblings })
+    match r.u8("want")? {
+        0 => Ok(Want::Resolved),
+        1 => Ok(Want::Siblings),
+        2 => Ok(Want::State),
+        _ => Err(Malformed("want")),
+    }
 }
 
 /// Encodes a list of contexts. An empty list takes no bytes.
@@ -200,14 +223,14 @@ fn read_basis(r: &mut Reader) -> Result<Basis, Malformed> {
     }
 }
 
-fn put_optional(b: &mut BytesMut, bytes: Option<&Bytes>) {
+pub(crate) fn put_optional(b: &mut BytesMut, bytes: Option<&Bytes>) {
     b.put_u8(u8::from(bytes.is_some()));
     if let Some(bytes) = bytes {
         b.bytes(bytes);
     }
 }
 
-fn read_optional(r: &mut Reader) -> Result<Option<Bytes>, Malformed> {
+pub(crate) fn read_optional(r: &mut Reader) -> Result<Option<Bytes>, Malformed> {
     match r.u8("option")? {
         0 => Ok(None),
         1 => Ok(Some(r.bytes("option")?)),
@@ -301,22 +324,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
         }
         Outcome::Scanned(reply) => {
             b.put_u8(5);
-            let items = reply.items();
-            b.varint(items.len() as u64);
-            for item in items {
-                b.bytes(&item.key);
-                match item.got.as_deref() {
-                    None => b.put_u8(0),
-                    Some(Ok(reply)) => {
-                        b.put_u8(1);
-                        put_got(b, reply);
-                    }
-                    Some(Err(problem)) => {
-                        b.put_u8(2);
-                        put_problem(b, problem);
-                    }
-                }
-            }
+            put_items(b, &reply.items());
             put_optional(b, reply.next.as_ref());
             reply.counts.put(b);
             b.bytes(&reply.sort.from);
@@ -333,6 +341,13 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             dot.into_iter().for_each(|dot| put_dot(b, dot));
             put_acks(b, acks);
         }
+        Outcome::Watched(WatchReply { items, cursor, reset, listing_done }) => {
+            b.put_u8(7);
+            put_items(b, items);
+            b.bytes(cursor);
+            b.put_slice(&[u8::from(*reset), u8::from(*listing_done)]);
+        }
+        Outcome::Inspected(_) | Outcome::Imported(_) => unreachable!("{NEVER_FORWARDED}"),
         Outcome::Failed(problem) => {
             b.put_u8(4);
             put_problem(b, problem);
@@ -370,25 +385,53 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
         }
         4 => Outcome::Failed(read_problem(r)?),
         5 => {
-            let count = r.count(2, "items")?;
-            let item = |r: &mut Reader| {
-                let key = r.bytes("key")?;
-                let got = match r.u8("item")? {
-                    0 => None,
-                    1 => Some(Ok(read_got(r)?).into()),
-                    2 => Some(Err(read_problem(r)?).into()),
-                    _ => return Err(Malformed("item")),
-                };
-                Ok(Piece::Item(Item { key, got }))
-            };
-            let pieces = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
+            let pieces = read_items(r)?.into_iter().map(Piece::Item).collect();
             let next = read_optional(r)?;
             let counts = Counts::read(r)?;
             let sort = SortRange { from: r.bytes("from")?, to: r.bytes("to")? };
-            Outcome::Scanned(ScanReply { pieces, next, counts, sort })
+            Outcome::Scanned(ScanReply { pieces, next, counts, sort, ..ScanReply::default() })
         }
+        7 => Outcome::Watched(WatchReply {
+            items: read_items(r)?,
+            cursor: r.bytes("cursor")?,
+            reset: r.u8("reset")? != 0,
+            listing_done: r.u8("listing")? != 0,
+        }),
         _ => return Err(Malformed("outcome")),
     })
+}
+
+fn put_items(b: &mut BytesMut, items: &[Item]) {
+    b.varint(items.len() as u64);
+    for item in items {
+        b.bytes(&item.key);
+        match item.got.as_deref() {
+            None => b.put_u8(0),
+            Some(Ok(reply)) => {
+                b.put_u8(1);
+                put_got(b, reply);
+            }
+            Some(Err(problem)) => {
+                b.put_u8(2);
+                put_problem(b, problem);
+            }
+        }
+    }
+}
+
+fn read_items(r: &mut Reader) -> Result<Vec<Item>, Malformed> {
+    let count = r.count(2, "items")?;
+    let item = |r: &mut Reader| {
+        let key = r.bytes("key")?;
+        let got = match r.u8("item")? {
+            0 => None,
+            1 => Some(Ok(read_got(r)?).into()),
+            2 => Some(Err(read_problem(r)?).into()),
+            _ => return Err(Malformed("item")),
+        };
+        Ok(Item { key, got })
+    };
+    (0..count).map(|_| item(r)).collect()
 }
 
 fn put_got(b: &mut BytesMut, reply: &GetReply) {
@@ -408,7 +451,7 @@ fn read_got(r: &mut Reader) -> Result<GetReply, Malformed> {
     Ok(GetReply { presence, siblings, context, resolution: read_resolution(r)?, acks: read_acks(r)? })
 }
 
-fn put_sibling(b: &mut BytesMut, sibling: &SiblingView) {
+pub(crate) fn put_sibling(b: &mut BytesMut, sibling: &SiblingView) {
     put_optional(b, sibling.content.as_ref());
     b.varint(sibling.dots.len() as u64);
     sibling.dots.iter().for_each(|dot| put_dot(b, *dot));
@@ -428,7 +471,7 @@ fn read_dots(r: &mut Reader) -> Result<Vec<crate::base::id::Dot>, Malformed> {
     (0..count).map(|_| read_dot(r)).collect()
 }
 
-fn read_sibling(r: &mut Reader) -> Result<SiblingView, Malformed> {
+pub(crate) fn read_sibling(r: &mut Reader) -> Result<SiblingView, Malformed> {
     Ok(SiblingView {
         content: read_optional(r)?,
         dots: read_dots(r)?,
@@ -478,7 +521,9 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
 
 /// The names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they can be decoded to
 /// static strings.
-const NAMES: [&str; 19] = [
+const NAMES: [&str; 21] = [
+    "item",
+    "base",
     "key",
     "value",
     "context",

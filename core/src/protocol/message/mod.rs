@@ -57,6 +57,19 @@ pub enum Message {
         /// The whole raw state.
         record: Record,
     },
+    /// Like `Replicate`, for a state from a backup. A replica refuses it once it knows that the restore is complete.
+    Import {
+        /// The sender's plan version.
+        plan: PlanVersion,
+        /// The id that the reply echoes.
+        op: OpId,
+        /// The key's keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: Bytes,
+        /// The whole raw state.
+        record: Record,
+    },
     /// Acknowledges that the sender's durable state covers the state that came with `op`.
     Replicated {
         /// The sender's plan version.
@@ -302,6 +315,14 @@ impl Message {
                 b.bytes(key);
                 codec::put_record(b, record);
             }
+            Message::Import { plan, op, keyspace, key, record } => {
+                b.put_u8(14);
+                b.varint(plan.0);
+                b.put_u64(op.0);
+                b.varint(u64::from(keyspace.0));
+                b.bytes(key);
+                codec::put_record(b, record);
+            }
             Message::Tree(_, exchange) => {
                 b.put_u8(11);
                 exchange.put(b);
@@ -390,6 +411,13 @@ impl Message {
                 key: r.bytes("key")?,
                 record: codec::read_record(&mut r)?,
             },
+            14 => Message::Import {
+                plan: read_plan(&mut r)?,
+                op: OpId(r.u64("op")?),
+                keyspace: read_keyspace(&mut r)?,
+                key: r.bytes("key")?,
+                record: codec::read_record(&mut r)?,
+            },
             11 => Message::Tree(first, Exchange::read(&mut r)?),
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
             33 => Message::Count(first, CountRequest::read(&mut r)?),
@@ -419,6 +447,7 @@ impl Message {
         match self {
             Message::Replicate { plan, .. }
             | Message::Hint { plan, .. }
+            | Message::Import { plan, .. }
             | Message::Read { plan, .. }
             | Message::Forward { plan, .. } => Some(*plan),
             _ => self.trailing_plan(),
@@ -489,9 +518,9 @@ impl Message {
     /// Returns the approximate encoded size.
     pub fn size_hint_bytes(&self) -> usize {
         64 + match self {
-            Message::Replicate { key, record, .. } | Message::Hint { key, record, .. } => {
-                key.len() + record.head.len() + record.body.len()
-            }
+            Message::Replicate { key, record, .. }
+            | Message::Hint { key, record, .. }
+            | Message::Import { key, record, .. } => key.len() + record.head.len() + record.body.len(),
             Message::ReadReply {
                 answer: ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record)),
                 ..
@@ -551,5 +580,5 @@ pub(crate) mod scrub;
 pub(crate) mod tombstone_gc;
 pub(crate) mod transfer;
 pub use agreement::{ConsensusMessage, Copied};
-mod forward;
+pub(crate) mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

@@ -21,6 +21,8 @@ pub enum Pages {
         bytes_max: u32,
         /// Whether to include values.
         with_values: bool,
+        /// Whether the replica may skip the slots in which it has no conflicts. Since protocol 6.
+        only_conflicts: bool,
     },
     /// A page of records.
     Reply {
@@ -91,12 +93,14 @@ impl Range {
 impl Pages {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         match self {
-            Pages::Request { op, range, records_max, bytes_max, with_values } => {
+            Pages::Request { op, range, records_max, bytes_max, with_values, only_conflicts } => {
                 b.put_u8(1);
                 b.put_u64(op.0);
                 b.bytes(&range.from);
                 b.bytes(&range.to);
-                b.put_u8(u8::from(range.backwards) | u8::from(*with_values) << 1);
+                b.put_u8(
+                    u8::from(range.backwards) | u8::from(*with_values) << 1 | u8::from(*only_conflicts) << 2,
+                );
                 b.varint(u64::from(*records_max));
                 b.varint(u64::from(*bytes_max));
             }
@@ -121,7 +125,7 @@ impl Pages {
             1 => {
                 let (from, to) = (r.bytes("from")?, r.bytes("to")?);
                 let flags = r.u8("page flags")?;
-                if flags > 3 {
+                if flags > 7 {
                     return Err(Malformed("page flags"));
                 }
                 Pages::Request {
@@ -130,6 +134,7 @@ impl Pages {
                     records_max: number(r, "records")?,
                     bytes_max: number(r, "bytes")?,
                     with_values: flags & 2 != 0,
+                    only_conflicts: flags & 4 != 0,
                 }
             }
             2 | 3 => {
@@ -174,6 +179,7 @@ mod tests {
             records_max: 7,
             bytes_max: 1_000,
             with_values,
+            only_conflicts: !with_values,
         };
         let all = [
             wanted(true, false),

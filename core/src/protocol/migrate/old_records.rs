@@ -51,7 +51,15 @@ pub(super) fn catalog(body: Bytes) -> Result<Catalog, Malformed> {
         let name = r.string("keyspace name")?;
         let (id, settings) = (KeyspaceEntry::id_of(&name), settings(&mut r)?);
         let (epoch, revision) = (r.varint("epoch")?, revision(&mut r)?);
-        let entry = KeyspaceEntry { id, name: name.clone(), settings, epoch, former: Vec::new(), revision };
+        let entry = KeyspaceEntry {
+            id,
+            name: name.clone(),
+            settings,
+            epoch,
+            former: Vec::new(),
+            previous: None,
+            revision,
+        };
         catalog.keyspaces.insert(name, entry);
     }
     for _ in 0..r.count(48, "plugins")? {

@@ -2,10 +2,11 @@
 
 use super::scan;
 use crate::base::key;
+use crate::base::limits::RECORD_BYTES_MAX;
 use crate::model::catalog::TTL_MS_MAX;
 use crate::model::request::{
     AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, KEY_BYTES_MAX, OPERATION_BYTES_MAX, Operation, Problem,
-    Request, VALUE_BYTES_MAX,
+    Request, Scan, VALUE_BYTES_MAX, WATCH_WAIT_MS_MAX, Watch,
 };
 use crate::model::version::context::CONTEXT_BYTES_MAX;
 use bytes::Bytes;
@@ -19,7 +20,11 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         return Err(Problem::InvalidArgument { field: "key", reason: "must not be empty".into() });
     }
     match &request.operation {
-        Operation::Scan(_) | Operation::GetOutcome(_) => {}
+        Operation::Scan(_) | Operation::GetOutcome(_) | Operation::Inspect => {}
+        Operation::Import { record } => {
+            limit("state", record.head.len() + record.body.len(), RECORD_BYTES_MAX)?
+        }
+        Operation::Watch(watch) => check_watch(&request.key, watch)?,
         Operation::Get { at_least, .. } => check_contexts(at_least)?,
         Operation::Put { value, content_type, basis, ttl_ms, base, .. } => {
             limit("base", base.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
@@ -42,6 +47,24 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         }
     }
     Ok(())
+}
+
+fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms }: &Watch) -> Result<(), Problem> {
+    if *wait_ms > WATCH_WAIT_MS_MAX {
+        let reason = format!("must be at most {WATCH_WAIT_MS_MAX}, got {wait_ms}");
+        return Err(Problem::InvalidArgument { field: "wait_ms", reason });
+    }
+    if sort.is_empty() {
+        return Err(Problem::InvalidArgument {
+            field: "sort_to",
+            reason: "the range contains no sort key".into(),
+        });
+    }
+    if sort.is_single() {
+        limit("key", partition.len() + sort.from.len(), KEY_BYTES_MAX)?;
+    }
+    limit("cursor", cursor.len(), CONTEXT_BYTES_MAX)?;
+    scan::check(partition, &Scan { sort: sort.clone(), limit: 1, ..Scan::default() })
 }
 
 fn check_contexts(tokens: &[Bytes]) -> Result<(), Problem> {

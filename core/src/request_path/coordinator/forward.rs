@@ -58,11 +58,7 @@ pub(super) fn candidates(
     let is_asked = is_forwarded && fallbacks.contains(&own);
     let is_first = primaries_up == 0 && fallbacks.first() == Some(&own);
     // A drained node is about to stop, so it coordinates for its own clients only if no other primary can.
-    let is_up = |node: &NodeId| {
-        *node != own
-            && cluster_view.is_reachable(*node)
-            && cluster_view.membership.state_of(*node) == MemberState::Up
-    };
+    let is_up = |node: &NodeId| *node != own && cluster_view.is_up(*node);
     let passes_on = cluster_view.membership.drain.is_on()
         && matches!(origin, Origin::Client { .. })
         && primaries.iter().any(is_up);
@@ -90,7 +86,7 @@ impl Coordinator {
         let needed = admitted.need.among(&admitted.primaries);
         let (own, until_ms) = (ctx.config.node, cluster_view.membership.running_ms_at(ctx.now, deadline));
         let is_write = request.operation.is_write();
-        let understands = |node: &NodeId| !request.operation.is_new() || cluster_view.speaks_v4(*node);
+        let understands = |node: &NodeId| cluster_view.speaks(*node, request.operation.protocol());
         // Forward a write only to a member whose uptime is known, so that it can reject a write that was
         // delayed past its deadline.
         let to = candidates
@@ -101,7 +97,10 @@ impl Coordinator {
                 (until.is_some() || !is_write).then_some((*node, until))
             });
         let (
-            Origin::Client { .. } | Origin::Scan { .. } | Origin::Peer { is_behind: true, .. },
+            Origin::Client { .. }
+            | Origin::Scan { .. }
+            | Origin::ConflictLog(_)
+            | Origin::Peer { is_behind: true, .. },
             Some((to, until)),
         ) = (origin, to)
         else {
@@ -146,7 +145,12 @@ impl Coordinator {
         op: OpId,
         mut outcome: Outcome,
     ) {
-        let Some(forwarding) = self.forwarding.remove(&op) else { return };
+        let Some(forwarding) = self.forwarding.remove(&op) else {
+            return match self.conflict_log.is_writing(op) {
+                true => self.log_row_written(ctx, op, matches!(outcome, Outcome::Wrote(_))),
+                false => self.end_poll(ctx, cluster_view, op, outcome),
+            };
+        };
         debug_assert!(
             !matches!(forwarding.origin, Origin::Peer { is_behind: false, .. }),
             "nothing is forwarded twice under one plan"
@@ -169,8 +173,8 @@ impl Coordinator {
         self.refuse(ctx, cluster_view, origin, problem);
     }
 
-    /// Returns the number of forwarded requests that await a reply.
+    /// Returns the number of requests that wait for other nodes, apart from watches.
     pub(crate) fn in_flight(&self) -> usize {
-        self.forwarding.len()
+        self.forwarding.len() + self.all_copies.len()
     }
 }

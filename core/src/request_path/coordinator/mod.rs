@@ -8,23 +8,28 @@
 //! ```
 //!
 //! A request is always coordinated by a primary of its key, or by a fallback replica that uses its own actor.
-//! `reads` and `writes` execute admitted requests. This component also assembles the pages of scans.
+//! `reads` and `writes` execute admitted requests. This component also builds on their results: it assembles
+//! the pages of scans, serves watches and writes conflict logs.
 
+mod all_copies;
 mod check;
+mod conflict_log;
 mod forward;
 mod scan;
+mod watch;
 
 use crate::base::id::{Millis, OpId};
 use crate::base::key;
 use crate::base::mutant::mutant;
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
+use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::Need;
 use crate::model::recent::ForwardedHere;
-use crate::model::request::{Operation, Outcome, Problem, Request, Sloppiness, WriteId};
+use crate::model::request::{Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId};
 use crate::model::target::Target;
 use crate::model::version::{Context, Kind};
-use crate::request_path::admitted::{Admitted, Goal};
+use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::load;
@@ -32,6 +37,9 @@ use crate::runtime::step::{Actions, StepContext};
 use crate::services::scan::ScanRequest;
 use forward::Forwarding;
 use std::collections::BTreeMap;
+
+/// The retry delay for a request that cannot be served just now.
+const RETRY_AFTER_MS: u32 = 100;
 
 /// Follow-up actions that the node performs for the coordinator.
 pub(crate) enum Action {
@@ -41,10 +49,14 @@ pub(crate) enum Action {
     Write { admitted: Admitted, request: Request },
     /// Find the keys of a page, for [`Coordinator::page_found`].
     Scan(OpId, ScanRequest),
-    /// Call [`Coordinator::coordinate`] for a get that a page needs, after the earlier gets have started.
-    Get { origin: Origin, request: Request, deadline: Millis },
+    /// Call [`Coordinator::coordinate`] for an internal request, after the earlier ones have started.
+    Coordinate { origin: Origin, request: Request, deadline: Millis },
     /// Call [`Coordinator::poll_page`] after all gets of the page have started.
     PollPage(OpId),
+    /// Store a resolution that has been logged.
+    WriteBack(PreReadResult, PluginAnswer),
+    /// A resolution could not be logged, so its conflict stays for now.
+    WriteBackPostponed,
 }
 
 /// Admits and routes client requests, and tracks forwarded requests and scan pages.
@@ -54,6 +66,9 @@ pub(crate) struct Coordinator {
     forwarded_here: ForwardedHere,
     hot_keys: HotKeys,
     pages: scan::ScanPages,
+    all_copies: BTreeMap<OpId, all_copies::Gathering>,
+    conflict_log: conflict_log::LogWriter,
+    pub(crate) watches: watch::Watches,
     pub(crate) actions: Actions<Action>,
 }
 
@@ -67,6 +82,11 @@ impl Coordinator {
         request: Request,
     ) {
         match check_admission(ctx, cluster_view, &request) {
+            // A watch mostly waits, so it must not make other work yield. Watches have limits of their own.
+            Ok((cost, deadline)) if matches!(request.operation, Operation::Watch(_)) => {
+                ctx.load().release(cost);
+                self.coordinate(ctx, cluster_view, origin, request, deadline)
+            }
             Ok((cost, deadline)) => {
                 self.coordinate(ctx, cluster_view, origin.with_cost(cost), request, deadline)
             }
@@ -103,6 +123,7 @@ impl Coordinator {
                 request.keyspace,
             ));
         };
+        check_restore(ctx, &entry, origin, &request.operation)?;
         if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
@@ -128,11 +149,18 @@ impl Coordinator {
         let primaries = cluster_view.primaries(&target).clone();
         let origin = origin.with_copies(primaries.len(), target.n());
         let sloppy = match request.sloppiness {
+            _ if matches!(request.operation, Operation::Watch(_)) => false,
             Sloppiness::Keyspace => target.entry.settings.sloppy,
             Sloppiness::Strict => false,
             Sloppiness::Sloppy => true,
         };
         let admitted = Admitted { origin, target, need, sloppy, deadline, primaries };
+        match request.operation {
+            Operation::Watch(_) => return self.watch(ctx, cluster_view, admitted, request),
+            Operation::Inspect => return self.inspect(ctx, cluster_view, admitted),
+            Operation::Import { record } => return self.import(ctx, cluster_view, admitted, record),
+            _ => {}
+        }
         match forward::candidates(cluster_view, &admitted, request.operation.is_write())? {
             Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates),
             None => self.admit(ctx, cluster_view, admitted, request),
@@ -152,9 +180,14 @@ impl Coordinator {
             admitted.sloppy || admitted.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict request"
         );
-        self.hot_keys
-            .note(ctx.now, target, request.operation.is_write())
-            .inspect_err(|_| ctx.counters.too_hot += 1)?;
+        let is_internal = matches!(admitted.origin, Origin::Watch { .. })
+            || !target.entry.is_visible()
+            || matches!(request.operation, Operation::Get { want: Want::State, .. });
+        if !is_internal {
+            self.hot_keys
+                .note(ctx.now, target, request.operation.is_write())
+                .inspect_err(|_| ctx.counters.too_hot += 1)?;
+        }
         let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
@@ -182,12 +215,13 @@ impl Coordinator {
             let reason = "queries need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "path", reason });
         }
-        let is_hot = self.hot_keys.is_read_often(ctx.now, target, ctx.config.shared_reads_per_s);
+        let is_hot =
+            !is_internal && self.hot_keys.is_read_often(ctx.now, target, ctx.config.shared_reads_per_s);
         self.actions.push(Action::Read { admitted, goal, at_least, is_hot });
         Ok(())
     }
 
-    /// Delivers the outcome to the request's origin, which may be a scan page.
+    /// Delivers the outcome to the request's origin, which may be a scan page or a watch.
     pub(crate) fn answer(
         &mut self,
         ctx: &mut StepContext,
@@ -195,6 +229,9 @@ impl Coordinator {
         origin: Origin,
         outcome: Outcome,
     ) {
+        if let Origin::Watch { poll, place } = origin {
+            return self.on_watch_read(ctx, cluster_view, poll, place, outcome);
+        }
         let Origin::Scan { page, place } = origin else { return origin.answer(ctx, cluster_view, outcome) };
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
         self.on_item_outcome(ctx, cluster_view, page, place, outcome);
@@ -232,6 +269,29 @@ fn check_admission(
     let cost = load::cost(&request.operation);
     ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
     Ok((cost, now.after(timeout)))
+}
+
+/// Refuses imports outside a restore, and all but imports and their verification during one.
+fn check_restore(
+    ctx: &StepContext,
+    entry: &KeyspaceEntry,
+    origin: Origin,
+    operation: &Operation,
+) -> Result<(), Problem> {
+    match (entry.settings.is_restoring(), operation) {
+        (false, Operation::Import { .. }) if !mutant!(ctx, ImportAfterOpen) => {
+            let reason = "is not being restored; a restore always creates a new keyspace".to_owned();
+            Err(Problem::InvalidArgument { field: "keyspace", reason })
+        }
+        (false, _) | (true, Operation::Import { .. } | Operation::Scan(Scan { show: Show::Digests, .. })) => {
+            Ok(())
+        }
+        // The peer already knows that the restore is complete.
+        (true, _) if matches!(origin, Origin::Peer { .. }) => {
+            Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS })
+        }
+        (true, _) => Err(Problem::UnknownKeyspace { keyspace: entry.name.clone() }),
+    }
 }
 
 /// Returns whether this node or a connected peer does not support protocol version 4.

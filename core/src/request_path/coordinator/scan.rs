@@ -11,14 +11,15 @@
 use super::{Action, Coordinator};
 use crate::base::id::{Millis, OpId};
 use crate::base::key::{self};
+use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::view::{self, View, ViewStep};
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::quorum::Need;
 use crate::model::request::{
-    Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, LoneValues, Operation, Outcome, Piece, Presence,
-    Problem, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply,
-    Segment, Show, Sloppiness, Want,
+    Acks, GetReply, Item, KEY_BYTES_MAX, Level, LoneValues, Operation, Outcome, Piece, Problem, Request,
+    SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply, Segment, Show,
+    Want,
 };
 use crate::model::storage_key;
 use crate::model::target::Target;
@@ -67,7 +68,8 @@ pub(crate) struct Page {
     pieces: Vec<Piece>,
     /// The number of gets in flight, plus one for the page itself.
     awaited: usize,
-    counts: Counts,
+    /// The parts of the reply that need no get.
+    reply: ScanReply,
 }
 
 impl Page {
@@ -85,7 +87,7 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     if !(1..=SCAN_KEYS_MAX).contains(&scan.limit) {
         return invalid("limit", format!("must be 1 to {SCAN_KEYS_MAX}, got {}", scan.limit));
     }
-    if let Show::Values { bytes_max } = scan.show
+    if let Some(bytes_max) = scan.show.bytes_max()
         && !(1..=SCAN_BYTES_MAX).contains(&bytes_max)
     {
         return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, got {bytes_max}"));
@@ -174,10 +176,11 @@ impl Coordinator {
             limit: scan.limit as usize,
             show: scan.show,
             need,
+            needs_own_copy: matches!(origin, Origin::Watch { .. }) && !mutant!(ctx, WatchSkipsOwnCopy),
             wall,
             deadline,
         };
-        let (rest, pieces, counts) = (None, Vec::new(), Counts::default());
+        let (rest, pieces, reply) = (None, Vec::new(), ScanReply::default());
         let made = Page {
             origin,
             entry,
@@ -190,7 +193,7 @@ impl Coordinator {
             rest,
             pieces,
             awaited: 1,
-            counts,
+            reply,
         };
         self.pages.insert(page, made);
         self.actions.push(Action::Scan(page, wanted));
@@ -207,7 +210,7 @@ impl Coordinator {
         let Some(mut page) = self.pages.remove(&op) else { return };
         let (found, differing) = match ended {
             Ended::Page { found, counts, differing, rest } => {
-                (page.rest, page.counts) = (rest, counts);
+                (page.rest, page.reply.counts) = (rest, counts);
                 (found, differing)
             }
             Ended::Failed(problem) => return self.refuse(ctx, cluster_view, page.origin, problem),
@@ -217,6 +220,14 @@ impl Coordinator {
         for found in found {
             let (storage_key, held) = match found {
                 Found::Key(storage_key, held) => (storage_key, held),
+                Found::Conflict(conflict) => {
+                    page.reply.conflicts.push(conflict);
+                    continue;
+                }
+                Found::Export(state) => {
+                    page.reply.states.push(state);
+                    continue;
+                }
                 Found::Values(rows) => {
                     let (keyspace, signing_key) =
                         (page.entry.id, cluster_view.keyspaces.token_signer().key());
@@ -273,17 +284,13 @@ impl Coordinator {
     }
 
     fn get(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, want: Want) {
-        let request = Request {
-            keyspace: page.entry.name.clone(),
+        let request = Request::strict(
+            page.entry.name.clone(),
             key,
             level,
-            sloppiness: Sloppiness::Strict,
-            timeout_ms: None,
-            until: None,
-            retry_of_ms_ago: None,
-            operation: Operation::Get { want, at_least: Vec::new() },
-        };
-        self.actions.push(Action::Get { origin, request, deadline: page.deadline });
+            Operation::Get { want, at_least: Vec::new() },
+        );
+        self.actions.push(Action::Coordinate { origin, request, deadline: page.deadline });
     }
 
     /// Returns the reply that a get would give for this state, or `None` if it needs a plugin call or other
@@ -300,6 +307,9 @@ impl Coordinator {
         let ViewStep::Ready(view) = view::view(target, &state.live_at(wall), Want::Resolved) else {
             return None;
         };
+        if view.must_be_logged(&target.entry, state, wall) {
+            return None;
+        }
         let context = Context::of_state(state, target.if_ancestors(|| view.shown()));
         let (context, View { presence, siblings, resolution }) =
             (cluster_view.context_token(target, &context), view);
@@ -323,7 +333,7 @@ impl Coordinator {
             Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply }).into()),
             Outcome::Failed(problem) => Some(Err(problem).into()),
             // A get has no other outcomes.
-            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
+            _ => None,
         };
         self.poll_page(ctx, cluster_view, op);
     }
@@ -337,12 +347,7 @@ impl Coordinator {
         }
         let Some(mut page) = self.pages.remove(&op) else { return };
         let mut pieces = std::mem::take(&mut page.pieces);
-        pieces.retain(|piece| match piece {
-            Piece::Item(item) => {
-                !matches!(item.got.as_deref(), Some(Ok(reply)) if reply.presence != Presence::Found)
-            }
-            Piece::Values(_) => true,
-        });
+        pieces.retain(|piece| !matches!(piece, Piece::Item(item) if item.is_gone()));
         let (mut bytes, mut fitting) = (0, 0);
         for piece in &mut pieces {
             let size = piece.size_bytes();
@@ -350,16 +355,13 @@ impl Coordinator {
                 page.end_before(&storage_key::object(page.entry.id, piece.first_key()));
                 break;
             }
-            if size > SCAN_PAGE_BYTES_MAX
-                && let Piece::Item(item) = piece
-            {
-                let (size_bytes, limit_bytes) = (size as u64, SCAN_PAGE_BYTES_MAX as u64);
-                item.got = Some(Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into());
+            if let Piece::Item(item) = piece {
+                item.fit_to_page();
             }
             (bytes, fitting) = (bytes + piece.size_bytes(), fitting + 1);
         }
         pieces.truncate(fitting);
-        let mut reply = ScanReply { pieces, counts: page.counts, ..ScanReply::default() };
+        let mut reply = ScanReply { pieces, ..page.reply };
         if let Some(alone) = &page.partition_start {
             let (first, end) =
                 (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));

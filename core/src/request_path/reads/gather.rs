@@ -9,9 +9,11 @@
 use super::latency::Latencies;
 use super::{Action, Awaits, Read, Reads, Task};
 use crate::base::id::{Dot, Millis, NodeId, OpId, Ticket};
+use crate::base::mutant::mutant;
 use crate::cluster::placement::Copies;
 use crate::model::quorum::Verdict;
 use crate::model::quorum::read::Answer;
+use crate::model::request::Problem;
 use crate::model::version::{KeyState, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
 use crate::protocol::message::{Message, ReadAnswer};
@@ -75,6 +77,13 @@ impl Reads {
         state: Result<KeyState, String>,
     ) {
         let Some(read) = self.reads.get_mut(&op) else { return };
+        let state = match state {
+            _ if !read.is_for_watch() => state,
+            _ if mutant!(ctx, WatchSkipsOwnCopy) => Err(String::new()),
+            // This copy may hold a write that the others lack, and no further notification would come for it.
+            Err(reason) if !read.is_orphaned => return self.fail(ctx, op, Problem::Storage { reason }),
+            state => state,
+        };
         let answer = match &state {
             Ok(state) if cluster_view.has_complete_data() => Answer::Holds(state.digest()),
             Ok(state) => Answer::Rebuilding(state.digest()),

@@ -27,7 +27,7 @@ use crate::model::request::{Outcome, Problem};
 use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Stamp};
 use crate::protocol::event::Record;
-use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
+use crate::request_path::admitted::{Admitted, Goal, PreReadResult, Resolved};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{Actions, Component, StepContext, Tasks, Timer};
@@ -56,6 +56,10 @@ pub(crate) enum Action {
     PreReadDone(OpId, PreReadResult),
     /// The resolver has answered for the siblings that the owner's write-back read found (R3).
     Resolved(PreReadResult, PluginAnswer),
+    /// Write a resolution to its keyspace's conflict log.
+    Log(Box<Resolved>),
+    /// What a watch read of this storage key may change at this wall-clock time, without a write.
+    Recheck(bytes::Bytes, Millis),
     /// A key has siblings, the latest of which has this timestamp.
     Conflict(Target, Stamp),
     /// A client was given a plugin's result, which its next put will descend from.
@@ -134,6 +138,11 @@ impl Read {
         let missing = self.at_least.seen.minus(&self.merged.seen());
         let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
         Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
+    }
+
+    /// Returns whether a watch waits for this read. Such a read is never shared.
+    fn is_for_watch(&self) -> bool {
+        matches!(self.waiters[..], [Waiter { origin: Origin::Watch { .. }, .. }])
     }
 
     /// Returns the merged state without expired values.

@@ -8,7 +8,7 @@
 
 use super::{Action, Awaits, Read, Reads, Task, view_cache};
 use crate::base::id::{OpId, Ticket};
-use crate::base::mutant::MutantSource;
+use crate::base::mutant::{MutantSource, mutant};
 use crate::cluster::view::{self, View, ViewStep};
 use crate::model::plugin::{Base, PluginAnswer, PluginCall};
 use crate::model::request::{
@@ -17,11 +17,14 @@ use crate::model::request::{
 use crate::model::three_way;
 use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
 use crate::protocol::event::Effect;
-use crate::request_path::admitted::Goal;
+use crate::request_path::admitted::{Goal, Resolved};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
+
+/// How soon a watched key is read again if its plugin was unavailable.
+const WATCH_RETRY_MS: u64 = 5_000;
 
 impl Reads {
     /// Computes the result of a read that has gathered all of its replies.
@@ -42,6 +45,15 @@ impl Reads {
                 let effect = super::effect::of(write, &read.merged, read.viewed_at);
                 let reply = OutcomeReply { effect, acks: read.quorum.tracker.into_acks() };
                 return self.answer(&read.waiters, Outcome::LookedUp(reply));
+            }
+            Goal::Get(Want::State) => {
+                let Some(read) = self.finish(ctx, op) else { return };
+                let View { presence, siblings, resolution } = view::of_state(&read.merged, read.viewed_at);
+                let (context, acks) = (Bytes::new(), read.quorum.tracker.into_acks());
+                return self.answer(
+                    &read.waiters,
+                    Outcome::Got(GetReply { presence, siblings, context, resolution, acks }),
+                );
             }
             Goal::Get(want) => want,
             Goal::Query { .. } | Goal::WriteBack => Want::Resolved,
@@ -126,12 +138,24 @@ impl Reads {
             },
             (Goal::WriteBack, _) => {
                 let Some(read) = self.finish(ctx, op) else { return };
-                self.actions.push(Action::Resolved(read.into_pre_read_result(), answer));
+                let (has_log, read) =
+                    (read.target.entry.settings.conflict_log_ms.is_some(), read.into_pre_read_result());
+                let waits = has_log && !mutant!(ctx, ResolvesBeforeLog);
+                if !waits {
+                    self.actions.push(Action::Resolved(read.clone(), answer.clone()));
+                }
+                if has_log {
+                    self.actions.push(Action::Log(Box::new(Resolved {
+                        read,
+                        answer: Some(answer),
+                        is_write_back: waits,
+                    })));
+                }
             }
             (Goal::PreRead { .. } | Goal::Outcome(_), _) => {}
             (Goal::Get(_), _) => {
-                let view = view::with_plugin_result(&read.target.entry, &read.live(), answer);
-                self.reply_to_get(ctx, cluster_view, op, view);
+                let view = view::with_plugin_result(&read.target.entry, &read.live(), answer.clone());
+                self.reply_to_get(ctx, cluster_view, op, view, Some(answer));
             }
         }
     }
@@ -140,7 +164,7 @@ impl Reads {
     fn on_immediate_view(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, view: View) {
         let Some(read) = self.reads.get(&op) else { return };
         match &read.goal {
-            Goal::Get(_) => self.reply_to_get(ctx, cluster_view, op, view),
+            Goal::Get(_) => self.reply_to_get(ctx, cluster_view, op, view, None),
             Goal::Query { .. } => {
                 match view.siblings.into_iter().next().and_then(|sibling| sibling.content) {
                     Some(_) if has_no_valid_operand(&read.merged) => {
@@ -168,8 +192,28 @@ impl Reads {
 
     /// Replies to a get. The context covers everything that the read saw, including versions that are not
     /// returned.
-    fn reply_to_get(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, view: View) {
+    fn reply_to_get(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        view: View,
+        answer: Option<PluginAnswer>,
+    ) {
         let Some(read) = self.finish(ctx, op) else { return };
+        if read.is_for_watch() {
+            let retry_at =
+                matches!(answer, Some(PluginAnswer::Failed(_))).then(|| read.viewed_at.after(WATCH_RETRY_MS));
+            if let Some(at) = read.merged.next_expiry(read.viewed_at).into_iter().chain(retry_at).min() {
+                self.actions.push(Action::Recheck(read.target.storage_key.clone(), at));
+            }
+        }
+        if view.must_be_logged(&read.target.entry, &read.merged, read.viewed_at)
+            && !mutant!(ctx, LogsOnlyWriteBack)
+        {
+            let read = read.clone().into_pre_read_result();
+            self.actions.push(Action::Log(Box::new(Resolved { read, answer, is_write_back: false })));
+        }
         debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
         if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {
             self.actions.push(Action::Conflict(read.target.clone(), read.merged.stamp()));

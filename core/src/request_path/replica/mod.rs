@@ -58,6 +58,8 @@ pub(crate) enum Action {
     Gather(Target, Recipient),
     /// A key has siblings, the latest of which has this timestamp.
     Conflict(Target, Stamp),
+    /// A write of the local copy at this storage key has completed or failed.
+    Stored(Bytes),
 }
 
 /// The purpose of a pending storage operation or plugin call.

@@ -43,7 +43,9 @@ impl Replica {
         components: &mut impl Neighbours,
         active: &mut ActiveKey,
     ) {
-        if active.call.is_some() || fragments_of(&active.draft).is_none() {
+        // A restored state must stay as it was imported until it has been verified.
+        let is_restoring = active.draft.target.entry.settings.is_restoring();
+        if active.call.is_some() || fragments_of(&active.draft).is_none() || is_restoring {
             return;
         }
         let mut is_awaited = false;

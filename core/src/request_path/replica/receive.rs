@@ -62,6 +62,21 @@ impl Replica {
         self.receive(ctx, components, target, state, sent.record, completions);
     }
 
+    /// Like [`Replica::replicate`], for a state from a backup. After the restore, it could bring back a deleted value.
+    pub(crate) fn import(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        sent: PeerState,
+        op: OpId,
+    ) {
+        let entry = components.cluster_view().keyspaces.by_id(sent.keyspace);
+        if entry.is_some_and(|entry| entry.settings.is_restoring()) || mutant!(ctx, ImportAfterOpen) {
+            return self.replicate(ctx, components, sent, Some(op));
+        }
+        components.complete(ctx, vec![Completion::Peer { to: sent.from, op }], Err(Refusal::UnknownKeyspace));
+    }
+
     /// Notifies a peer that still holds versions that were garbage collected here.
     pub(crate) fn notify_of_gc_marker(
         ctx: &mut StepContext,

@@ -3,7 +3,7 @@
 //! Siblings, lattices and `lww` keys all use this path, as local copies or as hints. Each batch also contains
 //! the key's Merkle leaf update and markers.
 
-use super::{ActiveKey, Completion, Neighbours, Replica, Task, jobs};
+use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs};
 use crate::base::id::{Millis, NodeId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::leaf::Share;
@@ -31,6 +31,8 @@ enum BusyKey {
     Active(Bytes),
     /// The `lww` key with this storage key, which was not read.
     Unread(Bytes),
+    /// No key, but the copy at this storage key is replaced.
+    Replaced(Bytes),
     Nobody,
 }
 
@@ -127,8 +129,12 @@ impl Replica {
         }
         let durability = match active.draft.phase() {
             Phase::Removed => Durability::Sync,
+            _ if active.draft.target.entry.settings.is_restoring() => Durability::Sync,
             _ => active.draft.target.entry.settings.durability,
         };
+        if mutant!(ctx, WatchNotifiesEarly) {
+            self.actions.push(Action::Stored(active.draft.target.storage_key.clone()));
+        }
         active.draft.submitted();
         active.batches += 1;
         active.last_batch =
@@ -150,7 +156,7 @@ impl Replica {
             [WriteOp::Put { key: target.storage_key.clone(), record }].into_iter().chain(leaf_op).collect();
         self.send_to_disk(
             ctx,
-            Batch { busy_key: BusyKey::Nobody, completions, leaf: Some(leaf) },
+            Batch { busy_key: BusyKey::Replaced(target.storage_key.clone()), completions, leaf: Some(leaf) },
             ops,
             durability,
         );
@@ -183,6 +189,11 @@ impl Replica {
         components.membership().state_stored();
         if let Some(leaf) = leaf {
             components.leaf_written(leaf, is_ok);
+            if let BusyKey::Active(key) | BusyKey::Unread(key) | BusyKey::Replaced(key) = &busy_key
+                && !mutant!(ctx, WatchNotifiesEarly)
+            {
+                self.actions.push(Action::Stored(key.clone()));
+            }
         }
         let BusyKey::Active(name) = busy_key else {
             return components.complete(ctx, completions, if is_ok { Ok(()) } else { Err(Refusal::Storage) });

@@ -106,6 +106,9 @@ impl Writes {
             Operation::Get { .. }
             | Operation::Query { .. }
             | Operation::Scan(_)
+            | Operation::Watch(_)
+            | Operation::Inspect
+            | Operation::Import { .. }
             | Operation::GetOutcome(_) => return Ok(()),
         };
         let context = context_of(cluster_view, &admitted.target, &basis, &change)?;

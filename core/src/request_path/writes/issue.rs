@@ -125,7 +125,7 @@ impl Write {
             Some(Origin::Collection) => {
                 collector(cluster_view.ring, cluster_view.membership, &self.target) == Some(ctx.config.node)
             }
-            Some(Origin::Client { .. } | Origin::Peer { .. } | Origin::Scan { .. }) | None => true,
+            _ => true,
         };
         if is_entitled { Ok(()) } else { Err(Problem::Stale { missing: Vec::new() }) }
     }

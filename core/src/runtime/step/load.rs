@@ -46,7 +46,9 @@ pub(crate) struct Load {
 /// Returns the cost of a request, in bytes.
 pub(crate) fn cost(operation: &Operation) -> u32 {
     let cost = match operation {
-        Operation::Get { .. } | Operation::GetOutcome(_) => GET_COST,
+        Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Watch(_) => GET_COST,
+        Operation::Inspect => QUERY_COST,
+        Operation::Import { record } => WRITE_COST + record.head.len() + record.body.len(),
         Operation::Query { path, .. } => QUERY_COST + path.len(),
         Operation::Put { value, base, .. } => {
             WRITE_COST + value.len() + base.as_ref().map_or(0, |base| base.len())
@@ -54,9 +56,11 @@ pub(crate) fn cost(operation: &Operation) -> u32 {
         Operation::Delete { .. } => WRITE_COST,
         Operation::Apply { op, .. } => APPLY_COST + op.len(),
         Operation::Scan(scan) => match scan.show {
-            Show::Keys => SCAN_COST_PER_KEY * scan.limit as usize,
-            Show::Values { bytes_max } => SCAN_COST_PER_KEY * scan.limit as usize + bytes_max as usize,
-            Show::Counts | Show::KeptCounts => COUNT_COST,
+            Show::Keys | Show::Digests => SCAN_COST_PER_KEY * scan.limit as usize,
+            Show::Values { bytes_max } | Show::States { bytes_max } => {
+                SCAN_COST_PER_KEY * scan.limit as usize + bytes_max as usize
+            }
+            Show::Counts | Show::KeptCounts | Show::Conflicts => COUNT_COST,
         },
     };
     u32::try_from(cost).unwrap_or(u32::MAX)

@@ -55,6 +55,18 @@ pub(crate) enum Timer {
     Transfer,
     /// Check whether the keys of a staged chunk are idle.
     Import,
+    /// Continue the search for conflicts that have no write-back scheduled.
+    ConflictSweep,
+    /// A write to a conflict log timed out.
+    ConflictLog(OpId),
+    /// A request to all primaries timed out.
+    AllCopies(OpId),
+    /// A watch has waited long enough for a change.
+    Watch(OpId),
+    /// Queued watches may start to read.
+    WatchQueue,
+    /// Check watched keys for expiry, and drop unused subscriptions.
+    Subscriptions,
 }
 
 /// The pending timers.

@@ -15,6 +15,7 @@ use super::range_digests::{PageNumber, Shares};
 use super::upkeep::{PAGE_BYTES, PAGE_RECORDS, shares_of};
 use super::{AntiEntropy, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
+use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::leaf::{SlotCounts, Total};
@@ -32,6 +33,8 @@ use bytes::Bytes;
 const IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of pages of heads that one request may read.
 const PAGES_MAX: u32 = 16;
+/// Slots with conflicts are read together if they are at most this far apart.
+const CONFLICT_GAP_SLOTS: usize = 16;
 
 /// A count request in progress.
 pub(super) struct Counting {
@@ -73,6 +76,32 @@ impl AntiEntropy {
             return None;
         }
         self.trees.get(&keyspace).map_or(Some(SlotCounts::default()), |tree| tree.counts(slot))
+    }
+
+    /// Returns the first part of a forward range in which this node may hold conflicts, or `None` if its counts
+    /// rule them out in all of it.
+    pub(crate) fn next_conflicts(&self, ctx: &StepContext, range: &Range) -> Option<Range> {
+        if !self.loaded {
+            return (!mutant!(ctx, UnknownCountIsZero)).then(|| range.clone());
+        }
+        let keyspace = storage_key::keyspace_of(&range.from);
+        let tree = self.trees.get(&keyspace)?;
+        let (begin, end) = (storage_key::slot_at(&range.from).0, storage_key::last_slot_before(&range.to).0);
+        let slots_of = |branch| {
+            begin.max(u16::from_be_bytes([branch, 0]))..=end.min(u16::from_be_bytes([branch, u8::MAX]))
+        };
+        let may_have = |slot: &u16| {
+            tree.counts(Slot(*slot)).map_or(!mutant!(ctx, UnknownCountIsZero), |counts| counts.conflicts != 0)
+        };
+        let first = tree.known_branches().flat_map(slots_of).find(may_have)?;
+        let near = |slot: &u16| (*slot..=end).skip(1).take(CONFLICT_GAP_SLOTS).find(may_have);
+        let last = std::iter::successors(Some(first), near).take(PAGE_RECORDS).last()?;
+        let objects = |slot| storage_key::object_range(keyspace, Slot(slot));
+        Some(Range {
+            from: objects(first).0.max(range.from.clone()),
+            to: objects(last).1.min(range.to.clone()),
+            backwards: false,
+        })
     }
 
     /// Handles a count request from another node or from this one.

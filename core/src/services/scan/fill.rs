@@ -5,6 +5,7 @@
 use super::join::{Copies, Joined};
 use super::{Ended, Found, Held, Leg, RECORDS_MAX};
 use crate::base::mutant::mutant;
+use crate::base::rows::Row;
 use crate::model::request::{LoneValues, Show};
 use crate::model::storage_key;
 use crate::model::version::codec::Lone;
@@ -39,7 +40,7 @@ impl<W> Leg<W> {
         } else {
             looked_at.to = upto.clone()
         }
-        let with_values = matches!(self.wanted.show, Show::Values { .. });
+        let with_values = self.wanted.show.bytes_max().is_some();
         let answers = std::mem::take(&mut self.answers);
         let (mut joined, mut taken) = (Joined::new(&answers, &looked_at), 0);
         loop {
@@ -54,6 +55,15 @@ impl<W> Leg<W> {
                 return true;
             }
             let Some((storage_key, copies)) = joined.next() else { break };
+            if self.only_conflicts && copies.holders < answers.len() {
+                // The other replicas skipped this slot, and may hold a version that replaces the conflict.
+                if copies.conflict(&storage_key, self.wanted.wall).is_some() {
+                    self.must_confirm = true;
+                    self.wanted.range.advance_to(storage_key);
+                    return false;
+                }
+                continue;
+            }
             self.take_key(storage_key, copies, answers.len());
             taken += 1;
         }
@@ -69,8 +79,10 @@ impl<W> Leg<W> {
     /// the byte limit is the last one.
     fn remaining_capacity(&self) -> Option<(usize, usize)> {
         let (keys_max, bytes_max) = match self.wanted.show {
-            Show::Values { bytes_max } => (self.wanted.limit, bytes_max as usize),
-            Show::Keys => (self.wanted.limit, usize::MAX),
+            Show::Values { bytes_max } | Show::States { bytes_max } => {
+                (self.wanted.limit, bytes_max as usize)
+            }
+            Show::Keys | Show::Digests | Show::Conflicts => (self.wanted.limit, usize::MAX),
             Show::Counts | Show::KeptCounts => (usize::MAX, usize::MAX),
         };
         (self.found_keys < keys_max && self.found_bytes < bytes_max)
@@ -80,8 +92,11 @@ impl<W> Leg<W> {
     /// Adds the next keys that have one live value and are identical on all replicas, without decoding their
     /// states. Returns their number.
     fn take_lone_values(&mut self, joined: &mut Joined) -> usize {
+        if self.wanted.show == Show::Conflicts {
+            return joined.alike(|row| Lone::of(row.head).is_some()).map_or(0, |rows| rows.count());
+        }
         let Some((keys_max, bytes_max)) = self.remaining_capacity() else { return 0 };
-        let (wall, with_values) = (self.wanted.wall, matches!(self.wanted.show, Show::Values { .. }));
+        let (wall, with_values) = (self.wanted.wall, self.wanted.show.bytes_max().is_some());
         let (mut keys, mut bytes, mut value_bytes) = (0, 0, 0);
         let rows = joined.alike(|row| {
             let Some(lone) = Lone::of(row.head) else { return false };
@@ -104,6 +119,12 @@ impl<W> Leg<W> {
             Show::Keys => {
                 self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::NotRequested)))
             }
+            Show::Digests | Show::States { .. } => {
+                let export =
+                    |row: Row| Copies::of(rows.record(row)).export(&rows.share(row.key), wall, with_values);
+                self.found.extend(rows.iter().filter_map(export).map(Found::Export))
+            }
+            Show::Conflicts => {}
             Show::Counts | Show::KeptCounts => {
                 self.counts.keys += keys as u64;
                 self.counts.versions += keys as u64;
@@ -123,9 +144,17 @@ impl<W> Leg<W> {
             return copies.count(wall, &mut self.counts);
         }
         let size_bytes = storage_key.len() + copies.size_bytes();
-        let Some(held) = copies.joined(wall, matches!(show, Show::Values { .. })) else { return };
+        let with_values = show.bytes_max().is_some();
+        let found = match show {
+            Show::Conflicts => copies.conflict(&storage_key, wall).map(Found::Conflict),
+            Show::Digests | Show::States { .. } => {
+                copies.export(&storage_key, wall, with_values).map(Found::Export)
+            }
+            _ => copies.joined(wall, with_values).map(|held| Found::Key(storage_key, held)),
+        };
+        let Some(found) = found else { return };
         self.found_keys += 1;
         self.found_bytes += size_bytes;
-        self.found.push(Found::Key(storage_key, held));
+        self.found.push(found);
     }
 }

@@ -6,9 +6,10 @@
 use super::{Answer, Held, Range};
 use crate::base::id::Millis;
 use crate::base::rows::{Cursor, Row, Rows};
-use crate::model::request::Counts;
-use crate::model::version::KeyState;
+use crate::model::request::{Counts, KeyExport, LoneValues, OpenConflict};
+use crate::model::storage_key;
 use crate::model::version::codec;
+use crate::model::version::{Digest, KeyState};
 use crate::protocol::event::Record;
 use bytes::Bytes;
 
@@ -19,10 +20,14 @@ pub(super) struct Copies {
     /// The heads that differ from that record's. Usually there are none.
     other_heads: Vec<Bytes>,
     /// How many replicas hold the key.
-    holders: usize,
+    pub(super) holders: usize,
 }
 
 impl Copies {
+    pub(super) fn of(record: Record) -> Copies {
+        Copies { record, other_heads: Vec::new(), holders: 1 }
+    }
+
     pub(super) fn size_bytes(&self) -> usize {
         self.record.head.len() + self.record.body.len()
     }
@@ -76,14 +81,50 @@ impl Copies {
         Some(whole.map_or(Held::NeedsGet, |state| Held::State(Box::new(state))))
     }
 
-    /// Adds the joined copies to `counts`, if they are live.
-    pub(super) fn count(&self, wall: Millis, counts: &mut Counts) {
+    /// Returns the key for a backup, or `None` if nothing is live.
+    pub(super) fn export(self, storage_key: &Bytes, wall: Millis, with_values: bool) -> Option<KeyExport> {
+        let key = storage_key::into_key(storage_key.clone())?;
+        let mut others = self.other_heads.iter().map(codec::outline);
+        let decoded = codec::outline_with_size(&self.record.head).and_then(|(mut state, body_bytes)| {
+            let sent = state.digest();
+            others.try_for_each(|other| other.map(|other| drop(state.sync(&other))))?;
+            Ok((state, sent, body_bytes))
+        });
+        // An undecodable key must not pass for deleted. No backup has this digest, so a get follows.
+        let Ok((state, sent, body_bytes)) = decoded else {
+            return Some(KeyExport { key, digest: Digest([0; 16]), expires_at: None, record: None });
+        };
+        let digest = if self.other_heads.is_empty() { sent } else { state.digest() };
+        let is_whole = with_values && digest == sent && body_bytes == self.record.body.len();
+        let record = (is_whole && self.size_bytes() <= LoneValues::ROW_BYTES_MAX).then_some(self.record);
+        state.is_live(wall).then_some(KeyExport { key, digest, expires_at: state.values_expire_at(), record })
+    }
+
+    /// Returns the conflict in the joined copies, if they have one.
+    pub(super) fn conflict(&self, storage_key: &Bytes, wall: Millis) -> Option<OpenConflict> {
+        let state = self.sized(wall)?;
+        let state = state.live_at(wall);
+        let (mut versions, since) = state.versions();
+        if let KeyState::Causal(siblings) = state.as_ref() {
+            versions = siblings.len_distinct(wall);
+        }
+        let key = storage_key::into_key(storage_key.clone()).filter(|_| versions > 1)?;
+        Some(OpenConflict { key, versions: versions as u32, value_bytes: codec::sized_bytes(&state), since })
+    }
+
+    /// Joins the heads as [`codec::sized`] decodes them. Returns `None` if nothing is live.
+    fn sized(&self, wall: Millis) -> Option<KeyState> {
         let states = self.heads().filter_map(|head| codec::sized(head).ok());
         let state = states.reduce(|mut mine, theirs| {
             let _ = mine.sync(&theirs);
             mine
         });
-        let Some(state) = state.filter(|state| state.is_live(wall)) else { return };
+        state.filter(|state| state.is_live(wall))
+    }
+
+    /// Adds the joined copies to `counts`, if they are live.
+    pub(super) fn count(&self, wall: Millis, counts: &mut Counts) {
+        let Some(state) = self.sized(wall) else { return };
         let state = state.live_at(wall);
         counts.keys += 1;
         counts.value_bytes += codec::sized_bytes(&state);
@@ -168,7 +209,7 @@ impl Iterator for Joined<'_> {
         let holders =
             self.answers.iter_mut().filter(|(_, place)| place.peek().is_some_and(|row| row.key == key));
         let mut records = holders.filter_map(|(rows, place)| Some(rows.record(place.next()?)));
-        let mut copies = Copies { record: records.next()?, other_heads: Vec::new(), holders: 1 };
+        let mut copies = Copies::of(records.next()?);
         records.for_each(|record| copies.add(record));
         Some((rows.share(key), copies))
     }

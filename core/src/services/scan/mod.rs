@@ -23,14 +23,15 @@ use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::base::ring::{Primaries, Ring, Slot};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::quorum::Need;
-use crate::model::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
+use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, SCAN_BYTES_MAX, Show};
 use crate::model::storage_key;
 use crate::model::version::KeyState;
 use crate::protocol::event::{Rows, ScanPage, StorageFailure};
 use crate::protocol::message::Message;
 use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer};
+use crate::services::anti_entropy::AntiEntropy;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(crate) struct ScanRequest {
     pub(crate) show: Show,
     /// How many replicas must reply for each key.
     pub(crate) need: Need,
+    /// Whether this node's copy must be read, even if it does not count toward `need`. It must be a primary.
+    pub(crate) needs_own_copy: bool,
     /// The wall-clock time against which expiry is evaluated.
     pub(crate) wall: Millis,
     /// When the request times out.
@@ -71,6 +74,10 @@ pub(crate) enum Found {
     Key(Bytes, Held),
     /// Keys with one live value each, identical on all R replicas.
     Values(Rows),
+    /// A key with conflicting versions.
+    Conflict(OpenConflict),
+    /// A key for a backup.
+    Export(KeyExport),
 }
 
 /// What a scan knows of a key's contents.
@@ -131,6 +138,10 @@ struct Leg<W> {
     counts: Counts,
     /// How many records to request from each replica: enough to fill the page, and more if few were live.
     records_max: usize,
+    /// Whether replicas skip the slots without conflicts in this round.
+    only_conflicts: bool,
+    /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
+    must_confirm: bool,
     /// How many of these slots' replicas must answer.
     needed: usize,
     answers: Vec<Answer>,
@@ -189,7 +200,7 @@ impl<W: Copy> Scans<W> {
         let round = Leg {
             requester,
             part: wanted.range.clone(),
-            records_max: if wanted.show == Show::Counts {
+            records_max: if matches!(wanted.show, Show::Counts | Show::Conflicts) {
                 RECORDS_MAX
             } else {
                 wanted.limit.min(RECORDS_MAX)
@@ -200,6 +211,8 @@ impl<W: Copy> Scans<W> {
             found_bytes: 0,
             differing: Vec::new(),
             counts: Counts::default(),
+            only_conflicts: false,
+            must_confirm: false,
             needed: 0,
             answers: Vec::new(),
             unasked: Vec::new(),
@@ -235,6 +248,14 @@ impl<W: Copy> Scans<W> {
         round.unasked = replicas.split_off(needed);
         round.part = round.wanted.range.clone();
         round.part.to = round.part.to.min(end);
+        let may_skip = round.wanted.show == Show::Conflicts
+            && !round.part.backwards
+            && place.keyspaces.catalog().protocol() >= Protocol::V6;
+        round.only_conflicts = may_skip && !round.must_confirm;
+        if std::mem::take(&mut round.must_confirm) {
+            let slot = storage_key::slot_at(&round.part.from);
+            round.part.to = round.part.to.min(storage_key::object_range(round.wanted.entry.id, slot).1);
+        }
         round.answers.clear();
         round.waiting.clear();
         round.rebuilding = 0;
@@ -257,20 +278,25 @@ impl<W: Copy> Scans<W> {
     ) {
         round.waiting.push(replica);
         let (range, records_max) = (round.part.clone(), round.records_max);
-        let (with_values, bytes_max) = match round.wanted.show {
-            Show::Values { bytes_max } if gives_values => {
+        let (with_values, bytes_max) = match round.wanted.show.bytes_max() {
+            Some(bytes_max) if gives_values => {
                 (true, (bytes_max as usize).saturating_sub(round.found_bytes) + 1)
             }
             _ => (false, HEADS_BYTES_MAX),
         };
-        if replica == place.own {
+        // `message` knows which slots to skip, so such a request goes there for this node too.
+        let only_conflicts = round.only_conflicts;
+        if replica == place.own && !only_conflicts {
             let page = page(records_max, bytes_max, with_values);
             return self.tasks.page(ctx, Task::Own(op), range, page);
         }
         let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
         ctx.send(
             replica,
-            Message::Pages(ctx.plan, Pages::Request { op, range, records_max, bytes_max, with_values }),
+            Message::Pages(
+                ctx.plan,
+                Pages::Request { op, range, records_max, bytes_max, with_values, only_conflicts },
+            ),
         );
     }
 
@@ -292,14 +318,31 @@ impl<W: Copy> Scans<W> {
     }
 
     /// Handles a peer's scan request or reply.
-    pub(crate) fn message(&mut self, ctx: &mut StepContext, place: &Placement, from: NodeId, message: Pages) {
+    pub(crate) fn message(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        trees: &AntiEntropy,
+        from: NodeId,
+        message: Pages,
+    ) {
         match message {
-            Pages::Request { op, range, records_max, bytes_max, with_values } => {
+            Pages::Request { op, mut range, records_max, bytes_max, with_values, only_conflicts } => {
                 let keyspace = storage_key::keyspace_of(&range.from);
                 let (begin, end) = storage_key::objects(keyspace);
                 let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
                 if is_outside || range.is_empty() || self.serving >= IN_FLIGHT_MAX {
                     return ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
+                }
+                if only_conflicts {
+                    let Some(next) = trees.next_conflicts(ctx, &range) else {
+                        let (records, in_full) = (Rows::default(), !place.members.is_rebuilding);
+                        return ctx.send(
+                            from,
+                            Message::Pages(ctx.plan, Pages::Reply { op, records, upto: range.to, in_full }),
+                        );
+                    };
+                    range = next;
                 }
                 self.serving += 1;
                 let task = Task::Peer { to: from, op, end: range.end().clone() };
@@ -350,7 +393,7 @@ impl<W: Copy> Scans<W> {
         ctx: &mut StepContext,
         place: &Placement,
         (op, by): (OpId, NodeId),
-        answer: Option<Answer>,
+        mut answer: Option<Answer>,
         in_full: bool,
     ) {
         let waits = |round: &mut Leg<W>| round.waiting.iter().position(|replica| *replica == by);
@@ -359,6 +402,16 @@ impl<W: Copy> Scans<W> {
         round.waiting.swap_remove(at);
         round.rebuilding += u32::from(!in_full);
         round.unasked.retain(|replica| place.is_reachable(*replica));
+        if by == place.own && round.wanted.needs_own_copy {
+            if answer.is_none() {
+                ctx.clear_timer(round.due, Timer::Scan(op));
+                let problem =
+                    Problem::Storage { reason: "this node cannot read its copy of the range".into() };
+                return self.ended.push((round.requester, Ended::Failed(problem)));
+            }
+            round.answers.extend(answer.take_if(|_| !in_full));
+            round.needed += usize::from(!in_full);
+        }
         // A replica that is being rebuilt may lack acknowledged writes (R17).
         match answer.filter(|_| in_full) {
             Some(answer) => round.answers.push(answer),
@@ -372,7 +425,9 @@ impl<W: Copy> Scans<W> {
                 None => {}
             },
         }
-        if round.answers.len() < round.needed {
+        if round.answers.len() < round.needed
+            || (round.wanted.needs_own_copy && round.waiting.contains(&place.own))
+        {
             self.rounds.insert(op, round);
             return;
         }

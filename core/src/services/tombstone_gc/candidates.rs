@@ -99,7 +99,7 @@ impl TombstoneGc {
                 cluster_view.scope(storage_key::slot_at(&place.0).first_token(), entry.settings.n as usize);
             let away: Vec<NodeId> =
                 scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
-            if !away.is_empty() && !mutant!(ctx, ReapByTime) {
+            if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || entry.settings.is_restoring() {
                 self.coordinator.blocked_by.extend(away);
                 self.index.skip(&place, again);
                 gathering.skipped += 1;

@@ -129,8 +129,9 @@ impl TombstoneGc {
             return;
         }
         let count = subjects.len();
-        let known = keyspace.filter(|_| {
+        let known = keyspace.filter(|entry| {
             count <= KEYS_MAX
+                && !cluster_view.place.keyspaces.may_import(entry)
                 && self.gc_markers.has_capacity(count)
                 && subjects.iter().all(|subject| !subject.key.is_empty())
         });

@@ -1,7 +1,7 @@
 //! Checks that a plugin may be attached to a keyspace, and that the cluster's protocol supports it.
 
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, Policy, Protocol, Settings};
+use crate::model::catalog::{Catalog, KeyspaceEntry, Policy, PreviousPolicy, Protocol, Settings};
 use crate::model::plugin::{LawOutcome, World};
 use crate::protocol::admin::AdminProblem;
 
@@ -43,14 +43,30 @@ impl MetadataService {
     }
 }
 
-/// Refuses entries that a release without protocol 5 could not read, while nodes may still go back to one.
+/// Returns a keyspace's settings with its previous policy.
+pub(super) fn rolled_back(entry: &KeyspaceEntry) -> Result<Settings, AdminProblem> {
+    let Some(PreviousPolicy { policy, plugin_config, plugin_budget }) = entry.rollback_target() else {
+        return Err(AdminProblem::Refused(format!(
+            "{:?} has no previous policy to roll back to",
+            entry.name
+        )));
+    };
+    Ok(Settings { policy, plugin_config, plugin_budget, ..entry.settings.clone() })
+}
+
+/// Refuses entries that an earlier release could not read, while nodes may still go back to one.
 pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<(), AdminProblem> {
-    let is_new = entries.keyspaces.values().any(|entry| entry.settings.ancestors > 0)
+    let needs_v5 = entries.keyspaces.values().any(|entry| entry.settings.ancestors > 0)
         || entries.plugins.values().any(|entry| entry.world == World::ThreeWay);
-    if is_new && protocol < Protocol::V5 {
-        let reason = "ancestors and three-way plugins need protocol 5; once all nodes are upgraded and none will \
-            be rolled back, run `merganser cluster finalize`";
-        return Err(AdminProblem::Refused(reason.to_owned()));
-    }
-    Ok(())
+    let needs_v6 = entries.keyspaces.values().any(KeyspaceEntry::needs_v6);
+    let lacking = if needs_v5 && protocol < Protocol::V5 {
+        "ancestors and three-way plugins need protocol 5"
+    } else if needs_v6 && protocol < Protocol::V6 {
+        "conflict logs, leveled compaction and restores need protocol 6"
+    } else {
+        return Ok(());
+    };
+    Err(AdminProblem::Refused(format!(
+        "{lacking}; once all nodes are upgraded and none will be rolled back, run `merganser cluster finalize`"
+    )))
 }

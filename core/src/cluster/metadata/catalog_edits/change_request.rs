@@ -3,7 +3,7 @@
 //! Planning a request yields either a [`Plan`] with the entries to write, or the reason for a refusal. A
 //! request is planned again whenever the metadata changes before its decree is chosen.
 
-use super::attaching::check_protocol;
+use super::attaching::{check_protocol, rolled_back};
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash};
 use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, RingArc};
@@ -11,7 +11,8 @@ use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::{
     ANCESTORS_DEFAULT, CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry,
-    PLUGIN_BYTES_MAX, PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
+    PLUGIN_BYTES_MAX, PLUGINS_MAX, PluginEntry, PluginRef, Policy, PreviousPolicy, Protocol, Revision,
+    Settings,
 };
 use crate::model::config::Config;
 use crate::model::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, VoteConditions};
@@ -143,7 +144,7 @@ impl MetadataService {
         let mut plan = match change_request {
             ChangeRequest::Create { name, settings, allow_unlawful_plugin, at } => {
                 self.check_laws(&settings.policy, *allow_unlawful_plugin)?;
-                self.plan_creation(name, settings.clone(), *at, revision)
+                self.plan_creation(config, name, settings.clone(), *at, revision)
             }
             ChangeRequest::Update { name, change, seen } => {
                 self.plan_update(config, name, change, *seen, revision)
@@ -184,6 +185,7 @@ impl MetadataService {
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
         check_protocol(&plan.entries, protocol)?;
+        self.plan_conflict_logs(&mut plan.entries, revision);
         if plan.entries != Catalog::default() {
             plan.entries.basics = plan.entries.basics.or(founding);
         }
@@ -205,6 +207,7 @@ impl MetadataService {
 
     fn plan_creation(
         &self,
+        config: &Config,
         name: &str,
         settings: Settings,
         at: Millis,
@@ -233,7 +236,9 @@ impl MetadataService {
             CATALOG_BYTES_MAX,
         )?;
         let name = name.to_owned();
-        let entry = KeyspaceEntry { id, name, settings, epoch: 1, former: Vec::new(), revision };
+        let restored = settings.restore.as_ref().filter(|_| !mutant!(config, EpochRestarts));
+        let epoch = restored.map_or(1, |restore| restore.epoch);
+        let entry = KeyspaceEntry { id, name, settings, epoch, former: Vec::new(), previous: None, revision };
         Ok(of_keyspace(entry))
     }
 
@@ -245,15 +250,13 @@ impl MetadataService {
         seen: Option<Revision>,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Some(entry) = self.catalog().keyspaces.get(name).cloned() else {
-            return Err(AdminProblem::NotFound { what: "keyspace", name: name.to_owned() });
-        };
+        let entry = self.user_keyspace(name)?;
         if seen != Some(entry.revision) {
             let revision = Some(entry.revision);
             return Err(AdminProblem::Conflict { what: "keyspace", name: name.to_owned(), revision });
         }
         let before = &entry.settings;
-        let mut settings = change.apply(before.clone());
+        let mut settings = change.apply(if change.rollback { rolled_back(&entry)? } else { before.clone() });
         if mutant!(config, SetMovesPin) {
             settings.policy = self.pinned_anew(settings.policy);
         }
@@ -275,7 +278,7 @@ impl MetadataService {
             return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
-        if change.policy.is_some() || self.is_three_way(&settings.policy) {
+        if change.policy.is_some() || change.rollback || self.is_three_way(&settings.policy) {
             self.check_plugin(&settings)?;
         }
         if hash_of(&settings) != hash_of(before) {
@@ -288,7 +291,8 @@ impl MetadataService {
                 lattice";
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
-        let grown = settings.plugin_config.len().saturating_sub(before.plugin_config.len());
+        // The current configuration stays in the catalog, for a rollback.
+        let grown = settings.plugin_config.len();
         within("bytes of the catalog", self.ledger.size_bytes() + grown, CATALOG_BYTES_MAX)?;
         let same = hash_of(&settings) == hash_of(before)
             && std::mem::discriminant(&settings.policy) == std::mem::discriminant(&before.policy)
@@ -299,7 +303,12 @@ impl MetadataService {
             true => Vec::new(),
             false => former_plugins(&entry, hash_of(&settings)),
         };
-        Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, revision, ..entry }))
+        let Settings { policy, plugin_config, plugin_budget, .. } = before.clone();
+        let previous =
+            if same { entry.previous } else { Some(PreviousPolicy { policy, plugin_config, plugin_budget }) };
+        let previous =
+            previous.filter(|_| !change.forget_former_plugins && self.catalog().protocol() >= Protocol::V6);
+        Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, previous, revision, ..entry }))
     }
 
     fn plan_push(

@@ -52,8 +52,7 @@ impl MetadataService {
                 `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
-        let entry = self.catalog().keyspaces.get(name);
-        entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
+        self.user_keyspace(name)
     }
 
     /// Plans a drop. The keyspace can be restored before `until`.

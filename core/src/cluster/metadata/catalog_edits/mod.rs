@@ -10,6 +10,7 @@ mod basics;
 #[cfg(test)]
 mod basics_test;
 pub(super) mod change_request;
+mod conflict_logs;
 pub(super) mod dropping;
 #[cfg(test)]
 mod dropping_test;

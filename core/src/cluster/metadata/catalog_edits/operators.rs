@@ -94,17 +94,16 @@ impl MetadataService {
                 let restorable = catalog.dropped.keys().filter_map(|name| catalog.restorable(name, at));
                 AdminReply::Dropped(restorable.cloned().collect())
             }
-            AdminRequest::GetKeyspace { name } => match self.catalog().keyspaces.get(&name) {
-                Some(entry) => {
-                    AdminReply::Keyspaces(vec![self.keyspace_view(ctx.config, membership, entry.clone())])
-                }
-                None => AdminReply::Failed(AdminProblem::NotFound { what: "keyspace", name }),
+            AdminRequest::GetKeyspace { name } => match self.user_keyspace(&name) {
+                Ok(entry) => AdminReply::Keyspaces(vec![self.keyspace_view(ctx.config, membership, entry)]),
+                Err(problem) => AdminReply::Failed(problem),
             },
             AdminRequest::ListKeyspaces => {
                 let entries: Vec<KeyspaceEntry> = self.catalog().keyspaces.values().cloned().collect();
                 AdminReply::Keyspaces(
                     entries
                         .into_iter()
+                        .filter(|entry| !KeyspaceEntry::is_log_name(&entry.name))
                         .map(|entry| self.keyspace_view(ctx.config, membership, entry))
                         .collect(),
                 )
@@ -245,7 +244,8 @@ impl MetadataService {
         }
         let Some(ticket) = ticket else { return };
         let dropped = entries.dropped.values().map(|dropped| &dropped.entry);
-        let keyspace = entries.keyspaces.values().chain(dropped).next();
+        let keyspace =
+            entries.keyspaces.values().chain(dropped).find(|entry| !KeyspaceEntry::is_log_name(&entry.name));
         let awaited = keyspace
             .map(|entry| Awaited::Keyspace(Box::new(entry.clone())))
             .or_else(|| entries.principals.clone().map(Awaited::Principals))

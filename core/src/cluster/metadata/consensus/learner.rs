@@ -179,6 +179,7 @@ impl MetadataService {
     ) {
         self.follow_layout(ctx.config);
         membership.follow(ctx, self.metadata());
+        self.follow_restores(ctx, membership);
         if !had_keyspaces && !self.by_id.is_empty() {
             membership.learns_first_keyspaces(ctx);
         }

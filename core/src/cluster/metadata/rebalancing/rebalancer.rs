@@ -56,7 +56,7 @@ impl MetadataService {
         self.is_durable(self.layout().placed)
     }
 
-    fn is_durable(&self, plan: PlanVersion) -> bool {
+    pub(in crate::cluster::metadata) fn is_durable(&self, plan: PlanVersion) -> bool {
         let durable = self.voting.durable;
         durable.generation == self.metadata().head.generation && durable.version >= plan.0
     }

@@ -12,6 +12,8 @@
 //!
 //! Lattices need none of this, because their joins issue no dot.
 
+mod sweep;
+
 use super::begin::at_majority;
 use super::{Change, Writes};
 use crate::base::id::{Millis, NodeId};
@@ -34,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of write-backs of a key without a client write (R11).
 const GENERATIONS_MAX: u32 = 8;
-/// The maximum number of scheduled keys. Beyond it, a key waits until it is next read or written.
+/// The maximum number of scheduled keys. Beyond it, a key waits until the `sweep` finds it.
 const DUE_MAX: usize = 10_000;
 /// The maximum number of tripped keys that are remembered. Beyond it, some are reported again.
 const TRIPPED_MAX: usize = 10_000;
@@ -62,6 +64,7 @@ pub(crate) struct WriteBacks {
     next: Option<Millis>,
     /// How many more keys may be examined in this step.
     batch_left: usize,
+    pub(crate) sweep: sweep::Sweep,
 }
 
 /// Returns whether this node is the first reachable primary. An earlier primary may still be alive.
@@ -77,6 +80,11 @@ pub(super) fn owns(cluster_view: &ClusterView, target: &Target, primaries: &[Nod
     may_own(cluster_view, primaries)
         && cluster_view.ring.second_primaries(target.token, target.n()).is_none()
         && (is_first_live || mutant!(cluster_view.config, TwoOwners))
+}
+
+/// Returns when a write-back's delay ends. It counts from the last write, or from now if that lies in the future.
+fn delay_end(now: Millis, latest: Stamp, delay_ms: u32) -> Millis {
+    Millis(latest.millis.min(now.0)).after(u64::from(delay_ms))
 }
 
 impl WriteBacks {
@@ -97,13 +105,15 @@ impl WriteBacks {
         latest: Stamp,
     ) {
         let Some(delay_ms) = target.write_back_delay_ms() else { return };
-        if !may_own(cluster_view, cluster_view.primaries(target)) || self.due.len() >= DUE_MAX {
+        if !may_own(cluster_view, cluster_view.primaries(target)) {
             return;
         }
-        // The delay counts from the last client write, or from now if its timestamp is in the future.
-        let last_write = Millis(latest.millis.min(ctx.now.0));
+        if self.due.len() >= DUE_MAX && !self.due.contains_key(&target.storage_key) {
+            return self.sweep.request(ctx);
+        }
+
         let cooldown_end = self.cooldowns.get(&target.storage_key).copied().unwrap_or_default();
-        let at = last_write.after(u64::from(delay_ms)).max(ctx.now).max(cooldown_end);
+        let at = delay_end(ctx.now, latest, delay_ms).max(ctx.now).max(cooldown_end);
         self.set_due(target.storage_key.clone(), at);
         self.wake(ctx.timers(), at);
     }

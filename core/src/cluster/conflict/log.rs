@@ -1,0 +1,210 @@
+//! The entries of a conflict log, and the rows that store them in the log's keyspace.
+//!
+//! ```text
+//!   partition            sort key            value
+//!   hash of the key      id │ part number    up to 1 MiB of the entry
+//!   "index"              id                  the key
+//!
+//!   id      highest timestamp of the inputs │ hash of the entry
+//!   entry   format 1 │ size │ key │ delete semantics │ inputs │ bases │ plugin? │ epoch │ answer
+//! ```
+//!
+//! An entry names no node and no time of its own, so a repeated one overwrites itself. Part 0 is written last,
+//! which makes an entry complete once that part exists.
+
+use super::{Answer, Conflict};
+use crate::base::id::PluginHash;
+use crate::base::key;
+use crate::base::limits::VALUE_BYTES_MAX;
+use crate::base::wire::{Malformed, Reader, Writer};
+use crate::cluster::view::for_plugin;
+use crate::model::catalog::codec::{put_delete_semantics, read_delete_semantics};
+use crate::model::plugin::{Base, PluginSibling};
+use crate::model::request::SiblingView;
+use crate::protocol::message::forward::{put_optional, put_sibling, read_optional, read_sibling};
+use bytes::{BufMut, Bytes, BytesMut};
+
+/// The partition that lists all entries in order of time.
+pub const INDEX: &[u8] = b"index";
+const FORMAT: u8 = 1;
+/// No three-way merge nests its bases more deeply.
+const DEPTH_MAX: usize = 65;
+
+/// Returns the partition that holds the entries of a key. It is a hash, because the key may be as long as a key
+/// can be.
+pub fn partition(key: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&blake3::hash(key).to_hex().as_bytes()[..32])
+}
+
+/// Identifies an entry. Ids sort by the time of the conflict's latest write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId(pub [u8; 16]);
+
+impl EntryId {
+    /// The number of leading bytes that hold the time.
+    const TIME_BYTES: usize = 6;
+
+    fn new(millis: u64, encoded: &[u8]) -> EntryId {
+        let mut id = [0; 16];
+        let (time, hash) = id.split_at_mut(EntryId::TIME_BYTES);
+        time.copy_from_slice(&millis.to_be_bytes()[8 - EntryId::TIME_BYTES..]);
+        hash.copy_from_slice(&blake3::hash(encoded).as_bytes()[..hash.len()]);
+        EntryId(id)
+    }
+
+    /// Returns the id with which the sort key of an index row or a part begins.
+    pub fn of_sort_key(sort_key: &[u8]) -> Option<EntryId> {
+        sort_key.first_chunk().copied().map(EntryId)
+    }
+
+    /// Returns the Unix time of the conflict's latest write, in milliseconds.
+    pub fn millis(self) -> u64 {
+        self.0[..EntryId::TIME_BYTES].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    }
+
+    /// Returns the full key of this entry's index row.
+    pub fn index_key(self) -> Bytes {
+        [INDEX, &key::SEPARATOR, &self.0].concat().into()
+    }
+
+    /// Returns the full key of one part of this entry. `key` is the key that had the conflict.
+    pub fn part_key(self, key: &[u8], part: u16) -> Bytes {
+        [&partition(key)[..], &key::SEPARATOR, &self.0, &part.to_be_bytes()].concat().into()
+    }
+}
+
+/// A resolution that was computed. It was shown to a reader, or was about to be stored.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LogEntry {
+    /// The inputs.
+    pub conflict: Conflict,
+    /// The plugin that answered, or `None` if the delete semantics alone hid a version.
+    pub plugin: Option<PluginHash>,
+    /// The policy epoch.
+    pub epoch: u64,
+    /// The result.
+    pub answer: Answer,
+}
+
+impl LogEntry {
+    /// Returns the keys and values that store the entry. They must be written from the last to the first.
+    pub(crate) fn rows(&self) -> Vec<(Bytes, Bytes)> {
+        let Conflict { key, inputs, .. } = &self.conflict;
+        let encoded = self.encode();
+        let id = EntryId::new(inputs.iter().map(|input| input.stamp.millis).max().unwrap_or(0), &encoded);
+        let parts = encoded
+            .chunks(VALUE_BYTES_MAX)
+            .zip(0..)
+            .map(|(part, number)| (id.part_key(key, number), encoded.slice_ref(part)));
+        parts.chain([(id.index_key(), key.clone())]).collect()
+    }
+
+    fn encode(&self) -> Bytes {
+        let LogEntry { conflict: Conflict { key, inputs, delete_semantics, bases }, plugin, epoch, answer } =
+            self;
+        let mut b = BytesMut::from(&[FORMAT, 0, 0, 0, 0][..]);
+        b.bytes(key);
+        put_delete_semantics(&mut b, *delete_semantics);
+        put_siblings(&mut b, inputs.iter().cloned());
+        put_bases(&mut b, bases);
+        b.put_u8(u8::from(plugin.is_some()));
+        plugin.iter().for_each(|plugin| b.put_slice(&plugin.0));
+        b.varint(*epoch);
+        match answer {
+            Answer::Deleted => b.put_u8(0),
+            Answer::Siblings => b.put_u8(1),
+            Answer::Value { value, content_type } => {
+                b.put_u8(2);
+                b.bytes(value);
+                put_optional(&mut b, content_type.as_ref());
+            }
+        }
+        let size = b.len() as u32;
+        b[1..5].copy_from_slice(&size.to_be_bytes());
+        b.freeze()
+    }
+
+    /// Returns how many parts the entry with this part 0 has.
+    pub fn part_count(first_part: &[u8]) -> Result<u16, Malformed> {
+        let Some([FORMAT, size @ ..]) = first_part.first_chunk::<5>() else {
+            return Err(Malformed("log entry format"));
+        };
+        Ok((u32::from_be_bytes(*size) as usize).div_ceil(VALUE_BYTES_MAX) as u16)
+    }
+
+    /// Decodes an entry from all its parts, in order.
+    pub fn decode(id: EntryId, parts: &[Bytes]) -> Result<LogEntry, Malformed> {
+        let encoded = Bytes::from(parts.concat());
+        if usize::from(LogEntry::part_count(&encoded)?) != parts.len()
+            || EntryId::new(id.millis(), &encoded) != id
+        {
+            return Err(Malformed("log entry: its parts do not match its id"));
+        }
+        let mut reader = Reader::new(encoded.slice(5..));
+        let r = &mut reader;
+        let conflict = Conflict {
+            key: r.bytes("key")?,
+            delete_semantics: read_delete_semantics(r)?,
+            inputs: read_siblings(r)?,
+            bases: read_bases(r, 0)?,
+        };
+        let plugin = if r.u8("plugin")? == 0 { None } else { Some(PluginHash(r.array("plugin")?)) };
+        let epoch = r.varint("epoch")?;
+        let answer = match r.u8("answer")? {
+            0 => Answer::Deleted,
+            1 => Answer::Siblings,
+            2 => Answer::Value { value: r.bytes("answer")?, content_type: read_optional(r)? },
+            _ => return Err(Malformed("answer")),
+        };
+        reader.end("log entry")?;
+        Ok(LogEntry { conflict, plugin, epoch, answer })
+    }
+}
+
+fn put_siblings(b: &mut BytesMut, siblings: impl ExactSizeIterator<Item = SiblingView>) {
+    b.varint(siblings.len() as u64);
+    siblings.for_each(|sibling| put_sibling(b, &sibling));
+}
+
+fn read_siblings(r: &mut Reader) -> Result<Vec<SiblingView>, Malformed> {
+    (0..r.count(12, "siblings")?).map(|_| read_sibling(r)).collect()
+}
+
+fn put_bases(b: &mut BytesMut, bases: &[Base]) {
+    b.varint(bases.len() as u64);
+    for base in bases {
+        match base {
+            Base::None => b.put_u8(0),
+            Base::Lost => b.put_u8(1),
+            Base::Value { value, content_type } => {
+                b.put_u8(2);
+                b.bytes(value);
+                put_optional(b, content_type.as_ref());
+            }
+            Base::Merged { siblings, bases } => {
+                b.put_u8(3);
+                let view = |PluginSibling { dots, stamp, content, content_type }| SiblingView {
+                    content,
+                    content_type,
+                    ..SiblingView::of(Bytes::new(), dots, stamp)
+                };
+                put_siblings(b, siblings.iter().cloned().map(view));
+                put_bases(b, bases);
+            }
+        }
+    }
+}
+
+fn read_bases(r: &mut Reader, depth: usize) -> Result<Vec<Base>, Malformed> {
+    let base = |r: &mut Reader| match r.u8("base")? {
+        0 => Ok(Base::None),
+        1 => Ok(Base::Lost),
+        2 => Ok(Base::Value { value: r.bytes("base")?, content_type: read_optional(r)? }),
+        3 if depth < DEPTH_MAX => Ok(Base::Merged {
+            siblings: read_siblings(r)?.into_iter().map(for_plugin).collect(),
+            bases: read_bases(r, depth + 1)?,
+        }),
+        _ => Err(Malformed("base")),
+    };
+    (0..r.count(1, "bases")?).map(|_| base(r)).collect()
+}

@@ -1,0 +1,202 @@
+//! The two requests that go straight to each primary of a key: inspecting its copies, and importing a state from
+//! a backup. They issue no dot and repair nothing, so any node can serve them.
+
+use super::{Coordinator, RETRY_AFTER_MS};
+use crate::base::id::{NodeId, OpId};
+use crate::base::record::Record;
+use crate::cluster::view;
+use crate::model::request::{Acks, Inspection, Outcome, Problem};
+use crate::model::version::{Context, KeyState, codec};
+use crate::protocol::message::{Message, ReadAnswer, Refusal};
+use crate::request_path::admitted::Admitted;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::{StepContext, Timer};
+use bytes::Bytes;
+
+/// A request that waits for the replies of all reachable primaries, or for its deadline.
+pub(super) struct Gathering {
+    admitted: Admitted,
+    waiting: Vec<NodeId>,
+    replies: Replies,
+}
+
+enum Replies {
+    /// Each primary's state, or why it is unknown.
+    Copies(Vec<(NodeId, Result<KeyState, String>)>),
+    /// The nodes that have stored the import.
+    Stored(Vec<NodeId>),
+}
+
+impl Coordinator {
+    /// Asks each reachable primary for its copy.
+    pub(super) fn inspect(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+    ) -> Result<(), Problem> {
+        let Admitted { target, primaries, .. } = &admitted;
+        let waiting: Vec<NodeId> =
+            primaries.iter().copied().filter(|node| cluster_view.is_reachable(*node)).collect();
+        if waiting.is_empty() {
+            return Err(Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 });
+        }
+        let reason = |node| if waiting.contains(node) { "did not answer in time" } else { "is unreachable" };
+        let replies =
+            Replies::Copies(primaries.iter().map(|node| (*node, Err(reason(node).to_owned()))).collect());
+        let (op, keyspace, key) = (ctx.op(), target.entry.id, target.key.clone());
+        let message = Message::Read { plan: ctx.plan, op, keyspace, key, unless: None, as_fallback: false };
+        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies });
+        Ok(())
+    }
+
+    /// Validates a state from a backup, and sends it to each reachable node that holds or is gaining its key.
+    pub(super) fn import(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        record: Record,
+    ) -> Result<(), Problem> {
+        let Admitted { target, primaries, need, .. } = &admitted;
+        if codec::kind(&record.head) != Ok(target.entry.settings.policy.kind()) || !codec::is_sound(&record) {
+            let reason = "is damaged, or belongs to another kind of keyspace".to_owned();
+            return Err(Problem::InvalidArgument { field: "state", reason });
+        }
+        let (needed, reachable) = (need.among(primaries), cluster_view.count_reachable(primaries));
+        if reachable < needed {
+            return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+        }
+        let others = cluster_view.ring.other_primaries(target.token, target.n());
+        let others =
+            others.iter().flat_map(|(nodes, _)| nodes.iter()).filter(|node| !primaries.contains(node));
+        let waiting =
+            primaries.iter().chain(others).copied().filter(|node| cluster_view.is_reachable(*node)).collect();
+        let (op, keyspace, key) = (ctx.op(), target.entry.id, target.key.clone());
+        let message = Message::Import { plan: ctx.plan, op, keyspace, key, record };
+        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies: Replies::Stored(Vec::new()) });
+        Ok(())
+    }
+
+    fn gather(&mut self, ctx: &mut StepContext, op: OpId, message: &Message, gathering: Gathering) {
+        gathering.waiting.iter().for_each(|node| ctx.send(*node, message.clone()));
+        ctx.set_timer(gathering.admitted.deadline, Timer::AllCopies(op));
+        self.all_copies.insert(op, gathering);
+    }
+
+    /// Returns whether replies with this id belong to an inspection or import.
+    pub(crate) fn is_gathering(&self, op: OpId) -> bool {
+        self.all_copies.contains_key(&op)
+    }
+
+    /// Handles a primary's reply to an inspection.
+    pub(crate) fn on_copy(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (op, from): (OpId, NodeId),
+        answer: ReadAnswer,
+    ) {
+        let Some(Gathering { admitted, replies: Replies::Copies(copies), .. }) = self.all_copies.get_mut(&op)
+        else {
+            return;
+        };
+        let Some((_, copy)) = copies.iter_mut().find(|(node, _)| *node == from) else { return };
+        *copy = match answer {
+            ReadAnswer::State(None) => Ok(KeyState::empty(admitted.target.entry.settings.policy.kind())),
+            ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record)) => {
+                codec::state(&record).map_err(|_| "sent a malformed state".to_owned())
+            }
+            ReadAnswer::Rebuilding(None) => Err("is being rebuilt".to_owned()),
+            ReadAnswer::Refused(Refusal::UnknownKeyspace) => Err("does not know the keyspace yet".to_owned()),
+            ReadAnswer::Refused(_) | ReadAnswer::Same => Err("cannot read its copy".to_owned()),
+        };
+        self.count_reply(ctx, cluster_view, (op, from));
+    }
+
+    /// Handles a replica's reply to an import.
+    pub(crate) fn on_imported(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (op, from): (OpId, NodeId),
+        is_stored: bool,
+    ) {
+        let Some(Gathering { replies: Replies::Stored(stored), .. }) = self.all_copies.get_mut(&op) else {
+            return;
+        };
+        if is_stored && !stored.contains(&from) {
+            stored.push(from);
+        }
+        self.count_reply(ctx, cluster_view, (op, from));
+    }
+
+    fn count_reply(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, (op, from): (OpId, NodeId)) {
+        let Some(gathering) = self.all_copies.get_mut(&op) else { return };
+        gathering.waiting.retain(|node| *node != from);
+        if gathering.waiting.is_empty() {
+            self.end_gathering(ctx, cluster_view, op);
+        }
+    }
+
+    /// Replies with what has been gathered so far.
+    pub(crate) fn end_gathering(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(Gathering { admitted, replies, .. }) = self.all_copies.remove(&op) else { return };
+        ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+        let outcome = match replies {
+            Replies::Copies(copies) => inspected(ctx, cluster_view, &admitted, copies),
+            Replies::Stored(replicas) => imported(cluster_view, &admitted, replicas),
+        };
+        admitted.origin.answer(ctx, cluster_view, outcome);
+    }
+
+    /// Fails these requests after a plan change, which invalidates their replies. Both are safe to repeat.
+    pub(crate) fn abandon_gatherings(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
+        for (op, Gathering { admitted, .. }) in std::mem::take(&mut self.all_copies) {
+            ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+            admitted.origin.refuse(ctx, cluster_view, Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        }
+    }
+}
+
+fn inspected(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    Admitted { target, .. }: &Admitted,
+    copies: Vec<(NodeId, Result<KeyState, String>)>,
+) -> Outcome {
+    let mut states = copies.iter().filter_map(|(_, copy)| copy.as_ref().ok());
+    let Some(mut joined) = states.next().cloned() else {
+        return Outcome::Failed(Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 });
+    };
+    states.for_each(|state| drop(joined.sync(state)));
+    let joined = cluster_view.gc_markers.filter_read(&target.storage_key, &joined).unwrap_or(joined);
+    let viewed_at = cluster_view.membership.wall_time(ctx.now);
+    let shown = target.if_ancestors(|| view::of_siblings(target, &joined.live_at(viewed_at)).shown());
+    let context = cluster_view.context_token(target, &Context::of_state(&joined, shown));
+    let mut writers = Vec::new();
+    for node in ctx.config.members.iter().map(|member| member.ring.id) {
+        let Some(info) = cluster_view.membership.boot_info_of(node) else { continue };
+        writers.extend(info.former_actors.iter().chain([&info.actor]).map(|actor| (*actor, node)));
+    }
+    let entry = target.entry.clone();
+    Outcome::Inspected(Box::new(Inspection { entry, copies, joined, viewed_at, context, writers }))
+}
+
+/// Returns the outcome of an import. During a membership change it needs its quorum in both sets of primaries.
+fn imported(
+    cluster_view: &ClusterView,
+    Admitted { target, primaries, need, .. }: &Admitted,
+    replicas: Vec<NodeId>,
+) -> Outcome {
+    let stored_in = |set: &[NodeId]| set.iter().filter(|node| replicas.contains(node)).count() as u32;
+    let (needed, second) =
+        (need.among(primaries), cluster_view.ring.second_primaries(target.token, target.n()));
+    let is_met = stored_in(primaries) >= needed
+        && second.is_none_or(|second| stored_in(second) >= need.among_second(second));
+    let acks = Acks { replicas, needed, ..Acks::default() };
+    match is_met {
+        true => Outcome::Imported(acks),
+        false => Outcome::Failed(Problem::Uncertain { dot: None, context: Bytes::new(), acks }),
+    }
+}

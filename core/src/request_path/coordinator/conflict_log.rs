@@ -1,0 +1,160 @@
+//! Writes resolutions to their keyspace's conflict log, as ordinary puts.
+//!
+//! A write-back waits until its entry is complete, and is dropped if that fails (R21). A resolution that is only
+//! shown to a reader is logged in the background, and counted as a miss if that fails.
+
+use super::{Action, Coordinator};
+use crate::cluster::view;
+use crate::model::plugin::PluginAnswer;
+
+use crate::base::id::{Millis, OpId, RequestId};
+use crate::base::mutant::mutant;
+use crate::cluster::conflict::{Conflict, LogEntry};
+use crate::model::catalog::KeyspaceEntry;
+use crate::model::request::{Basis, Level, Operation, Request, Sloppiness};
+use crate::request_path::admitted::{PreReadResult, Resolved};
+use crate::request_path::origin::Origin;
+use crate::runtime::step::{StepContext, Timer};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The rate at which one node may write entries.
+const BYTES_PER_S: usize = 16 << 20;
+/// The maximum number of entries that are being written.
+const WRITING_MAX: usize = 1_024;
+/// The maximum number of entries that are remembered, so that repeated reads do not write them again.
+const RECENT_MAX: usize = 16_384;
+
+/// Identifies a resolution more cheaply than its encoded entry.
+type Fingerprint = [u8; 32];
+
+/// The entries that this node is writing or has recently written.
+#[derive(Default)]
+pub(super) struct LogWriter {
+    /// The entries by the id of their put in flight.
+    writing: BTreeMap<OpId, Writing>,
+    /// When each recent entry must be written again, which is halfway to its expiry.
+    recent: BTreeMap<Fingerprint, Millis>,
+    /// The current second, and the bytes of the entries that were begun in it.
+    spent: (u64, usize),
+}
+
+struct Writing {
+    resolved: Box<Resolved>,
+    fingerprint: Fingerprint,
+    /// The keys and values that remain to be written. The last is next.
+    rows: Vec<(Bytes, Bytes)>,
+    deadline: Millis,
+}
+
+impl LogWriter {
+    pub(super) fn is_writing(&self, op: OpId) -> bool {
+        self.writing.contains_key(&op)
+    }
+}
+
+impl Resolved {
+    fn is_settled_by_plugin(&self) -> bool {
+        self.answer.clone().is_some_and(|answer| {
+            matches!(view::resolved_value(answer, &[]), Ok(_) | Err(PluginAnswer::Delete))
+        })
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        let PreReadResult { target, state, viewed_at, .. } = &self.read;
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&state.live_at(*viewed_at).digest().0).update(&[u8::from(self.is_settled_by_plugin())]);
+        hasher
+            .update(&target.entry.revision.counter.to_be_bytes())
+            .update(&target.storage_key)
+            .finalize()
+            .into()
+    }
+
+    fn entry(&self) -> Option<LogEntry> {
+        let PreReadResult { target, state, viewed_at, .. } = &self.read;
+        let conflict = Conflict::of(&target.entry, target.key.clone(), &state.live_at(*viewed_at))?;
+        let (plugin, answer) = match self.answer.clone().map(|answer| conflict.answer(answer)) {
+            Some(Ok(answer)) => (target.entry.settings.policy.plugin().map(|plugin| plugin.hash), answer),
+            _ => (None, conflict.answer_without_plugin()),
+        };
+        Some(LogEntry { conflict, plugin, epoch: target.entry.epoch, answer })
+    }
+}
+
+impl Coordinator {
+    /// Starts writing the entry of a resolution.
+    pub(crate) fn log_resolution(&mut self, ctx: &mut StepContext, resolved: Box<Resolved>) {
+        let (log, fingerprint) = (&mut self.conflict_log, resolved.fingerprint());
+        let is_needed = match resolved.is_write_back {
+            true => resolved.is_settled_by_plugin(),
+            false => log.recent.get(&fingerprint).is_none_or(|again| *again <= ctx.now),
+        };
+        if !is_needed {
+            return;
+        }
+        if log.spent.0 != ctx.now.0 / 1_000 {
+            log.spent = (ctx.now.0 / 1_000, 0);
+        }
+        if log.writing.len() >= WRITING_MAX || log.spent.1 >= BYTES_PER_S {
+            return self.not_logged(ctx, &resolved);
+        }
+        let Some(mut rows) = resolved.entry().map(|entry| entry.rows()) else { return };
+        if mutant!(ctx, FirstPartFirst) {
+            rows.reverse();
+        }
+        log.spent.1 += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        if log.recent.len() >= RECENT_MAX {
+            log.recent.clear();
+        }
+        let retention_ms = resolved.read.target.entry.settings.conflict_log_ms.unwrap_or(0);
+        log.recent.insert(fingerprint, ctx.now.after(retention_ms / 2));
+        self.write_next_row(ctx, Writing { resolved, fingerprint, rows, deadline: ctx.now });
+    }
+
+    fn write_next_row(&mut self, ctx: &mut StepContext, mut writing: Writing) {
+        let Some((key, value)) = writing.rows.pop() else {
+            ctx.counters.resolutions_logged += 1;
+            if let Resolved { read, answer: Some(answer), is_write_back: true } = *writing.resolved {
+                self.actions.push(Action::WriteBack(read, answer));
+            }
+            return;
+        };
+        let (op, deadline) = (ctx.op(), ctx.now.after(ctx.config.timeout_ms));
+        let request_id = RequestId((u128::from(ctx.random()) << 64 | u128::from(op.0)).to_be_bytes());
+        let put = Operation::Put {
+            value,
+            content_type: None,
+            basis: Basis::Blind,
+            request_id,
+            ttl_ms: None,
+            base: None,
+        };
+        let log = KeyspaceEntry::log_name(&writing.resolved.read.target.entry.name);
+        let request =
+            Request { sloppiness: Sloppiness::Sloppy, ..Request::strict(log, key, Level::Quorum, put) };
+        ctx.set_timer(deadline, Timer::ConflictLog(op));
+        self.conflict_log.writing.insert(op, Writing { deadline, ..writing });
+        self.actions.push(Action::Coordinate { origin: Origin::ConflictLog(op), request, deadline });
+    }
+
+    /// Handles the outcome or the timeout of a put to a conflict log.
+    pub(crate) fn log_row_written(&mut self, ctx: &mut StepContext, op: OpId, is_ok: bool) {
+        let Some(writing) = self.conflict_log.writing.remove(&op) else { return };
+        ctx.clear_timer(writing.deadline, Timer::ConflictLog(op));
+        if is_ok {
+            return self.write_next_row(ctx, writing);
+        }
+        self.conflict_log.recent.remove(&writing.fingerprint);
+        self.not_logged(ctx, &writing.resolved);
+    }
+
+    fn not_logged(&mut self, ctx: &mut StepContext, resolved: &Resolved) {
+        if resolved.is_write_back {
+            ctx.counters.write_backs_postponed += 1;
+            self.actions.push(Action::WriteBackPostponed);
+        } else {
+            ctx.counters.resolutions_unlogged += 1;
+        }
+    }
+}
