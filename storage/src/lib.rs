@@ -27,6 +27,7 @@ mod merge;
 mod metrics;
 mod names;
 mod options;
+mod packed;
 mod record;
 mod reread;
 mod table;
@@ -42,6 +43,7 @@ pub use loan::Borrower;
 pub use metrics::{Metrics, SYNC_BOUNDS_MICROS, SyncTimes};
 pub use names::is_database_file;
 pub use options::{Background, Options};
+pub use packed::PackedBody;
 pub use record::{
     CommitSink, Durability, Expiry, Fold, FoldError, Lookup, NewestWins, NoSink, Op, Record, Winner, Write,
 };

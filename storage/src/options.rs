@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use crate::db::FormatCheck;
 
+/// The default of [`Options::large_value_bytes`].
+pub(crate) const LARGE_VALUE_BYTES: usize = 2 << 10;
+/// The default of [`Options::value_zstd_level`].
+pub(crate) const VALUE_ZSTD_LEVEL: i32 = -1;
+
 /// How background work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
@@ -103,8 +108,8 @@ impl Default for Options {
             group_bytes_max: 8 << 20,
             cache_bytes: 128 << 20,
             block_bytes: 4 << 10,
-            large_value_bytes: 2 << 10,
-            value_zstd_level: -1,
+            large_value_bytes: LARGE_VALUE_BYTES,
+            value_zstd_level: VALUE_ZSTD_LEVEL,
             block_zstd_level: -1,
             bottom_zstd_level: 1,
             bloom_bits: 10,

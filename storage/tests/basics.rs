@@ -428,3 +428,28 @@ fn a_compaction_waits_until_there_is_disk_space() {
     run_until_idle(&db);
     assert_eq!(db.metrics().compactions, 1);
 }
+
+#[test]
+fn a_supplied_stored_form_is_used_only_for_its_own_body() {
+    let body = bytes::Bytes::from("compressible ".repeat(400));
+    let sent = PackedBody::pack(body.clone()).compressed().unwrap().clone();
+    for wrong_len in [0, body.len() - 1, body.len() + 1, usize::MAX] {
+        assert!(PackedBody::unpack(sent.clone(), wrong_len).is_none());
+    }
+    for (supplied, is_compressed) in [
+        (PackedBody::unpack(sent, body.len()).unwrap(), true),
+        (PackedBody::incompressible(body.clone()), false),
+        (PackedBody::incompressible(vec![0; body.len()].into()), true),
+    ] {
+        let fs = SimFs::new();
+        let (db, _) = open(&fs).unwrap();
+        let record = Record { head: "h".into(), body: body.clone() };
+        let ops = vec![put("small", "v"), Op::Merge { key: "k".into(), record: record.clone() }];
+        db.submit_packed(vec![Write { ticket: 1, ops, durability: Durability::Sync }], |_| {
+            Some(supplied.clone())
+        });
+        run_until_idle(&db);
+        assert_eq!(db.metrics().log_bytes < 1_000, is_compressed);
+        assert_eq!(open(&fs.crash_image(1)).unwrap().0.get(b"k").unwrap(), Some(record));
+    }
+}

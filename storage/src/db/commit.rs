@@ -157,12 +157,16 @@ impl Inner {
     fn stage(&self, writes: &[Queued]) -> FrameBuilder {
         let ops = || writes.iter().flat_map(|write| &write.ops);
         let mut packed: Vec<Body> = Vec::with_capacity(ops().count());
-        packed.extend(ops().map(|op| match op {
-            Op::Put { record, .. } | Op::Merge { record, .. } => {
-                detach(pack(&self.options, record.body.clone()), &record.body)
-            }
-            Op::Remove { .. } => Body::default(),
-        }));
+        for write in writes {
+            let mut supplied = write.packed.iter().peekable();
+            packed.extend(write.ops.iter().enumerate().map(|(at, op)| {
+                let (Op::Put { record, .. } | Op::Merge { record, .. }) = op else { return Body::default() };
+                let body = supplied
+                    .next_if(|(of, _)| *of == at)
+                    .and_then(|(_, body)| body.stored_form_of(&record.body));
+                detach(body.unwrap_or_else(|| pack(&self.options, record.body.clone())), &record.body)
+            }));
+        }
         let heads_and_keys = ops().map(|op| match op {
             Op::Put { key, record } | Op::Merge { key, record } => key.len() + record.head.len(),
             Op::Remove { key } => key.len(),

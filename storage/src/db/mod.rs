@@ -44,6 +44,7 @@ use crate::fs::{Fs, Lock};
 use crate::key_span::KeySpan;
 use crate::metrics::{Counters, Metrics};
 use crate::options::{Background, Options};
+use crate::packed::PackedBody;
 use crate::record::{CommitSink, Durability, Fold, Lookup, Op, Record, Write};
 use crate::reread::Rereads;
 use crate::table::health::{Damage, DamageNumbers};
@@ -166,7 +167,14 @@ impl Db {
     ///
     /// The sink is called from the log thread or from `step`. After a close, it is called from this method.
     pub fn submit(&self, writes: Vec<Write>) {
-        self.inner.submit(writes);
+        self.inner.submit(writes, &mut |_| None);
+    }
+
+    /// Like [`Db::submit`], but first asks `packed` for the stored form of each large body. The engine
+    /// compresses the bodies for which it gets none, or that of other bytes. `packed` must not call the
+    /// database.
+    pub fn submit_packed(&self, writes: Vec<Write>, mut packed: impl FnMut(&Bytes) -> Option<PackedBody>) {
+        self.inner.submit(writes, &mut packed);
     }
 
     /// Writes and waits for completion, in either background mode. Intended for startup and tools. Must not

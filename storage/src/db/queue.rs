@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use super::Inner;
@@ -12,7 +13,11 @@ use crate::error::Error;
 use crate::limits;
 use crate::metrics::Counters;
 use crate::options::Background;
+use crate::packed::PackedBody;
 use crate::record::{Durability, Op, Write};
+
+/// Returns a body's stored form, if the submitter has it.
+type Packer<'a> = &'a mut dyn FnMut(&Bytes) -> Option<PackedBody>;
 
 /// The recipient of a write's result.
 #[derive(Clone)]
@@ -32,6 +37,8 @@ pub(super) struct Blocked {
 pub(super) struct Queued {
     pub(super) waiter: Waiter,
     pub(super) ops: Vec<Op>,
+    /// The stored forms that the submitter supplied, sorted by the index of their operation.
+    pub(super) packed: Vec<(usize, PackedBody)>,
     pub(super) durability: Durability,
     pub(super) bytes: usize,
     /// The error of a rejected write. It is queued anyway, so that the log thread completes it.
@@ -112,16 +119,17 @@ impl Queue {
 }
 
 impl Inner {
-    pub(super) fn submit(&self, writes: Vec<Write>) {
+    pub(super) fn submit(&self, writes: Vec<Write>, packer: Packer) {
         if !writes.is_empty() {
             self.enqueue(
                 writes.into_iter().map(|write| (Waiter::Ticket(write.ticket), write.ops, write.durability)),
+                packer,
             );
         }
     }
 
     /// Queues writes for the log thread or `step`. If the queue is closed, fails them immediately.
-    fn enqueue(&self, writes: impl Iterator<Item = (Waiter, Vec<Op>, Durability)>) {
+    fn enqueue(&self, writes: impl Iterator<Item = (Waiter, Vec<Op>, Durability)>, packer: Packer) {
         let mut waiting = self.queue.waiting.lock();
         if waiting.closed {
             drop(waiting);
@@ -139,7 +147,12 @@ impl Inner {
             };
             let ops = if refused.is_some() { Vec::new() } else { ops };
             waiting.bytes += bytes;
-            waiting.writes.push(Queued { waiter, ops, durability, bytes, refused });
+            let packed = ops.iter().enumerate().filter_map(|(at, op)| {
+                let (Op::Put { record, .. } | Op::Merge { record, .. }) = op else { return None };
+                let body = Some(&record.body).filter(|body| body.len() >= self.options.large_value_bytes)?;
+                Some((at, packer(body)?))
+            });
+            waiting.writes.push(Queued { waiter, packed: packed.collect(), ops, durability, bytes, refused });
         }
         drop(waiting);
         self.queue.arrived.notify_one();
@@ -157,7 +170,7 @@ impl Inner {
     pub(super) fn write_and_wait(&self, ops: Vec<Op>, durability: Durability) -> Result<(), Error> {
         self.check_usable()?;
         let blocked = Arc::new(Blocked::default());
-        self.enqueue([(Waiter::Blocked(blocked.clone()), ops, durability)].into_iter());
+        self.enqueue([(Waiter::Blocked(blocked.clone()), ops, durability)].into_iter(), &mut |_| None);
         if self.options.background == Background::Stepped {
             while blocked.result.lock().is_none() {
                 self.step();
