@@ -8,7 +8,7 @@ use crate::Node;
 use crate::base::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
 use crate::base::ring::{RingNode, VNODES_DEFAULT};
 use crate::model::boot;
-use crate::model::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
+use crate::model::catalog::{Change, PluginEntry, PluginRef, Policy, Revision, Settings};
 use crate::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use crate::model::config::{Config, Member};
 use crate::model::layout::{Decree, Ledger};
@@ -617,21 +617,30 @@ impl Cluster {
         sloppiness: Sloppiness,
         operation: Operation,
     ) -> Outcome {
+        self.call(
+            node,
+            Request { sloppiness, ..Request::strict("k".into(), self.key.clone(), level, operation) },
+        )
+    }
+
+    /// Sends a request without waiting for its outcome.
+    pub(crate) fn send(&mut self, node: usize, request: Request) -> ClientTicket {
         let ticket = ClientTicket(self.next_ticket);
         self.next_ticket += 1;
-        let (keyspace, key) = ("k".to_owned(), self.key.clone());
-        let request = Request {
-            keyspace,
-            key,
-            level,
-            sloppiness,
-            timeout_ms: None,
-            until: None,
-            retry_of_ms_ago: None,
-            operation,
-        };
         self.queue.push_back((node, Event::Client { ticket, request }));
         self.run();
+        ticket
+    }
+
+    /// Changes the settings of keyspace `k`.
+    pub(crate) fn update(&mut self, change: Change) {
+        let reply = self
+            .admin_request(0, AdminRequest::UpdateKeyspace { name: "k".into(), change, if_revision: None });
+        assert!(matches!(reply, AdminReply::Keyspaces(_)), "{reply:?}");
+    }
+
+    pub(crate) fn call(&mut self, node: usize, request: Request) -> Outcome {
+        let ticket = self.send(node, request);
         if !self.outcomes.contains_key(&ticket) {
             self.advance(30);
             (0..5).for_each(|_| self.advance(1_000));

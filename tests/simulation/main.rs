@@ -160,6 +160,20 @@ fn a_base_is_the_true_ancestor_or_lost() {
 }
 
 #[test]
+fn watchers_end_with_what_a_scan_returns() {
+    assert_profile_holds(Profile::Watches, 20, &[("watch reply", 500), ("watch reset", 10)]);
+}
+
+#[test]
+fn resolutions_are_logged_and_conflicts_are_listed() {
+    assert_profile_holds(
+        Profile::Conflicts,
+        20,
+        &[("notice WroteBack", 20), ("key checked in a listing of conflicts", 50)],
+    );
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

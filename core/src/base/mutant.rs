@@ -259,7 +259,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`.
-    pub const ALL: [Mutant; 79] = [
+    pub const ALL: [Mutant; 88] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -339,5 +339,14 @@ impl Mutant {
         Mutant::ImportBeneathLoadedKey,
         Mutant::OlderBaseServes,
         Mutant::LineageIsContext,
+        Mutant::ResolvesBeforeLog,
+        Mutant::FirstPartFirst,
+        Mutant::LogsOnlyWriteBack,
+        Mutant::UnknownCountIsZero,
+        Mutant::WatchNotifiesEarly,
+        Mutant::WatchListsFirst,
+        Mutant::WatchSkipsOwnCopy,
+        Mutant::WatchClearsAfterRead,
+        Mutant::WatchKeepsOldCursor,
     ];
 }

@@ -27,7 +27,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    crashes (lattice replicas crash repeatedly), operators (many metadata changes during long faults),
                    moves (members join, leave and change weight), scopes (tombstone GC involves only some members),
                    stubs (clients without `until` or request ids, and long pauses),
-                   calm (members change, and nothing fails), ancestors (resolver keyspaces keep ancestors)
+                   calm (members change, and nothing fails), ancestors (resolver keyspaces keep ancestors),
+                   watches (clients watch many keys), conflicts (resolutions are logged, and conflicts listed)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

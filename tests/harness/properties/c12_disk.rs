@@ -62,6 +62,12 @@ impl DurableWrites {
         }
     }
 
+    /// Records that the node removed some keys in bulk, because other members hold them now.
+    pub fn removed(&mut self, is_within: impl Fn(&Bytes) -> bool) {
+        self.held.retain(|key, _| !is_within(key));
+        self.pending.values_mut().for_each(|ops| ops.retain(|op| !is_within(key_of(op))));
+    }
+
     /// Records that writes were synced (`done`) or not written at all. After a failed sync the outcome is
     /// unknown, so the writes stay pending until the process exits.
     pub fn done(&mut self, ticket: u64, done: bool) {

@@ -5,13 +5,13 @@
 //!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
 //!   on_call      every plugin call                                  c11 c15 c34
 //!   on_received  every message that arrives                         c27
-//!   on_page      every page of a listing                            c28
-//!   on_stored    a node stores its own resolution                   c21
+//!   on_page      every page of a listing                            c28 c36
+//!   on_stored    a node stores its own resolution                   c21 c35
 //!   on_metadata, on_vote   a node applies metadata, or votes        c12 c25 c31
 //!   on_dropped, on_left    membership changes                       c32 c33
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
-//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28
+//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37
 //! ```
 //!
 //! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
@@ -44,6 +44,9 @@ pub mod c31_one_metadata_log;
 pub mod c32_moves;
 pub mod c33_unnoticed;
 pub mod c34_ancestors;
+pub mod c35_conflict_log;
+pub mod c36_conflict_listings;
+pub mod c37_watches;
 pub mod c3_dot_uniqueness;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;

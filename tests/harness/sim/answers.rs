@@ -8,6 +8,7 @@ use super::clients::Attempt;
 use super::listers;
 use super::machine::Machine;
 use super::trace::hash_bytes;
+use super::watchers::WATCH_TICKET_BIT;
 use super::workload::Memory;
 use super::world::World;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
@@ -28,6 +29,9 @@ use merganser_core::protocol::event::Durability;
 impl World {
     /// Handles a node's reply to a request.
     pub(super) fn reply(&mut self, node: usize, ticket: ClientTicket, outcome: Outcome) -> Check {
+        if ticket.0 & WATCH_TICKET_BIT != 0 {
+            return self.on_watch_reply(ticket, outcome);
+        }
         if listers::is_scan_ticket(ticket) {
             return self.on_page_reply(ticket, outcome);
         }
@@ -54,7 +58,7 @@ impl World {
             Outcome::Wrote(reply) => Some(&reply.acks),
             Outcome::Got(reply) => Some(&reply.acks),
             Outcome::Queried(reply) => Some(&reply.acks),
-            Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => None,
+            _ => None,
         };
         // A numeric consistency level may exceed the size of a small cluster.
         let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
@@ -92,7 +96,11 @@ impl World {
                 self.check_session(ticket.0 as usize, &reply.context)?;
                 self.on_queried(op, begun_us, &reply)?
             }
-            Outcome::Scanned(_) | Outcome::LookedUp(_) => {
+            Outcome::Watched(_)
+            | Outcome::Inspected(_)
+            | Outcome::Imported(_)
+            | Outcome::Scanned(_)
+            | Outcome::LookedUp(_) => {
                 return violated("C14", format!("op {op} gets a reply of the wrong type"));
             }
             Outcome::Failed(problem) => {
@@ -343,7 +351,12 @@ impl World {
             )?;
         }
         match &reply.resolution {
-            Resolution::Resolved { .. } => self.count("view resolved"),
+            Resolution::Resolved { .. } => {
+                self.count("view resolved");
+                if !seen.dots.is_empty() {
+                    self.conflict_log.on_shown(&seen.dots);
+                }
+            }
             Resolution::Unresolved { .. } => self.count("view unresolved"),
             Resolution::Siblings => self.count("view siblings"),
             Resolution::NoneNeeded => {}
@@ -463,6 +476,9 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Queried(_) => "queried",
         Outcome::Scanned(_) => "scanned",
         Outcome::LookedUp(_) => "looked up",
+        Outcome::Watched(_) => "watched",
+        Outcome::Inspected(_) => "inspected",
+        Outcome::Imported(_) => "imported",
         Outcome::Failed(problem) => match problem {
             Problem::NotEnoughReplicas { .. } => "failed: not enough replicas",
             Problem::Uncertain { .. } => "failed: uncertain",
@@ -490,7 +506,7 @@ fn outcome_number(outcome: &Outcome) -> u64 {
         Outcome::Got(reply) => hash ^= hash_bytes(&reply.context).wrapping_add(reply.siblings.len() as u64),
         Outcome::Wrote(reply) => hash ^= hash_bytes(&reply.context).wrapping_add(reply.dot.counter),
         Outcome::Queried(reply) => hash ^= hash_bytes(&reply.result),
-        Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => {}
+        _ => {}
     }
     hash
 }

@@ -13,7 +13,7 @@ use merganser_core::base::id::Ticket;
 use merganser_core::base::ring::PlanVersion;
 use merganser_core::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use merganser_core::model::version::codec;
-use merganser_core::protocol::event::{Event, Record, WriteOp};
+use merganser_core::protocol::event::{Event, Record};
 use merganser_storage::{Error, Exported, KeySpan, StagedTable};
 
 /// The share of chunks that are delayed by many gossip periods.
@@ -185,12 +185,10 @@ impl World {
             }
             Unlogged::Remove(spans, ticket) => {
                 let result = process.db.remove_spans(&spans);
-                for (index, key) in self.history.keys.iter().map(|key| key.storage_key.clone()).enumerate() {
-                    if spans.iter().any(|span| span.contains(&key)) {
-                        self.machines[node].durable_writes.replaced_unsynced(&[WriteOp::Remove { key }]);
-                        self.last_seen.remove(&(node, index));
-                    }
-                }
+                let is_within = |key: &Bytes| spans.iter().any(|span| span.contains(key));
+                self.machines[node].durable_writes.removed(is_within);
+                self.last_seen
+                    .retain(|(at, key), _| *at != node || !is_within(&self.history.keys[*key].storage_key));
                 (ticket, result)
             }
         };

@@ -9,12 +9,14 @@ use super::workload::PARTITION;
 use super::world::{Due, World};
 use crate::history::{END, Key, KeyIndex, Op, Seen, What};
 use crate::properties::c28_listings::{self, Page};
-use crate::properties::{Check, Final, violated};
+use crate::properties::{Check, Final, c36_conflict_listings, violated};
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
+use merganser_core::base::key::SortRange;
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::request::{Acks, GetReply, Item, Level, Operation, Outcome, Scan, Show};
 use merganser_core::model::storage_key;
+use merganser_core::model::version::Siblings;
 use merganser_core::protocol::event::Event;
 use std::collections::BTreeSet;
 
@@ -37,6 +39,8 @@ struct PageFetch {
     needed: u32,
     begun_us: u64,
     outcome: Option<Outcome>,
+    /// For a listing of conflicts, the keys on which all primaries agreed when it began.
+    agreed: Vec<(KeyIndex, Siblings)>,
 }
 
 /// The position of a scan in progress.
@@ -103,6 +107,9 @@ impl World {
         if !cursor.scan.backwards && self.listers.rng.chance(100) {
             cursor.scan.show = Show::KeptCounts;
         }
+        if self.options.conflict_log != 0 && self.listers.rng.chance(500) {
+            cursor.scan.show = Show::Conflicts;
+        }
         self.request_page(cursor).map(drop)
     }
 
@@ -133,7 +140,15 @@ impl World {
         self.trace.note(self.now_us, "l>", [number as u64, node as u64, needed.into()], || {
             format!("page {number} at {name}: {} {:?}, R={needed}", request.keyspace, cursor.scan)
         });
-        self.listers.requests.push(PageFetch { cursor, needed, begun_us: self.now_us, outcome: None });
+        let agreed =
+            if cursor.scan.show == Show::Conflicts { self.agreed_siblings(cursor.of) } else { Vec::new() };
+        self.listers.requests.push(PageFetch {
+            cursor,
+            agreed,
+            needed,
+            begun_us: self.now_us,
+            outcome: None,
+        });
         let boot = self.boot_of(node);
         let event = Event::Client { ticket: ClientTicket(SCAN_TICKET_BIT | number as u64), request };
         self.schedule(1, Due::NodeEvent { node, boot, event: Box::new(event) });
@@ -144,7 +159,7 @@ impl World {
     pub(super) fn on_page_reply(&mut self, ticket: ClientTicket, outcome: Outcome) -> Check {
         let number = (ticket.0 ^ SCAN_TICKET_BIT) as usize;
         self.trace.note(self.now_us, "<l", [number as u64, 0, 0], || format!("page {number}: {outcome:?}"));
-        let Some(PageFetch { cursor, needed, begun_us, outcome: told @ None }) =
+        let Some(PageFetch { cursor, needed, begun_us, agreed, outcome: told @ None }) =
             self.listers.requests.get_mut(number)
         else {
             return violated(
@@ -153,6 +168,7 @@ impl World {
             );
         };
         *told = Some(outcome.clone());
+        let agreed = std::mem::take(agreed);
         let (cursor, needed, begun_us) = (cursor.clone(), *needed, *begun_us);
         let reply = match outcome {
             Outcome::Scanned(reply) => reply,
@@ -175,12 +191,26 @@ impl World {
         if let Some(next) = &reply.next {
             *(if backwards { &mut from } else { &mut to }) = storage_key_of(next);
         }
-        let items = reply.items();
-        let keys: Vec<Bytes> = items.iter().map(|item| item.key.clone()).collect();
-        let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
-        c28_listings::on_sort_keys(&self.history, &page, &cursor.partition, &reply.sort)?;
-        c28_listings::on_page(&self.history, &page)?;
-        items.iter().try_for_each(|item| self.check_item(&cursor, item, needed, begun_us))?;
+        if cursor.scan.show == Show::Conflicts {
+            for (key, siblings) in
+                self.agreed_siblings(cursor.of).into_iter().filter(|it| agreed.contains(it))
+            {
+                let Key { key, storage_key, .. } = &self.history.keys[key];
+                if (&from..&to).contains(&storage_key) {
+                    c36_conflict_listings::on_page(key, &siblings, &reply.conflicts)?;
+                    self.count("key checked in a listing of conflicts");
+                }
+            }
+        } else {
+            let items = reply.items();
+            let keys: Vec<Bytes> = items.iter().map(|item| item.key.clone()).collect();
+            let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
+            c28_listings::on_sort_keys(&self.history, &page, &cursor.partition, &reply.sort)?;
+            c28_listings::on_page(&self.history, &page)?;
+            items
+                .iter()
+                .try_for_each(|item| self.check_item(cursor.of, has_values, item, needed, begun_us))?;
+        }
         match &reply.next.filter(|_| self.faults_enabled) {
             Some(next) => self.request_page(cursor.after(next)).map(drop),
             None => Ok(()),
@@ -188,13 +218,19 @@ impl World {
     }
 
     /// Checks a scanned item like the reply to a get.
-    fn check_item(&mut self, cursor: &ScanCursor, item: &Item, needed: u32, begun_us: u64) -> Check {
+    pub(super) fn check_item(
+        &mut self,
+        of: KeyIndex,
+        has_values: bool,
+        item: &Item,
+        needed: u32,
+        begun_us: u64,
+    ) -> Check {
         match item.got.as_deref() {
-            None if cursor.scan.show == Show::Keys => Ok(()),
-            Some(Ok(reply)) if cursor.scan.show != Show::Keys => {
-                let is_it = |key: &Key| {
-                    key.keyspace_id == self.history.keys[cursor.of].keyspace_id && key.key == item.key
-                };
+            None if !has_values => Ok(()),
+            Some(Ok(reply)) if has_values => {
+                let is_it =
+                    |key: &Key| key.keyspace_id == self.history.keys[of].keyspace_id && key.key == item.key;
                 let Some(key) = self.history.keys.iter().position(is_it) else {
                     return violated("C28", format!("a scan returns a key that was never written: {item:?}"));
                 };
@@ -218,7 +254,7 @@ impl World {
                 self.count("item that a get refuses");
                 Ok(())
             }
-            _ => violated("C28", format!("a scan requested {:?}, but returned {item:?}", cursor.scan.show)),
+            _ => violated("C28", format!("a scan (with values: {has_values}) returned {item:?}")),
         }
     }
 
@@ -233,19 +269,45 @@ impl World {
         for of in 0..self.history.keys.len() {
             if keyspaces.insert(self.history.keys[of].keyspace_id) {
                 let begun = self.machines[0].wall(self.now_us);
-                let keys = self.list_all(of)?;
+                let keys: Vec<Bytes> =
+                    self.list_all(self.all_of(of))?.into_iter().map(|item| item.key).collect();
                 // An owner may have stored a resolution meanwhile, and that may be a delete.
                 let is_as_before =
                     |end: &&Final| self.final_state(end.key).joined.is_live(END) == end.joined.is_live(END);
                 let ends = ends.iter().filter(is_as_before);
                 c28_listings::at_end(&self.history, ends, self.history.keys[of].keyspace_id, &keys, begun)?;
+                if self.options.conflict_log != 0 {
+                    self.list_all(ScanCursor {
+                        scan: Scan { show: Show::Conflicts, ..Scan::default() },
+                        ..self.all_of(of)
+                    })?;
+                }
             }
         }
         Ok(())
     }
 
-    fn list_all(&mut self, of: KeyIndex) -> Result<Vec<Bytes>, crate::properties::Violation> {
-        let (mut keys, mut cursor) = (Vec::new(), self.all_of(of));
+    /// Scans some sort keys of a partition with their values, in a healthy cluster.
+    pub(super) fn scan_partition(
+        &mut self,
+        of: KeyIndex,
+        partition: Bytes,
+        sort: SortRange,
+    ) -> Result<Vec<Item>, crate::properties::Violation> {
+        let left = storage_key::of_sort_range(
+            &sort,
+            &storage_key::object(self.history.keys[of].keyspace_id, &partition),
+        );
+        self.list_all(ScanCursor {
+            of,
+            partition,
+            left,
+            scan: Scan { sort, show: Show::Values { bytes_max: 4_000 }, ..Scan::default() },
+        })
+    }
+
+    fn list_all(&mut self, mut cursor: ScanCursor) -> Result<Vec<Item>, crate::properties::Violation> {
+        let mut keys = Vec::new();
         for _ in 0..PAGES_MAX {
             let number = self.request_page(cursor.clone())?;
             let outcome =
@@ -260,7 +322,7 @@ impl World {
                         .map(|()| keys);
                 }
             };
-            keys.extend(reply.items().into_iter().map(|item| item.key));
+            keys.extend(reply.items());
             match reply.next {
                 Some(next) => cursor = cursor.after(&next),
                 None => return Ok(keys),

@@ -234,7 +234,23 @@ impl Machine {
     /// The storage settings of a simulated node.
     fn storage_options(options: &Options) -> merganser_storage::Options {
         let memtable_bytes = usize::try_from(options.memtable_bytes).unwrap_or(64 << 10);
-        merganser_storage::Options { memtable_bytes, ..merganser_storage::Options::stepped() }
+        let usual = merganser_storage::Options { memtable_bytes, ..merganser_storage::Options::stepped() };
+        if options.value_files == 0 {
+            return usual;
+        }
+        // Sizes at which the few small values of a run fill several tables and value files.
+        merganser_storage::Options {
+            value_files: true,
+            large_value_bytes: 8,
+            block_bytes: 256,
+            partition_blocks: 2,
+            table_bytes_max: 2_048,
+            compaction_bytes_max: 4_096,
+            table_value_files_max: 16,
+            open_files_max: 4,
+            garbage_percent: 30,
+            ..usual
+        }
     }
 
     /// Starts a process.
@@ -263,6 +279,11 @@ impl Machine {
             }
             other => BootFailure::Damaged(format!("open: {other}")),
         })?;
+        // The strategy changes with each boot.
+        if options.value_files != 0 && self.boots.is_multiple_of(2) {
+            let (from, to) = storage_key::objects_all();
+            db.set_leveled(vec![KeySpan { from, to }]);
+        }
         let read = |key: Bytes| db.get(&key).map_err(|error| damaged("read", &error));
         let identity = read(storage_key::identity())?.map(|record| to_core(&record));
         let mut owner = boot::DiskOwner { cluster: "sim".into(), node: self.member.clone() };

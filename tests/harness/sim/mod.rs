@@ -21,6 +21,7 @@ pub mod bug;
 mod chunks;
 mod clients;
 mod clocks;
+mod conflicts;
 mod effects;
 pub mod faults;
 mod front;
@@ -46,6 +47,7 @@ mod state_checks;
 pub mod trace;
 mod trees;
 mod upgrade;
+mod watchers;
 mod workload;
 pub mod world;
 

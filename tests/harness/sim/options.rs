@@ -166,6 +166,12 @@ options! {
     stubs,
     /// How many ancestors the keyspaces with siblings keep.
     ancestors,
+    /// The number of clients that watch keys.
+    watchers,
+    /// If 1, the keyspaces with siblings have conflict logs, and some scans list conflicts.
+    conflict_log,
+    /// If 1, storage uses value files, tiny tables and both compaction strategies.
+    value_files,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -194,11 +200,15 @@ pub enum Profile {
     Stubs,
     /// Clients edit few keys of resolver keyspaces that keep ancestors. In some runs members join and leave.
     Ancestors,
+    /// Clients watch a partition of many keys.
+    Watches,
+    /// Resolvers log their resolutions, and clients list conflicts.
+    Conflicts,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 10] = [
+    pub const ALL: [Profile; 12] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -209,6 +219,8 @@ impl Profile {
         Profile::Calm,
         Profile::Stubs,
         Profile::Ancestors,
+        Profile::Watches,
+        Profile::Conflicts,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -230,6 +242,8 @@ impl Profile {
                 options.tune_for_moves(rng);
                 options.queue_permille = rng.between(0, 300);
             }
+            Profile::Watches => options.tune_for_watches(rng),
+            Profile::Conflicts => options.tune_for_conflicts(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);
@@ -276,6 +290,12 @@ impl Options {
         }
         if rng.chance(500) {
             options.ancestors = rng.between(1, 8);
+        }
+        // The older release has none of these.
+        if options.upgrade != 1 {
+            options.watchers = if rng.chance(200) { rng.between(1, 3) } else { 0 };
+            options.conflict_log = u64::from(rng.chance(200));
+            options.value_files = u64::from(rng.chance(500));
         }
         options
     }
@@ -447,6 +467,18 @@ impl Options {
     pub(super) fn tune_for_ancestors(&mut self, rng: &mut SeededRng) {
         (self.keyspaces, self.keys) = (rng.between(1, 3) << 1, self.keys.min(2));
         (self.ancestors, self.upgrade) = ([1, 2, 8][rng.below(3) as usize], 0);
+    }
+
+    /// Watches one partition with so many keys that a missed change is rarely hidden by a later one.
+    pub(super) fn tune_for_watches(&mut self, rng: &mut SeededRng) {
+        (self.keyspaces, self.keys, self.sorted) = (1 << rng.below(5), rng.between(20, 80), 1);
+        (self.watchers, self.upgrade, self.page_keys_max) = (3, 0, 0);
+    }
+
+    /// Uses one or two keyspaces with siblings and conflict logs, and lists their conflicts often.
+    pub(super) fn tune_for_conflicts(&mut self, rng: &mut SeededRng) {
+        (self.keyspaces, self.keys) = (rng.between(2, 6), rng.between(2, 8));
+        (self.conflict_log, self.upgrade, self.list_period_us) = (1, 0, 20_000);
     }
 
     /// Adds nodes so that at least one or two are outside each key's scope.

@@ -29,10 +29,11 @@ impl Rot {
 }
 
 impl World {
-    /// Flips a bit of a table.
+    /// Flips a bit of a table or a value file.
     pub(super) fn rot(&mut self, node: usize) {
         let files = self.machines[node].fs.files();
-        let is_table = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst");
+        let is_table =
+            |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst" || ending == "val");
         let tables: Vec<_> = files.into_iter().filter(|(path, len)| *len > 0 && is_table(path)).collect();
         let Some((path, len)) = self.fault_rng.pick(&tables).cloned() else { return };
         if !self.may_lose_a_disk() {

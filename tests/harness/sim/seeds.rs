@@ -107,6 +107,33 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(Mutant::OlderBaseServes | Mutant::LineageIsContext) = bug {
         options.tune_for_ancestors(&mut SeededRng::new(options.seed).fork(9));
     }
+    if let Bug::Core(
+        Mutant::ResolvesBeforeLog
+        | Mutant::FirstPartFirst
+        | Mutant::LogsOnlyWriteBack
+        | Mutant::UnknownCountIsZero,
+    ) = bug
+    {
+        options.tune_for_conflicts(&mut SeededRng::new(options.seed).fork(9));
+        // Counts become unknown when a write fails, and a restart would excuse a missing entry.
+        options.disk_full_permille = if bug == Bug::Core(Mutant::UnknownCountIsZero) { 200 } else { 0 };
+        (options.faults, options.loss_permille) = (0, 0);
+    }
+    if let Bug::Core(
+        Mutant::WatchNotifiesEarly
+        | Mutant::WatchListsFirst
+        | Mutant::WatchSkipsOwnCopy
+        | Mutant::WatchClearsAfterRead
+        | Mutant::WatchKeepsOldCursor,
+    ) = bug
+    {
+        // `lww` keys are read from disk only, and without tombstone GC only clients write them.
+        options.tune_for_watches(&mut SeededRng::new(options.seed).fork(9));
+        (options.keyspaces, options.collect_period_ms) = (1 << 3, 0);
+        options.faults =
+            if bug == Bug::Core(Mutant::WatchKeepsOldCursor) { FaultKind::Kill.bit() } else { 0 };
+        (options.read_quorum, options.write_quorum) = (1, 1);
+    }
     if bug == Bug::Core(Mutant::NoGcMarker) {
         // Some messages must be in transit for longer than a GC round takes.
         options.straggler_permille = options.straggler_permille.max(60);

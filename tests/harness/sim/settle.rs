@@ -151,6 +151,8 @@ impl World {
         let ends = self.final_states();
         ends.iter().try_for_each(|end| properties::at_end(&self.history, end))?;
         self.check_listings(&ends)?;
+        self.check_watchers()?;
+        self.check_conflict_log()?;
         // An owner may have written back meanwhile.
         self.wait_until_converged()?;
         self.check_disks()?;
@@ -208,8 +210,13 @@ impl World {
         for machine in self.machines.iter() {
             machine.check_durable_writes()?;
             let primaries = |keyspace: KeyspaceId, key: &Bytes| {
-                let n =
-                    self.history.keys.iter().find(|known| known.keyspace_id == keyspace).map_or(0, |k| k.n);
+                let n = self
+                    .first
+                    .catalog
+                    .keyspaces
+                    .values()
+                    .find(|known| known.id == keyspace)
+                    .map_or(0, |it| it.settings.n as usize);
                 ring.map_or(Vec::new(), |ring| ring.primaries(token(keyspace, key), n).to_vec())
             };
             c7_hints::at_end(&machine.name, machine.id, machine.keys_on_disk().into_iter(), primaries)?;

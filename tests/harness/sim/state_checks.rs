@@ -7,7 +7,7 @@ use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{self, Check, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves, violated};
 use bytes::Bytes;
-use merganser_core::base::id::Dot;
+use merganser_core::base::id::{Dot, KeyspaceId};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{DotSet, KeyState, codec};
 use merganser_core::protocol::event::{Record, WriteOp};
@@ -39,17 +39,32 @@ impl World {
                 c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
                 self.context_written(node, index, &state)?;
             }
+        } else if let Some((keyspace, key)) = storage_key::parse_object(key) {
+            self.check_other_state(keyspace, &key, Some(record))?;
         } else if let Some((_, object)) = storage_key::parse_hint(key) {
-            let (hint, index) = (handoff::hint(record), self.key_of_storage.get(&object).copied());
-            let (Ok(hint), Some(index)) = (hint, index) else {
-                return violated("C9", format!("a hint for a key that no client used: {key:?}"));
+            let (Ok(hint), Some((keyspace, key))) =
+                (handoff::hint(record), storage_key::parse_object(&object))
+            else {
+                return violated("C9", format!("a malformed hint: {key:?}"));
             };
             self.count(if hint.state.is_some() { "hint kept" } else { "marker kept" });
-            if let Some(state) = hint.state {
-                self.check_state(node, index, &state)?;
-            }
+            self.check_named(node, keyspace, &key, hint.state.as_ref())?;
         }
         Ok(())
+    }
+
+    /// Checks that a key is known, and its state if there is one.
+    fn check_named(
+        &mut self,
+        node: usize,
+        keyspace: KeyspaceId,
+        key: &Bytes,
+        record: Option<&Record>,
+    ) -> Check {
+        match self.key_of_name.get(&(keyspace, key.clone())).copied() {
+            Some(index) => record.map_or(Ok(()), |record| self.check_state(node, index, record)),
+            None => self.check_other_state(keyspace, key, record),
+        }
     }
 
     /// Checks a chunk's record before it is merged into the disk's state. The next put of the key must cover
@@ -120,45 +135,32 @@ impl World {
         match message {
             Message::Replicate { keyspace, key, record, .. }
             | Message::Hint { keyspace, key, record, .. } => {
-                match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
-                    Some(index) => self.check_state(node, index, record),
-                    None => violated("C9", format!("a state of a key that no client used: {key:?}")),
-                }
+                self.check_named(node, *keyspace, key, Some(record))
             }
             Message::Read { op, keyspace, key, .. } => {
-                if let Some(index) = self.key_of_name.get(&(*keyspace, key.clone())).copied() {
-                    self.reads.insert((node, *op), index);
-                }
+                self.reads.insert((node, *op), (*keyspace, key.clone()));
                 Ok(())
             }
             Message::ReadReply { op, answer: ReadAnswer::State(Some(record)), .. } => {
                 // The reply may go to the other process with the requester's name, even after the duplicate
                 // has exited.
-                let asked = |peer: usize| self.reads.get(&(peer, *op)).copied();
+                let asked = |peer: usize| self.reads.get(&(peer, *op)).cloned();
                 match asked(peer).or_else(|| asked(self.namesake(peer).unwrap_or(self.machines.spare()))) {
-                    Some(index) => self.check_state(node, index, record),
+                    Some((keyspace, key)) => self.check_named(node, keyspace, &key, Some(record)),
                     None => violated("C9", format!("a reply to a read that was never sent: {op:?}")),
                 }
             }
             Message::Transfer(_, Transfer::Give { keyspace, states, .. }) => {
                 states.iter().try_for_each(|(key, record)| {
                     self.count("state given to a new replica");
-                    match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
-                        Some(index) => self.check_state(node, index, record),
-                        None => violated("C9", format!("a state of a key that no client used: {key:?}")),
-                    }
+                    self.check_named(node, *keyspace, key, Some(record))
                 })
             }
             Message::Tree(_, exchange) => {
                 let Some((keyspace, states)) = exchange.states() else { return Ok(()) };
                 for (key, record) in states {
                     self.count("state sent by an exchange");
-                    match self.key_of_name.get(&(keyspace, key.clone())).copied() {
-                        Some(index) => self.check_state(node, index, record)?,
-                        None => {
-                            return violated("C9", format!("a state of a key that no client used: {key:?}"));
-                        }
-                    }
+                    self.check_named(node, keyspace, key, Some(record))?;
                 }
                 Ok(())
             }
@@ -221,7 +223,7 @@ impl World {
         self.check_lineages(key, &state)
     }
 
-    /// Checks C21 for a new resolution, which always appears first on the node that stores it.
+    /// Checks C21 and C35 for a new resolution, which always appears first on the node that stores it.
     fn check_owner(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
         let (KeyState::Causal(siblings), Some(process)) = (state, &self.machines[node].process) else {
             return Ok(());
@@ -231,6 +233,9 @@ impl World {
         if !siblings.iter().any(|(dot, version)| version.receipt.is_some() && is_new(dot)) {
             return Ok(());
         }
+        let new = siblings.iter().filter(|(dot, _)| self.options.conflict_log != 0 && is_new(dot));
+        new.filter_map(|(_, version)| version.receipt.as_ref())
+            .try_for_each(|receipt| self.conflict_log.on_stored(&receipt.merged_from))?;
         let machine = &self.machines[node];
         let primaries: Vec<_> =
             self.primaries_at(node, key).into_iter().map(|id| (id, process.node.state_of(id))).collect();

@@ -50,6 +50,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     // The older release has no ancestors.
     if settings.policy.kind() == Kind::Causal && options.upgrade != 1 {
         settings.ancestors = options.ancestors as u32;
+        settings.conflict_log_ms = (options.conflict_log != 0).then_some(86_400_000);
     }
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
@@ -101,6 +102,13 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
             previous: None,
             revision,
         };
+        if let Some(settings) = entry.settings.of_conflict_log() {
+            let name = KeyspaceEntry::log_name(name);
+            catalog.keyspaces.insert(
+                name.clone(),
+                KeyspaceEntry { id: KeyspaceEntry::id_of(&name), name, settings, ..entry.clone() },
+            );
+        }
         catalog.keyspaces.insert((*name).to_string(), entry);
     }
     (catalog, keys)

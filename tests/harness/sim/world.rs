@@ -20,11 +20,13 @@ use super::rng::SeededRng;
 use super::second::Second;
 use super::trace::Trace;
 use super::upgrade::{self, Upgrade};
+use super::watchers::Watchers;
 use super::workload;
 use crate::history::{History, KeyIndex};
 use crate::properties::c25_one_kind::Kinds;
 use crate::properties::c31_one_metadata_log::MetadataLog;
 use crate::properties::c34_ancestors::Descents;
+use crate::properties::c35_conflict_log::Log;
 use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
@@ -70,6 +72,8 @@ pub(super) enum Due {
     Operator,
     /// A scan starts.
     Lister,
+    /// A watcher sends the request that follows request number `after`.
+    Watch { watcher: usize, after: u64, fails_over: bool },
     /// The next step of an upgrade or a key rotation.
     Upgrade,
     /// The next step of the operator who changes the membership.
@@ -142,6 +146,8 @@ pub(super) struct World {
     pub(super) client_rng: SeededRng,
     pub(super) operators: Operators,
     pub(super) listers: Listers,
+    pub(super) watchers: Watchers,
+    pub(super) conflict_log: Log,
     pub(super) upgrade: Upgrade,
     pub(super) moves: Moves,
     /// Whether faults are injected. Cleared by [`World::heal`].
@@ -158,7 +164,7 @@ pub(super) struct World {
     /// one is accurate.
     pub(super) link_event_us: BTreeMap<(usize, usize), u64>,
     /// The key of each outstanding read between nodes.
-    pub(super) reads: HashMap<(usize, OpId), KeyIndex>,
+    pub(super) reads: HashMap<(usize, OpId), (KeyspaceId, Bytes)>,
     pub(super) key_of_storage: HashMap<Bytes, KeyIndex>,
     pub(super) key_of_name: HashMap<(KeyspaceId, Bytes), KeyIndex>,
     /// The context of the state that a node last wrote for a key, in its current boot.
@@ -223,6 +229,8 @@ impl World {
             upgrade: Upgrade::new(rng.fork(6)),
             listers: Listers::new(rng.fork(7)),
             moves: Moves::new(&first, key_count, rng.fork(8)),
+            watchers: Watchers::new(rng.fork(9)),
+            conflict_log: Log::default(),
             first,
             faults_enabled: true,
             healthy: false,
@@ -279,6 +287,7 @@ impl World {
         if self.options.move_period_us != 0 {
             self.schedule(self.options.move_period_us, Due::Move);
         }
+        self.start_watchers();
         while !self.clients_are_done() {
             c14_progress::on_clients(self.now_us)?;
             self.step()?;
@@ -364,6 +373,7 @@ impl World {
             Due::Repeat { client, ticket } => self.repeat(client, ticket),
             Due::GiveUp { client, ticket } => self.client_gives_up(client, ticket),
             Due::Operator => self.operate(),
+            Due::Watch { watcher, after, fails_over } => self.poll(watcher, after, fails_over),
             Due::Lister => self.begin_listing(),
             Due::Upgrade => self.step_upgrade(),
             Due::Move => self.move_members(),

@@ -183,6 +183,18 @@ impl Settings {
         }
     }
 
+    /// Returns the settings of the internal keyspace that holds this one's conflict log, if it has one.
+    pub fn of_conflict_log(&self) -> Option<Settings> {
+        let (n, majority) = (self.n, self.n / 2 + 1);
+        Some(Settings {
+            n,
+            r: majority,
+            w: majority,
+            ttl_ms: Some(self.conflict_log_ms?),
+            ..Settings::new(Policy::Lww)
+        })
+    }
+
     /// Returns whether a restore is incomplete, so that the keyspace is hidden from clients.
     pub fn is_restoring(&self) -> bool {
         self.restore.as_ref().is_some_and(|restore| !restore.is_complete)

@@ -143,3 +143,5 @@ pub fn inherited(record: Record) -> Result<Metadata, Malformed> {
 mod migrate_test;
 #[cfg(test)]
 mod protocol_5_test;
+#[cfg(test)]
+mod protocol_6_test;

@@ -9,7 +9,11 @@ use crate::model::version::{Context, KeyState, Past, Shown, TokenSigner, codec};
 use bytes::Bytes;
 
 fn fixture(name: &str) -> Bytes {
-    let hex = include_str!("protocol_5.hex").lines().find_map(|line| line.strip_prefix(name)).unwrap().trim();
+    hex_line(include_str!("protocol_5.hex"), name)
+}
+
+pub(super) fn hex_line(lines: &str, name: &str) -> Bytes {
+    let hex = lines.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim();
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 

@@ -14,7 +14,11 @@
 mod all_copies;
 mod check;
 mod conflict_log;
+#[cfg(test)]
+mod conflicts_test;
 mod forward;
+#[cfg(test)]
+mod restore_test;
 mod scan;
 mod watch;
 

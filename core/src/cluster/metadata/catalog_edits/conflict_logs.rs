@@ -5,7 +5,7 @@
 
 use crate::base::id::Millis;
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings};
+use crate::model::catalog::{Catalog, KeyspaceEntry, Revision};
 use crate::protocol::admin::AdminProblem;
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl MetadataService {
         for source in changed {
             let (before, after) = (stored(self.catalog(), &source), stored(entries, &source));
             let has_same_keys = before.map(|entry| entry.id) == after.map(|entry| entry.id);
-            let settings = after.and_then(|entry| log_settings(&entry.settings));
+            let settings = after.and_then(|entry| entry.settings.of_conflict_log());
             let name = KeyspaceEntry::log_name(&source);
             let mut log = self.catalog().keyspaces.get(&name).cloned();
             if let Some(obsolete) = log.take_if(|_| settings.is_none() || !has_same_keys) {
@@ -49,15 +49,4 @@ impl MetadataService {
 /// Returns the keyspace of this name if it is in use or can be restored.
 fn stored<'a>(catalog: &'a Catalog, name: &str) -> Option<&'a KeyspaceEntry> {
     catalog.keyspaces.get(name).or_else(|| Some(&catalog.restorable(name, Millis(0))?.entry))
-}
-
-fn log_settings(source: &Settings) -> Option<Settings> {
-    let (n, majority) = (source.n, source.n / 2 + 1);
-    Some(Settings {
-        n,
-        r: majority,
-        w: majority,
-        ttl_ms: Some(source.conflict_log_ms?),
-        ..Settings::new(Policy::Lww)
-    })
 }

@@ -16,6 +16,8 @@
 mod cursor;
 mod reading;
 mod subscriptions;
+#[cfg(test)]
+mod watch_test;
 
 use super::{Coordinator, RETRY_AFTER_MS, forward};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
@@ -54,6 +56,8 @@ pub(crate) struct Watches {
     /// The number of reads that the requests in progress have reserved.
     reads: usize,
     is_timer_set: bool,
+    /// The latest wall-clock time against which a watched value may have expired.
+    viewed_at: Millis,
 }
 
 /// One request of a watch.
@@ -125,6 +129,10 @@ impl Watches {
     /// Arranges for a watched key to be delivered again at the wall-clock time `at`.
     pub(crate) fn recheck(&mut self, storage_key: &Bytes, at: Millis) {
         self.subscriptions.recheck(storage_key, at);
+    }
+
+    fn note_clock(&mut self, ctx: &StepContext, cluster_view: &ClusterView) {
+        self.viewed_at = self.viewed_at.max(cluster_view.membership.wall_time(ctx.now));
     }
 
     fn set_timer(&mut self, ctx: &mut StepContext) {
@@ -251,6 +259,7 @@ impl Coordinator {
         let reading = Reading::start(ctx, &mut self.actions, (op, poll), subscription, (cursor, reset));
         *reads += reading.reserved;
         poll.enter(ctx, op, Stage::Reading(reading));
+        self.watches.note_clock(ctx, cluster_view);
     }
 
     /// Handles a completed write of a local copy.
@@ -312,7 +321,15 @@ impl Coordinator {
 
     /// Runs once per period while there are watches.
     pub(crate) fn check_watches(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
-        for op in self.watches.subscriptions.expire(ctx.now, cluster_view.membership.wall_time(ctx.now)) {
+        let (wall, Watches { subscriptions, viewed_at, .. }) =
+            (cluster_view.membership.wall_time(ctx.now), &mut self.watches);
+        // If the clock was set back, values that were delivered as expired may be live again.
+        let woken = if wall < std::mem::replace(viewed_at, wall) {
+            subscriptions.remove(|_| true)
+        } else {
+            subscriptions.expire(ctx.now, wall)
+        };
+        for op in woken {
             self.continue_poll(ctx, cluster_view, op);
         }
         if !ctx.config.members.iter().all(|member| cluster_view.is_up(member.ring.id)) {

@@ -134,6 +134,7 @@ impl Coordinator {
         place: Option<u32>,
         outcome: Outcome,
     ) {
+        self.watches.note_clock(ctx, cluster_view);
         let Some(poll) = self.watches.polls.get_mut(&op) else { return };
         let Stage::Reading(reading) = &mut poll.stage else { return };
         match (outcome, place) {

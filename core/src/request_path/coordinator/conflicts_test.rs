@@ -1,0 +1,183 @@
+use crate::base::id::RequestId;
+use crate::base::key;
+use crate::cluster::conflict::{Answer, EntryId, INDEX, LogEntry};
+use crate::model::catalog::{Change, DeleteSemantics, KeyspaceEntry, Policy, Settings};
+use crate::model::request::*;
+use crate::protocol::admin::{AdminReply, AdminRequest};
+use crate::scenario::{Cluster, UNION, named, values};
+use bytes::Bytes;
+
+fn logged(policy: Policy) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with(
+        "k",
+        Settings { conflict_log_ms: Some(3_600_000), ancestors: 4, ..Settings::new(policy) },
+    );
+    cluster
+}
+
+fn union() -> Policy {
+    Policy::Resolver(named("union"))
+}
+
+fn conflict(cluster: &mut Cluster, key: &str, values: [&str; 2]) {
+    cluster.key = Bytes::copy_from_slice(key.as_bytes());
+    for value in values {
+        cluster.wrote(0, Level::All, value, Basis::Blind);
+    }
+}
+
+fn scan(cluster: &mut Cluster, keyspace: String, partition: &'static [u8], show: Show) -> ScanReply {
+    let scan = Operation::Scan(Scan { show, limit: SCAN_KEYS_MAX, ..Scan::default() });
+    match cluster.call(0, Request::strict(keyspace, partition.into(), Level::Quorum, scan)) {
+        Outcome::Scanned(reply) => reply,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn open(cluster: &mut Cluster) -> Vec<Bytes> {
+    scan(cluster, "k".into(), b"", Show::Conflicts).conflicts.into_iter().map(|it| it.key).collect()
+}
+
+fn row(cluster: &mut Cluster, key: Bytes) -> Bytes {
+    let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    match cluster.call(0, Request::strict(KeyspaceEntry::log_name("k"), key, Level::Quorum, get)) {
+        Outcome::Got(reply) => reply.siblings[0].content.clone().unwrap(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn log(cluster: &mut Cluster) -> Vec<LogEntry> {
+    let index = scan(cluster, KeyspaceEntry::log_name("k"), INDEX, Show::Keys).items();
+    let entry = |item: Item| {
+        let (id, key) = (EntryId::of_sort_key(key::parts(&item.key).1).unwrap(), row(cluster, item.key));
+        let count = LogEntry::part_count(&row(cluster, id.part_key(&key, 0))).unwrap();
+        LogEntry::decode(id, &Vec::from_iter((0..count).map(|part| row(cluster, id.part_key(&key, part)))))
+            .unwrap()
+    };
+    index.into_iter().map(entry).collect()
+}
+
+#[test]
+fn a_listing_reads_only_slots_with_conflicts_and_ignores_equal_siblings() {
+    let mut cluster = logged(Policy::Siblings);
+    for n in 0..500 {
+        cluster.key = n.to_string().into();
+        cluster.wrote(0, Level::All, "v", Basis::Blind);
+    }
+    conflict(&mut cluster, "equal", ["a", "a"]);
+    conflict(&mut cluster, "different", ["a", "b"]);
+    cluster.heads_read.clear();
+    assert_eq!(open(&mut cluster), ["different"]);
+    assert!(cluster.heads_read.values().sum::<usize>() < 10, "{:?}", cluster.heads_read);
+}
+
+#[test]
+fn a_conflict_that_only_a_lagging_replica_holds_is_explained_but_not_listed() {
+    let mut cluster = logged(Policy::Siblings);
+    conflict(&mut cluster, "key", ["a", "b"]);
+    let context = cluster.get(1, Level::All).context;
+    cluster.isolate(0);
+    cluster.wrote(1, Level::Quorum, "c", Basis::Context(context));
+    cluster.blocked_links.clear();
+    for _ in 0..2 {
+        let Outcome::Inspected(found) = cluster.request(2, Level::One, Operation::Inspect) else {
+            panic!("not inspected")
+        };
+        let mut versions = Vec::from_iter(
+            found
+                .copies
+                .iter()
+                .map(|(node, copy)| (cluster.index(*node), copy.as_ref().unwrap().versions().0)),
+        );
+        versions.sort_unstable();
+        assert_eq!((versions, found.joined.versions().0), (vec![(0, 2), (1, 1), (2, 1)], 1));
+    }
+    assert_eq!(open(&mut cluster), [""; 0]);
+}
+
+#[test]
+fn attaching_a_resolver_settles_and_logs_conflicts_that_nobody_reads() {
+    let mut cluster = logged(Policy::Siblings);
+    (0..300).for_each(|n| conflict(&mut cluster, &n.to_string(), ["a", "b"]));
+    cluster.plugin_works = false;
+    cluster.update(Change { policy: Some(union()), ..Change::default() });
+    (0..1_000).for_each(|_| cluster.advance(10));
+    assert_eq!((open(&mut cluster).len(), log(&mut cluster).len()), (300, 0));
+    cluster.plugin_works = true;
+    (0..4_000).for_each(|_| cluster.advance(10));
+    assert_eq!((open(&mut cluster).len(), log(&mut cluster).len()), (0, 300));
+}
+
+#[test]
+fn an_entry_of_several_parts_appears_once_however_often_it_is_computed() {
+    let mut cluster = logged(union());
+    let (a, b) = ("a".repeat(500_000), "b".repeat(500_000));
+    conflict(&mut cluster, &"k".repeat(KEY_BYTES_MAX), [&a, &b]);
+    (0..3).for_each(|node| drop(cluster.get(node, Level::Quorum)));
+    let shown = log(&mut cluster);
+    cluster.run_for(6_000);
+    assert!(open(&mut cluster).is_empty() && log(&mut cluster) == shown);
+    let [LogEntry { conflict, plugin: Some(UNION), answer: Answer::Value { value, .. }, .. }] = &shown[..]
+    else {
+        panic!("{} entries", shown.len())
+    };
+    assert!(
+        *value == format!("{a} {b}")
+            && conflict.inputs.iter().map(|it| it.content.clone().unwrap()).eq([a, b])
+    );
+}
+
+#[test]
+fn a_value_that_a_delete_hides_is_logged_without_a_plugin() {
+    let mut cluster = logged(Policy::Siblings);
+    cluster.update(Change { delete_semantics: Some(DeleteSemantics::DeleteWins), ..Change::default() });
+    let basis = Basis::Context(cluster.wrote(0, Level::All, "old", Basis::Blind).context);
+    cluster.wrote(0, Level::All, "new", basis.clone());
+    cluster.request(0, Level::All, Operation::Delete { basis, request_id: RequestId([9; 16]) });
+    assert!(values(&cluster.get(0, Level::Quorum)).is_empty());
+    let [LogEntry { conflict, plugin: None, answer: Answer::Deleted, .. }] = &log(&mut cluster)[..] else {
+        panic!("not logged")
+    };
+    assert_eq!(conflict.inputs[0].content.as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
+fn a_log_is_hidden_and_lasts_no_longer_than_the_keys_of_its_keyspace() {
+    let (mut cluster, name) = (logged(union()), || "k".to_owned());
+    conflict(&mut cluster, "key", ["a", "b"]);
+    cluster.get(0, Level::Quorum);
+    assert!(
+        matches!(cluster.admin_request(0, AdminRequest::ListKeyspaces), AdminReply::Keyspaces(all) if all.len() == 1)
+    );
+    let drop_log = AdminRequest::DropKeyspace { name: KeyspaceEntry::log_name("k"), keep_ms: 0 };
+    assert!(matches!(cluster.admin_request(0, drop_log), AdminReply::Failed(_)));
+    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 60_000 });
+    cluster.admin_request(0, AdminRequest::RestoreKeyspace { name: name() });
+    assert_eq!(log(&mut cluster).len(), 1);
+    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: name() });
+    assert_eq!(log(&mut cluster).len(), 0);
+    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 1_000 });
+    cluster.run_for(5_000);
+    assert!(cluster.nodes.iter().all(|node| node.keyspaces.all().count() == 0));
+}
+
+#[test]
+fn a_rollback_restores_the_policy_with_its_configuration() {
+    let mut cluster = logged(Policy::Siblings);
+    let rollback = Change { rollback: true, ..Change::default() };
+    let refused =
+        AdminRequest::UpdateKeyspace { name: "k".into(), change: rollback.clone(), if_revision: None };
+    assert!(matches!(cluster.admin_request(0, refused), AdminReply::Failed(_)));
+    cluster.update(Change {
+        policy: Some(union()),
+        plugin_config: Some("rules".into()),
+        ..Change::default()
+    });
+    cluster.update(Change { r: Some(1), ..Change::default() });
+    for expected in [(Policy::Siblings, "".into(), 3), (union(), "rules".into(), 4)] {
+        cluster.update(rollback.clone());
+        let entry = cluster.nodes[1].catalog().keyspaces["k"].clone();
+        assert_eq!((entry.settings.policy, entry.settings.plugin_config, entry.epoch), expected);
+    }
+}

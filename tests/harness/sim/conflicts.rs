@@ -1,0 +1,86 @@
+//! Feeds the checkers of conflict logs (C35) and conflict listings (C36).
+
+use super::faults::FaultKind;
+use super::world::World;
+use crate::history::KeyIndex;
+use crate::properties::{Check, violated};
+use merganser_core::base::id::KeyspaceId;
+use merganser_core::model::catalog::KeyspaceEntry;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{KeyState, Register, Siblings, codec};
+use merganser_core::protocol::event::Record;
+
+impl World {
+    /// Checks a state of a key that is not one of the clients' keys, which only a conflict log may have.
+    pub(super) fn check_other_state(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        record: Option<&Record>,
+    ) -> Check {
+        let mut logs =
+            self.first.catalog.keyspaces.values().filter(|it| KeyspaceEntry::is_log_name(&it.name));
+        if !logs.any(|log| log.id == keyspace) {
+            return violated("C9", format!("a state of a key that no client used: {key:?}"));
+        }
+        match record.map(codec::state) {
+            Some(Ok(KeyState::Lww(Register { winner }))) => {
+                let Some(value) = winner.as_ref().and_then(|(_, row)| row.content.value()) else {
+                    return Ok(());
+                };
+                self.conflict_log.on_row(&storage_key::object(keyspace, key), key, value)
+            }
+            Some(other) => violated("C35", format!("a conflict log holds {other:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the rest of C35 at the end of a run.
+    pub(super) fn check_conflict_log(&mut self) -> Check {
+        if self.options.conflict_log == 0 {
+            return Ok(());
+        }
+        // A wrong clock makes entries expire.
+        if self.history.losses.disks() == 0 && !self.options.allows(FaultKind::ClockJump) {
+            self.conflict_log
+                .check_kept(&self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect())?;
+        }
+        self.wait_until(5_000_000, |world| world.conflict_log.check_shown().is_ok())?;
+        let nodes: Vec<_> = self.machines.iter().filter_map(|machine| machine.process.as_ref()).collect();
+        let mut metrics = nodes.iter().flat_map(|process| process.node.status().metrics);
+        let has_missed = metrics.any(|(name, _, count)| name == "conflict_log_misses" && count > 0.0);
+        if has_missed || self.coverage["boot"] > nodes.len() as u64 {
+            return Ok(());
+        }
+        self.count("all shown resolutions logged");
+        self.conflict_log.check_shown()
+    }
+
+    /// Returns the keys of the same keyspace as `of` that all primaries hold alike, without expiring versions.
+    pub(super) fn agreed_siblings(&self, of: KeyIndex) -> Vec<(KeyIndex, Siblings)> {
+        // A node that is behind a membership change, or a second process of a member, reads other copies.
+        let has_other_copies =
+            self.options.move_period_us > 0 || self.options.allows(FaultKind::SecondProcess);
+        if (has_other_copies && !self.healthy)
+            || self.machines.inside().any(|machine| machine.process.is_none())
+        {
+            return Vec::new();
+        }
+        let keys = &self.history.keys;
+        let ends = (0..keys.len())
+            .filter(|key| keys[*key].keyspace_id == keys[of].keyspace_id)
+            .map(|key| self.final_state(key));
+        let agreed =
+            ends.filter(|end| end.replicas.iter().all(|(_, state)| state.digest() == end.joined.digest()));
+        agreed
+            .filter_map(|end| match end.joined {
+                KeyState::Causal(it)
+                    if !it.is_empty() && it.iter().all(|(_, version)| version.expires_at.is_none()) =>
+                {
+                    Some((end.key, it))
+                }
+                _ => None,
+            })
+            .collect()
+    }
+}
