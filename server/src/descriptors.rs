@@ -7,8 +7,8 @@ use crate::config::{Config, Origin};
 use crate::peers;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors reserved for storage (tables, logs, manifest, directory reads) and for the runtime.
-const STORAGE: u64 = 128;
+/// Descriptors reserved for logs, the manifest, files that are being written, and the runtime.
+const STORAGE: u64 = 64;
 /// Clients always get at least `1 / CLIENTS_SHARE_MIN` of the limit.
 const CLIENTS_SHARE_MIN: u64 = 4;
 /// What macOS always grants (`OPEN_MAX`). Its hard limit reads "unlimited", and it may refuse that as the soft one.
@@ -49,9 +49,18 @@ pub(crate) fn cap_client_connections(config: &mut Config, limit: u64) {
     config.origins.note("limits.connections", Origin::System);
 }
 
+/// Returns how many tables and value files this process may keep open.
+pub(crate) fn open_tables_max() -> usize {
+    tables(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)) as usize
+}
+
+fn tables(limit: u64) -> u64 {
+    (limit / 16).clamp(64, 65_536)
+}
+
 /// Returns how many client connections fit within `limit` open files.
 pub(crate) fn clients(limit: u64, members: u64) -> u64 {
-    let reserve = STORAGE + 2 * members + peers::CONNECTIONS_SPARE as u64;
+    let reserve = STORAGE + tables(limit) + 2 * members + peers::CONNECTIONS_SPARE as u64;
     limit.saturating_sub(reserve).max(limit / CLIENTS_SHARE_MIN).max(1)
 }
 
@@ -78,7 +87,7 @@ mod tests {
     #[test]
     fn clients_never_take_what_storage_and_peers_need() {
         for (limit, members, expected) in
-            [(u64::MAX, 3, u64::MAX - 150), (65_536, 3, 65_386), (1_024, 3, 874), (64, 3, 16), (1, 1, 1)]
+            [(u64::MAX, 3, u64::MAX - 65_622), (65_536, 3, 61_354), (1_024, 3, 874), (64, 3, 16), (1, 1, 1)]
         {
             assert_eq!(clients(limit, members), expected, "{limit} for {members} members");
         }

@@ -6,8 +6,8 @@
 //!           ─▶ sync clean marker ─▶ close storage
 //! ```
 //!
-//! [`start`] runs a node on its own thread and runtime. All services share that one thread, so that the
-//! driver finds many inputs per iteration. [`run_within`] runs a node on the caller's runtime, for tests.
+//! [`start`] runs a node on its own threads (see [`Runtimes`]). [`run_within`] runs a node on the caller's
+//! runtime, for tests.
 
 use crate::accept::{self, Gate, Port};
 use crate::access::{Access, Audit};
@@ -18,7 +18,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::descriptors;
 use crate::disk_work::DiskWork;
-use crate::driver::{Driver, DriverHandle, Input, LoopState, Spans, Stopped};
+use crate::driver::{Driver, DriverHandle, Input, LoopState, Runtimes, Spans, Stopped};
 use crate::environment::{Environment, Network, Tcp, system_wall};
 use crate::error::Error;
 use crate::grpc::{self, Directory};
@@ -51,6 +51,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic_health::ServingStatus;
@@ -188,9 +189,9 @@ pub fn start(config: Config) -> Result<Running, Error> {
     if let Some(aside) = set_aside::finish(&config.storage.dir).map_err(Error::HalfSetAside)? {
         tracing::warn!(aside = %aside.display(), "finished_setting_aside");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtimes = Runtimes::start(config.limits.network_threads)?;
     let environment = {
-        let _within = runtime.enter();
+        let _within = runtimes.network().enter();
         Environment {
             network: Tcp,
             clients: tokio::net::TcpListener::from_std(clients)?,
@@ -206,16 +207,15 @@ pub fn start(config: Config) -> Result<Running, Error> {
     let background = store::threads(&config.storage);
     let mut parts = Parts::assemble(config, environment, background)?;
     parts.admin_listener = Some({
-        let _within = runtime.enter();
+        let _within = runtimes.network().enter();
         tokio::net::TcpListener::from_std(admin_listener)?
     });
     owner::write_file(&parts.config)?;
     let (serving, ready) = (parts.driver.serving.subscribe(), parts.ready.subscribe());
     let thread = std::thread::Builder::new().name(name).spawn(move || {
-        let result = runtime.block_on(parts.run(stopped, set_aside::set_aside));
+        let main = parts.run(runtimes.node().clone(), stopped, set_aside::set_aside);
+        let result = runtimes.run(main).unwrap_or(Err(Error::Panicked));
         drop(end);
-        // Tasks that still wait for something are dropped here.
-        runtime.shutdown_background();
         result
     })?;
     tracing::info!(clients = %client_address, peers = %peer_address, admin = %admin_address, "listening");
@@ -238,7 +238,7 @@ pub async fn run_within<N: Network>(
     config.check()?;
     let parts = Parts::assemble(config, environment, Background::Stepped)?;
     let work = tokio::spawn(store::run_stepped(parts.db.clone()));
-    let result = parts.run(stop, |dir| Ok(dir.to_owned())).await;
+    let result = parts.run(Handle::current(), stop, |dir| Ok(dir.to_owned())).await;
     work.abort();
     result
 }
@@ -295,6 +295,7 @@ impl<N: Network> Parts<N> {
         let (db, recovery) = Db::open(files, &config.storage.dir, options, Arc::new(CoreFold), sink)?;
         tracing::info!(dir = %config.storage.dir.display(), ?recovery, "storage_opened");
         let node = boot(&mut config, &db, &mut random)?;
+        store::follow(&db, node.catalog());
 
         let plugin_bytes_max = (config.limits.plugin_queue_mb << 20) as usize;
         let plugins = Plugins::start(config.limits.plugin_threads, plugin_bytes_max, &handle, &metrics)?;
@@ -363,14 +364,16 @@ impl<N: Network> Parts<N> {
         })
     }
 
+    /// Runs the event loop on `node_thread`, and all other tasks on the caller's runtime.
     async fn run(
         self,
+        node_thread: Handle,
         stop: oneshot::Receiver<()>,
         set_aside: impl FnOnce(&Path) -> Result<PathBuf, NotSetAside>,
     ) -> Result<(), Error> {
         let (db, addresses) = (self.db.clone(), Arc::clone(&self.directory.addresses));
         tokio::spawn(Arc::clone(&addresses).keep_saved());
-        let stopped = self.serve(stop).await;
+        let stopped = self.serve(node_thread, stop).await;
         addresses.save();
         match stopped? {
             Stopped::Clean(marker) => {
@@ -409,7 +412,7 @@ impl<N: Network> Parts<N> {
         }
     }
 
-    async fn serve(mut self, mut stop: oneshot::Receiver<()>) -> Result<Stopped, Error> {
+    async fn serve(mut self, node_thread: Handle, mut stop: oneshot::Receiver<()>) -> Result<Stopped, Error> {
         let (peers_seed, ids_seed, http_seed) =
             (self.random.random(), self.random.random(), self.random.random());
         let Parts { config, network, handle, metrics, directory, access, .. } = self;
@@ -447,33 +450,29 @@ impl<N: Network> Parts<N> {
             topology: self.topology,
             stopping: stopping_seen.clone(),
             host: self.host,
+            db: self.db,
             metrics: Arc::clone(&metrics),
             config: live,
             disk_work: self.disk_work,
         };
         let services = grpc::Services::new(&config, &shared, ids_seed);
-        let api = http::Api::new(&config, &shared, services.clone(), http_seed);
+        let admin = Arc::new(Admin {
+            driver: handle.clone(),
+            directory: Arc::clone(&directory),
+            metrics: Arc::clone(&metrics),
+            access,
+            serving: self.driver.serving.subscribe(),
+            readiness: Arc::new(Readiness::new(Arc::clone(&directory))),
+            drained: self.driver.drained.subscribe(),
+            stopping: stopping_seen.clone(),
+            storage: config.storage.dir.clone(),
+        });
+        let api = http::Api::new(&config, &shared, services.clone(), Arc::clone(&admin), http_seed);
         let (router, health) = grpc::server(&config, shared, services, http::SplitLayer(Arc::clone(&api)));
         let (serving_seen, told) = (self.driver.serving.subscribe(), health.clone());
         let health_follows = tokio::spawn(follow(serving_seen, told));
-        let readiness = Arc::new(Readiness::new(Arc::clone(&directory)));
-        tokio::spawn(Arc::clone(&readiness).publish(self.driver.serving.subscribe(), self.ready));
+        tokio::spawn(Arc::clone(&admin.readiness).publish(self.driver.serving.subscribe(), self.ready));
         if let Some(listener) = self.admin_listener {
-            let (serving, stopping) = (self.driver.serving.subscribe(), stopping_seen.clone());
-            let drained = self.driver.drained.subscribe();
-            let (handle, directory) = (handle.clone(), Arc::clone(&directory));
-            let (metrics, storage) = (Arc::clone(&metrics), config.storage.dir.clone());
-            let admin = Admin {
-                driver: handle,
-                directory,
-                metrics,
-                access,
-                serving,
-                readiness,
-                drained,
-                stopping,
-                storage,
-            };
             tokio::spawn(admin::serve(listener, admin));
         }
 
@@ -496,7 +495,7 @@ impl<N: Network> Parts<N> {
         tokio::spawn(links.clone().export_all(network.clone(), directory.rosters(), self.orders));
         tokio::spawn(peers::dial_all(network, links.clone(), directory.rosters()));
 
-        let mut driver = tokio::spawn(self.driver.run(self.inputs));
+        let mut driver = node_thread.spawn(self.driver.run(self.inputs));
         let ended = tokio::select! {
             biased;
             // This also completes if the sender was dropped.

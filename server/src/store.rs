@@ -11,11 +11,14 @@
 //! engine's own work. This module does not interpret records; it passes core's fold function to the engine.
 
 use crate::config;
+use crate::descriptors;
 use crate::driver::{DriverHandle, Input};
 use crate::metrics::Metrics;
 use crate::niceness;
 use bytes::Bytes;
 use merganser_core::base::id::Ticket;
+use merganser_core::model::catalog::{Catalog, Compaction, Protocol};
+use merganser_core::model::storage_key;
 use merganser_core::protocol::event::{self, PageWanted, StorageFailure};
 use merganser_storage::{
     Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, KeySpan, Lookup, Op, Options,
@@ -52,10 +55,20 @@ pub(crate) fn options(config: &config::Storage, background: Background, hash_see
         log_file_bytes: mb(config.log_file_mb),
         ballast_bytes: mb(config.ballast_mb),
         sync_interval: Duration::from_millis(config.sync_interval_ms),
+        open_files_max: descriptors::open_tables_max(),
         hash_seed,
         format_check: Some(crate::migrate::format_check()),
         ..Options::default()
     }
+}
+
+/// Tells the engine which formats it may write, and which keys are leveled. It stores neither.
+pub(crate) fn follow(db: &Db, catalog: &Catalog) {
+    if catalog.protocol() >= Protocol::V6 {
+        db.enable_value_files();
+    }
+    let leveled = catalog.keyspaces.values().filter(|entry| entry.settings.compaction == Compaction::Leveled);
+    db.set_leveled(spans(leveled.map(|entry| storage_key::objects(entry.id)).collect()));
 }
 
 /// Adapts core's fold to storage's [`Fold`] trait.

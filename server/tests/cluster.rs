@@ -129,6 +129,8 @@ pub(crate) fn config(members: &[Member], node: usize, dir: &Path) -> Config {
     config.storage.cache_mb = 16;
     config.storage.log_file_mb = 16;
     config.storage.ballast_mb = 16;
+    // Both ways to run connections are tested, whatever the number of CPUs is.
+    config.limits.network_threads = Some(if node.is_multiple_of(2) { 2 } else { 0 });
     config.limits.gossip_period_ms = 100;
     // Machines that build and test at the same time are slow, and no test here depends on this timeout.
     config.limits.timeout_ms = 30_000;

@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, metric, put};
 use merganser_proto::internal::v1::{Frame, Hello, Layout, Messages, frame};
+use merganser_proto::v1::{GetRequest, PutRequest, Quorum, quorum, sibling};
 use merganser_server::start;
 use prost::Message as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -157,7 +158,33 @@ async fn a_node_that_comes_back_is_linked_again_and_the_others_saw_it_go() {
     cluster.formed().await;
     let status = cluster.status(0).await;
     assert!(metric(&status, "links_down") >= 1.0);
-    let get = merganser_proto::v1::GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
+    let get = GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
     let reply = cluster.kv(2).await.get(get).await.unwrap().into_inner();
     assert_eq!(reply.siblings.len(), 1);
+}
+
+#[tokio::test]
+async fn a_value_is_compressed_once_and_a_peer_of_protocol_5_gets_it_raw() {
+    let mut cluster = Cluster::addresses(3);
+    cluster.start_node(0);
+    cluster.start_node(1);
+    let mut old = cluster.config(2);
+    old.node.protocol_max = Some(5);
+    cluster.nodes[2] = Some(start(old).unwrap());
+    cluster.formed().await;
+    cluster.keyspace("k", "siblings", 3).await;
+
+    let value = "compressible ".repeat(50_000);
+    let replicas = |count| Some(Quorum { kind: Some(quorum::Kind::Replicas(count)), ..Default::default() });
+    cluster.kv(0).await.put(PutRequest { write: replicas(3), ..put(b"a", value.clone()) }).await.unwrap();
+    for (node, shared) in [(0, 1.0), (1, 1.0), (2, 0.0)] {
+        assert_eq!(metric(&cluster.status(node).await, "values_shared"), shared, "node {node}");
+        let get =
+            GetRequest { keyspace: "k".into(), key: "a".into(), read: replicas(1), ..Default::default() };
+        let reply = cluster.kv(node).await.get(get).await.unwrap().into_inner();
+        assert!(
+            reply.siblings[0].content == Some(sibling::Content::Value(value.clone().into())),
+            "node {node}"
+        );
+    }
 }

@@ -174,6 +174,7 @@ impl Config {
             ("audit.files", self.audit.files.into(), 1, 1_000),
             ("traces.slow_ms", self.traces.slow_ms, 1, 3_600_000),
             ("limits.peer_queue_mb", limits.peer_queue_mb, 1, 65_536),
+            ("limits.network_threads", limits.network_threads.unwrap_or(0).into(), 0, 64),
             ("limits.plugin_threads", limits.plugin_threads.into(), 1, 64),
             ("limits.plugin_queue_mb", limits.plugin_queue_mb, 1, 65_536),
             ("limits.drain_ms", limits.drain_ms, 0, 600_000),

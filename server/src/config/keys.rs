@@ -145,7 +145,7 @@ pub const KEYS: &[Key] = &[
         "64",
         "Amount of written data that is buffered in memory before it is flushed to a table, in MiB.",
     ),
-    key("storage.cache_mb", "128", "Size of the block and value cache, in MiB."),
+    key("storage.cache_mb", "128", "Size of the cache for blocks, values, indexes and filters, in MiB."),
     key("storage.log_file_mb", "64", "Size of one write-ahead log file, in MiB."),
     key(
         "storage.ballast_mb",
@@ -211,6 +211,13 @@ pub const KEYS: &[Key] = &[
         "32",
         "Maximum size of the messages queued for one peer, in MiB. Further messages are dropped, and \
          the data is repaired later.",
+    ),
+    key(
+        "limits.network_threads",
+        "by CPU count",
+        "Threads for TLS, HTTP, protobuf and compression, on client and peer connections. With 0, the \
+         node's main thread does this work. The default is 0 below four CPUs, and otherwise half of the \
+         CPUs, up to 6.",
     ),
     key("limits.plugin_threads", "2", "Maximum number of concurrent plugin calls."),
     key(

@@ -282,6 +282,8 @@ pub struct Limits {
     pub gossip_period_ms: u64,
     /// Maximum size of the messages queued for one peer.
     pub peer_queue_mb: u64,
+    /// Threads for client and peer connections. `None` follows the number of CPUs.
+    pub network_threads: Option<u32>,
     /// Maximum number of concurrent plugin calls.
     pub plugin_threads: u32,
     /// Maximum total input size of queued plugin calls.
@@ -305,6 +307,7 @@ impl Default for Limits {
             hedge_ms: 20,
             gossip_period_ms: 250,
             peer_queue_mb: 32,
+            network_threads: None,
             plugin_threads: 2,
             plugin_queue_mb: 64,
             drain_ms: 5_000,

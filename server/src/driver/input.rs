@@ -5,8 +5,8 @@
 //! frames. Storage and plugins only answer what the driver has submitted.
 
 use crate::addresses::Announcement;
-use crate::peers::Outbox;
-use crate::traces::{Parent, TraceParent};
+use crate::peers::{Incoming, Outbox};
+use crate::traces::TraceParent;
 use bytes::Bytes;
 use merganser_core::base::id::{NodeId, PluginHash, Ticket};
 use merganser_core::base::maintenance::{DrainView, Order};
@@ -21,7 +21,6 @@ use merganser_core::model::plugin::{PluginAnswer, PluginFacts};
 use merganser_core::model::request::{Outcome, Request};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, MetadataLogView};
 use merganser_core::protocol::event::{Record, ScanPage, StorageFailure};
-use merganser_core::protocol::message::Message;
 use merganser_core::services::anti_entropy::RepairView;
 use merganser_core::services::handoff::HintView;
 use merganser_core::services::scrub::ScrubView;
@@ -58,15 +57,8 @@ pub(crate) enum Input {
     Announced { from: NodeId, link: u64, addresses: Vec<(NodeId, Announcement)> },
     /// A different node has answered at a member's address.
     AddressInDoubt,
-    /// All messages of one frame. `parents` holds the parent spans of traced messages, by index. Dropping
-    /// `permit` lets the link read another frame.
-    Frame {
-        from: NodeId,
-        link: u64,
-        messages: Vec<Message>,
-        parents: Vec<(usize, Parent)>,
-        permit: OwnedSemaphorePermit,
-    },
+    /// All messages of one frame. Dropping `permit` lets the link read another frame.
+    Frame { from: NodeId, link: u64, incoming: Incoming, permit: OwnedSemaphorePermit },
     /// A group commit.
     Committed { tickets: Vec<Ticket>, result: Result<(), StorageFailure> },
     /// The result of a read that blocked on the disk.
@@ -101,6 +93,14 @@ pub(crate) enum ReplyTo {
 }
 
 impl ReplyTo {
+    /// Sends the outcome. Returns `false` if the client is gone.
+    pub(super) fn send(self, outcome: Outcome) -> bool {
+        match self {
+            ReplyTo::Call(reply) => reply.send(outcome).is_ok(),
+            ReplyTo::Pipeline { id, outcomes } => outcomes.send((id, outcome)).is_ok(),
+        }
+    }
+
     /// Whether the client has cancelled its call or lost its connection.
     pub(crate) fn is_gone(&self) -> bool {
         match self {
@@ -180,26 +180,29 @@ impl DriverHandle {
         let _ = self.0.send(input);
     }
 
-    /// Queues a client request.
+    /// Queues a client request. `at` must precede the check of its rights, so that the driver can tell whether
+    /// the cluster may still have been open then.
     pub(crate) fn send_request(
         &self,
         request: Request,
         reply: ReplyTo,
+        at: Instant,
         trace: Option<TraceParent>,
         fails_over: bool,
     ) {
-        self.send(Input::Client { request, reply, at: Instant::now(), trace, fails_over });
+        self.send(Input::Client { request, reply, at, trace, fails_over });
     }
 
     /// Sends a client request and waits for its outcome. Returns `None` if the node has stopped.
     pub(crate) async fn request(
         &self,
         request: Request,
+        at: Instant,
         trace: Option<TraceParent>,
         fails_over: bool,
     ) -> Option<Outcome> {
         let (reply, outcome) = oneshot::channel();
-        self.send_request(request, ReplyTo::Call(reply), trace, fails_over);
+        self.send_request(request, ReplyTo::Call(reply), at, trace, fails_over);
         outcome.await.ok()
     }
 

@@ -3,21 +3,19 @@
 //! Reads that storage can serve without blocking are answered at once, and their events are handled in the
 //! same iteration until none is left. Writes are submitted in the order in which core decided them.
 
-use super::{Drain, Driver, Input, Link, LoopState, PRESSURE_PERIOD_MS, Rearmed, ReplyTo, Snapshot};
+use super::{Drain, Driver, Input, Link, LoopState, PRESSURE_PERIOD_MS, Rearmed, Snapshot};
 use crate::metrics::{self, metric};
+use crate::peers::Incoming;
 use crate::restored;
 use crate::store;
-use crate::traces::envelope;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use merganser_core::base::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::base::maintenance::Order;
 use merganser_core::base::uptime::Uptime;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
 use merganser_core::model::request::{Outcome, Problem};
 use merganser_core::protocol::admin::{AdminProblem, AdminReply};
 use merganser_core::protocol::event::{Effect, Event, Notice, StorageFailure};
-use merganser_core::protocol::message::Message;
 use merganser_proto::internal::v1::{Messages, frame};
 use merganser_storage::KeySpan;
 use std::sync::Arc;
@@ -26,8 +24,6 @@ use std::time::Instant;
 /// Storage pressure above which client writes are refused, to leave capacity for replication.
 const PRESSURE_MAX: f32 = 0.95;
 const SHED_RETRY_MS: u32 = 50;
-/// The first protocol version that supports the envelope that carries a parent span.
-const TRACED_SINCE: Protocol = Protocol::V4;
 
 impl Driver {
     /// Turns an input into events for core.
@@ -61,7 +57,7 @@ impl Driver {
                     self.metrics.requests_shed.add(is_shed.into());
                     let outcome = Outcome::Failed(problem);
                     asked.finish(&outcome, Instant::now());
-                    return self.reply(reply, outcome);
+                    return self.state.replies.push((reply, outcome));
                 }
                 let ticket = self.next_ticket();
                 if !is_drained {
@@ -122,8 +118,9 @@ impl Driver {
                 }
             }
             Input::AddressInDoubt => self.state.topology_changed = true,
-            Input::Frame { from, link, messages, parents, permit } => {
+            Input::Frame { from, link, incoming: Incoming { messages, parents, bodies }, permit } => {
                 drop(permit);
+                bodies.into_iter().for_each(|body| self.state.bodies.insert(body));
                 // Ignore frames from a link that was refused or replaced.
                 let counts = self.state.links.get(&from).is_some_and(|current| current.number == link);
                 let mut parents = parents.into_iter().peekable();
@@ -180,7 +177,7 @@ impl Driver {
         let mut again = std::mem::take(&mut self.state.pending_events);
         // Read the clock once for all replies of an iteration.
         let mut replied_at = None;
-        let mut sent = MessageEncoder { last: None, buffer: std::mem::take(&mut self.state.encoding) };
+        let mut admin_replies = Vec::new();
         loop {
             for (place, effect) in effects.drain(..).enumerate() {
                 let within = self.spans.of_effect(place);
@@ -221,11 +218,13 @@ impl Driver {
                         Some(link) => {
                             let peer = || self.directory.name(to);
                             let parent = self.spans.sent(within, to, &message, peer);
-                            let bytes = sent.bytes(message);
-                            link.messages.push(match parent {
-                                Some(parent) if link.protocol >= TRACED_SINCE => envelope(&parent, &bytes),
-                                _ => bytes,
-                            });
+                            let bodies = &mut self.state.bodies;
+                            link.messages.push(self.state.encoder.outgoing(
+                                message,
+                                parent,
+                                link.protocol,
+                                bodies,
+                            ));
                         }
                         None => self.metrics.peer_messages_dropped.add(1),
                     },
@@ -234,15 +233,11 @@ impl Driver {
                             let now = *replied_at.get_or_insert_with(Instant::now);
                             asked.finish(&outcome, now);
                             self.spans.on_reply(ticket, &asked, &outcome, now);
-                            self.reply(reply, outcome);
+                            self.state.replies.push((reply, outcome));
                         }
                     }
                     Effect::AdminReply { ticket, reply } => {
-                        if let Some(operator) = self.state.operators.remove(&ticket)
-                            && operator.send(reply).is_err()
-                        {
-                            self.metrics.replies_dropped.add(1);
-                        }
+                        admin_replies.extend(self.state.operators.remove(&ticket).map(|to| (to, reply)));
                     }
                     Effect::Plugin { ticket, plugin, call } => {
                         self.spans.plugin(within, ticket, &plugin, &call);
@@ -272,15 +267,18 @@ impl Driver {
         self.spans.sweep();
         self.state.effects = effects;
         self.state.pending_events = again;
-        self.state.encoding = sent.buffer;
+        self.state.encoder.end_iteration();
         for link in self.state.links.values_mut() {
             if !link.messages.is_empty() {
                 link.outbox.push(&mut link.messages);
             }
         }
         if !self.state.writes.is_empty() {
-            self.db.submit(std::mem::take(&mut self.state.writes));
+            self.db.submit_packed(std::mem::take(&mut self.state.writes), |raw| {
+                self.state.bodies.take(raw).inspect(|_| self.metrics.values_shared.add(1))
+            });
         }
+        self.state.bodies.sweep(now);
         if std::mem::take(&mut self.state.topology_changed) {
             let keyspaces = self.node.catalog().keyspaces.values();
             for plugin in keyspaces.filter_map(|entry| entry.settings.policy.plugin()) {
@@ -292,6 +290,14 @@ impl Driver {
             self.state.requests.keep(all, |name| keyspaces.contains_key(name));
             let topology = self.directory.topology(&self.node, |id| self.state.links.contains_key(&id));
             self.topology.send_replace(Arc::new(topology));
+        }
+        // Replies come last. Their receivers may run on other threads, and must see the rights and the
+        // topology that this iteration has published.
+        for (to, outcome) in self.state.replies.drain(..) {
+            self.metrics.replies_dropped.add((!to.send(outcome)).into());
+        }
+        for (to, reply) in admin_replies {
+            self.metrics.replies_dropped.add(to.send(reply).is_err().into());
         }
     }
 
@@ -307,14 +313,6 @@ impl Driver {
         }
         self.metrics.reads_refused.add(1);
         Some(Event::ReadDone { ticket, result: Err(StorageFailure::Overloaded) })
-    }
-
-    pub(super) fn reply(&self, to: ReplyTo, outcome: Outcome) {
-        let gone = match to {
-            ReplyTo::Call(reply) => reply.send(outcome).is_err(),
-            ReplyTo::Pipeline { id, outcomes } => outcomes.send((id, outcome)).is_err(),
-        };
-        self.metrics.replies_dropped.add(gone.into());
     }
 
     fn next_ticket(&mut self) -> ClientTicket {
@@ -343,7 +341,7 @@ impl Driver {
                 let peer = self.directory.name(peer);
                 tracing::error!(peer, session, reason, "second_process");
             }
-            let messages = Messages { messages: vec![told.encode()], announcements: None };
+            let messages = Messages { messages: vec![told.encode()], ..Messages::default() };
             link.outbox.push_first(frame::Frame::Messages(messages));
             return link.outbox.close(Some(reason));
         }
@@ -396,6 +394,7 @@ impl Driver {
             Notice::CatalogChanged => {
                 self.state.topology_changed = true;
                 self.access.follow(self.node.catalog());
+                store::follow(&self.db, self.node.catalog());
                 self.finalized();
                 self.follow_layout();
                 tracing::info!(version = self.node.metadata().head.version, "catalog_changed");
@@ -580,59 +579,4 @@ impl Driver {
 
 fn not_written(ticket: Ticket) -> Event {
     Event::WritesDone { tickets: vec![ticket], result: Err(StorageFailure::Overloaded) }
-}
-
-/// Size of the buffers that encoded messages share.
-const BUFFER_BYTES: usize = 64 << 10;
-/// Larger messages get their own buffer, because a message that is queued for a slow peer pins the whole
-/// buffer that it shares.
-const SHARING_BYTES_MAX: usize = 4 << 10;
-
-/// Encodes messages. A message that is sent to several peers in a row is encoded once.
-struct MessageEncoder {
-    last: Option<(Message, Bytes)>,
-    buffer: BytesMut,
-}
-
-impl MessageEncoder {
-    fn bytes(&mut self, message: Message) -> Bytes {
-        match &self.last {
-            Some((last, bytes)) if same(last, &message) => bytes.clone(),
-            _ => {
-                let bytes = self.encode(&message);
-                self.last = Some((message, bytes.clone()));
-                bytes
-            }
-        }
-    }
-
-    fn encode(&mut self, message: &Message) -> Bytes {
-        if message.size_hint_bytes() > SHARING_BYTES_MAX {
-            return message.encode();
-        }
-        if self.buffer.capacity() == 0 {
-            self.buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        }
-        message.encode_into(&mut self.buffer)
-    }
-}
-
-/// Returns whether two messages are known to be identical, without comparing their values. May return false
-/// for equal messages.
-fn same(a: &Message, b: &Message) -> bool {
-    let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
-    match (a, b) {
-        (
-            Message::Replicate { plan, op, keyspace, key, record },
-            Message::Replicate { plan: plan_b, op: op_b, keyspace: keyspace_b, key: key_b, record: record_b },
-        ) => {
-            (plan, op) == (plan_b, op_b)
-                && keyspace == keyspace_b
-                && shared(key, key_b)
-                && shared(&record.head, &record_b.head)
-                && shared(&record.body, &record_b.body)
-        }
-        (Message::Read { .. }, Message::Read { .. }) => a == b,
-        _ => false,
-    }
 }

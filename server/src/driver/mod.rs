@@ -10,29 +10,35 @@
 //! Batching makes the path cheap: the writes of one iteration share one submission and one sync, and its
 //! messages to a peer share one frame. The driver never blocks, and leaves all replication decisions to core.
 
+mod bodies;
+mod encoder;
 mod input;
 mod iteration;
 mod spans;
 mod stop;
+mod threads;
 
 pub(crate) use input::{Drain, DriverHandle, Input, Rearmed, ReplyTo, Snapshot};
 pub(crate) use spans::Spans;
 pub(crate) use stop::Stopped;
+pub(crate) use threads::Runtimes;
 
 use crate::clock::Clock;
 use crate::metrics::Metrics;
 use crate::metrics::requests::{RequestTimer, Requests};
-use crate::peers::Outbox;
+use crate::peers::{Outbox, Outgoing};
 use crate::resolve::Plugins;
 use crate::store::Readers;
 use crate::verify::Verifier;
-use bytes::{Bytes, BytesMut};
+use bodies::Bodies;
+use encoder::MessageEncoder;
 use merganser_core::Node;
 use merganser_core::base::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::cluster::membership::{RejoinReason, StandDown};
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkId, ChunkOrder, DiskUse};
 use merganser_core::model::layout::Layout;
+use merganser_core::model::request::Outcome;
 use merganser_core::protocol::admin::AdminReply;
 use merganser_core::protocol::event::{Effects, Event};
 use merganser_proto::v1::TopologyReply;
@@ -91,9 +97,10 @@ pub(crate) struct LoopState {
     links: BTreeMap<NodeId, Link>,
     effects: Effects,
     pending_events: Vec<Event>,
-    /// The unused part of the buffer into which messages are encoded.
-    encoding: BytesMut,
+    encoder: MessageEncoder,
+    bodies: Bodies,
     writes: Vec<Write>,
+    replies: Vec<(ReplyTo, Outcome)>,
     topology_changed: bool,
     pressure_at: Millis,
     pressure: f32,
@@ -116,7 +123,7 @@ struct Link {
     protocol: Protocol,
     outbox: Arc<Outbox>,
     /// Messages encoded in this iteration.
-    messages: Vec<Bytes>,
+    messages: Vec<Outgoing>,
 }
 
 impl Driver {

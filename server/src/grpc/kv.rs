@@ -22,6 +22,7 @@ use merganser_proto::v1::{
 };
 use prost::Message;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataValue;
 use tonic::{Request as Call, Response, Status, Streaming};
@@ -39,16 +40,18 @@ pub(crate) struct KvService {
 /// The call headers that apply to all requests of a call.
 pub(super) struct Headers {
     pub(super) requester: Requester,
+    /// When the call's message had arrived, which is before its rights are checked.
+    at: Instant,
     deadline: Option<Deadline>,
     /// Whether the client tries another node when it is refused.
     pub(super) fails_over: bool,
 }
 
 impl Headers {
-    fn of<T>(call: &Call<T>) -> Result<Headers, Status> {
+    pub(super) fn of<T>(call: &Call<T>) -> Result<Headers, Status> {
         let deadline = call.extensions().get().copied();
         let fails_over = call.metadata().contains_key(metadata::FAILOVER);
-        Ok(Headers { requester: Requester::of(call)?, deadline, fails_over })
+        Ok(Headers { requester: Requester::of(call)?, at: Instant::now(), deadline, fails_over })
     }
 }
 
@@ -100,14 +103,19 @@ impl KvService {
     }
 
     /// Sends a request to the driver and waits for its outcome.
-    async fn execute(&self, headers: &Headers, request: Result<Request, Problem>) -> Result<Outcome, Status> {
+    pub(super) async fn execute(
+        &self,
+        headers: &Headers,
+        request: Result<Request, Problem>,
+    ) -> Result<Outcome, Status> {
         let mut request = match request {
             Ok(request) => request,
             Err(problem) => return Ok(Outcome::Failed(problem)),
         };
         self.prepare(&mut request, headers, self.shared.clock.now());
         let is_throttled = self.shared.throttle.applies_to(&mut request);
-        let asked = self.shared.driver.request(request, headers.requester.trace, headers.fails_over);
+        let asked =
+            self.shared.driver.request(request, headers.at, headers.requester.trace, headers.fails_over);
         let outcome = if is_throttled { Box::pin(Throttle::page(asked)).await } else { asked.await };
         outcome.ok_or_else(node_stopping)
     }
@@ -122,6 +130,9 @@ impl KvService {
             Outcome::Scanned(reply) => Answer::Scan(convert::scanned(reply, directory)),
             Outcome::LookedUp(reply) => Answer::GetOutcome(convert::looked_up(reply, directory)),
             Outcome::Failed(problem) => Answer::Problem(problem::of(&problem, directory)),
+            Outcome::Watched(_) | Outcome::Inspected(_) | Outcome::Imported(_) => {
+                unreachable!("the call that asks for this outcome converts it")
+            }
         }
     }
 
@@ -159,7 +170,7 @@ impl KvService {
         }
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         headers: &Headers,
         request: Result<Request, Problem>,
@@ -186,7 +197,13 @@ impl KvService {
                 item.map(|mut request| {
                     self.prepare(&mut request, headers, arrival);
                     let (reply, outcome) = oneshot::channel();
-                    self.shared.driver.send_request(request, ReplyTo::Call(reply), trace, headers.fails_over);
+                    self.shared.driver.send_request(
+                        request,
+                        ReplyTo::Call(reply),
+                        headers.at,
+                        trace,
+                        headers.fails_over,
+                    );
                     outcome
                 })
             })
@@ -268,6 +285,14 @@ impl Kv for KvService {
         match self.answer(self.execute(&headers, admit::scan(&headers.requester, call.into_inner())).await?) {
             Answer::Scan(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
+        }
+    }
+
+    async fn watch(&self, call: Call<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
+        let headers = Headers::of(&call)?;
+        match self.execute(&headers, admit::watch(&headers.requester, call.into_inner())).await? {
+            Outcome::Watched(reply) => Ok(Response::new(convert::watched(reply, &self.shared.directory))),
+            other => Err(unexpected(self.answer(other))),
         }
     }
 

@@ -21,6 +21,7 @@ use merganser_proto::v1::{PipelineReply, PipelineRequest, pipeline_reply, pipeli
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
@@ -85,6 +86,7 @@ async fn read(
         let Some(PipelineRequest { id, request, traceparent }) = request else { return Ok(()) };
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
         let (arrival, fails_over) = (backlog.next(kv.shared.clock.now()), headers.fails_over);
+        let at = Instant::now();
         match decode(&kv, &headers.requester, request) {
             Ok(mut request) => {
                 kv.prepare(&mut request, &headers, arrival);
@@ -92,7 +94,7 @@ async fn read(
                     let (driver, outcomes) = (kv.shared.driver.clone(), outcomes.clone());
                     tokio::spawn(async move {
                         if let Some(outcome) =
-                            Throttle::page(driver.request(request, trace, fails_over)).await
+                            Throttle::page(driver.request(request, at, trace, fails_over)).await
                         {
                             let _ = outcomes.send((id, outcome));
                         }
@@ -100,7 +102,7 @@ async fn read(
                     continue;
                 }
                 let reply = ReplyTo::Pipeline { id, outcomes: outcomes.clone() };
-                kv.shared.driver.send_request(request, reply, trace, fails_over);
+                kv.shared.driver.send_request(request, reply, at, trace, fails_over);
             }
             // This fails only if the reply stream was dropped, which the next iteration notices.
             Err(problem) => drop(outcomes.send((id, Outcome::Failed(problem)))),

@@ -56,6 +56,8 @@ counters! {
     driver_turn_micros: "Microseconds that the event loop spent working.",
     effects_write: "Writes submitted to storage.",
     effects_read: "Reads submitted to storage.",
+    values_shared: "Large values that were stored in the form in which they travel between nodes, so that only one \
+        node had to compress them.",
     reads_blocked: "Storage reads that had to wait for the disk.",
     reads_refused: "Storage reads refused because too many were waiting for the disk.",
     requests: "Client requests received.",
@@ -87,6 +89,8 @@ counters! {
     peer_messages_dropped: "Messages to peers dropped because the connection was down or its queue was full. The data is \
         repaired later.",
     peer_messages_malformed: "Messages from peers that could not be decoded.",
+    last_backup_timestamp_ms: "Unix time at which a finished backup was last reported to this node, or 0 if none was since it \
+        started.",
     plugin_calls: "Plugin calls made.",
     plugin_calls_failed: "Plugin calls that failed without a result.",
     plugin_calls_refused: "Plugin calls refused because the queue was full, the circuit breaker was open, or the key had \
@@ -123,6 +127,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "keys_active",
     "move_phase",
     "plan_version",
+    "last_backup_timestamp_ms",
     "leaves_stale",
     "links",
     "members_down_now",
@@ -130,11 +135,17 @@ pub(crate) const GAUGES: &[&str] = &[
     "plugin_breakers_open",
     "plugin_queue_bytes",
     "storage_cache_bytes",
+    "storage_compaction_debt_bytes",
     "storage_full",
     "storage_memtable_bytes",
+    "storage_open_files",
     "storage_pressure",
+    "storage_resident_bytes",
     "storage_table_bytes",
     "storage_tables",
+    "storage_value_dead_bytes",
+    "storage_value_file_bytes",
+    "storage_value_files",
     "timers",
     "tombstones",
     "view_cache_bytes",
@@ -147,6 +158,10 @@ pub(crate) struct Counter(AtomicU64);
 impl Counter {
     pub(crate) fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Ordering::Relaxed);
+    }
+
+    pub(crate) fn raise_to(&self, value: u64) {
+        self.0.fetch_max(value, Ordering::Relaxed);
     }
 
     pub(crate) fn get(&self) -> u64 {
@@ -173,6 +188,8 @@ pub(crate) fn add_deprecated(metrics: &mut Vec<Metric>) {
 /// Returns the storage engine's metrics.
 pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<Metric> {
     let appends = if m.log_syncs == 0 { 0.0 } else { m.writes as f64 / m.log_syncs as f64 };
+    let fast_buckets = merganser_storage::SYNC_BOUNDS_MICROS.partition_point(|micros| *micros <= 5_000);
+    let slow_syncs: u64 = m.sync_times.counts[fast_buckets..].iter().sum();
     vec![
         metric("appends_per_sync", "Average number of writes per sync of the write-ahead log.", appends),
         metric(
@@ -190,6 +207,17 @@ pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<M
         metric("storage_log_bytes", "Bytes written to the write-ahead log.", m.log_bytes as f64),
         metric("storage_log_syncs", "Syncs of the write-ahead log.", m.log_syncs as f64),
         metric(
+            "storage_log_syncs_slow",
+            "Syncs of the write-ahead log that took more than 5 ms.",
+            slow_syncs as f64,
+        ),
+        metric("storage_log_rotations", "Switches to a new log file and memtable.", m.log_rotations as f64),
+        metric(
+            "storage_throttled_micros",
+            "Microseconds for which writes were delayed because flushes or compactions were behind.",
+            m.throttled_micros as f64,
+        ),
+        metric(
             "storage_overloaded",
             "Writes refused because the queue of the write-ahead log was full.",
             m.overloaded as f64,
@@ -198,10 +226,45 @@ pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<M
         metric("storage_flushed_bytes", "Bytes written by memtable flushes.", m.flushed_bytes as f64),
         metric("storage_compactions", "Compactions completed.", m.compactions as f64),
         metric("storage_compacted_bytes", "Bytes written by compactions.", m.compacted_bytes as f64),
+        metric(
+            "storage_relocated_bytes",
+            "Bytes that compactions copied between value files.",
+            m.relocated_bytes as f64,
+        ),
+        metric(
+            "storage_compaction_debt_bytes",
+            "Estimated bytes that running compactions have yet to write.",
+            m.compaction_debt_bytes as f64,
+        ),
         metric("storage_memtable_bytes", "Size of the active memtable, in bytes.", m.memtable_bytes as f64),
         metric("storage_tables", "Table files in use.", m.tables as f64),
-        metric("storage_table_bytes", "Total size of the table files, in bytes.", m.table_bytes as f64),
-        metric("storage_cache_bytes", "Size of the block and value cache, in bytes.", m.cache_bytes as f64),
+        metric(
+            "storage_table_bytes",
+            "Total size of the tables and value files, in bytes.",
+            m.table_bytes as f64,
+        ),
+        metric("storage_value_files", "Value files in use.", m.value_files as f64),
+        metric(
+            "storage_value_file_bytes",
+            "Total size of the value files, in bytes.",
+            m.value_file_bytes as f64,
+        ),
+        metric(
+            "storage_value_dead_bytes",
+            "Bytes in value files that no table refers to.",
+            m.value_dead_bytes as f64,
+        ),
+        metric("storage_open_files", "Tables and value files that are open.", m.open_files as f64),
+        metric(
+            "storage_resident_bytes",
+            "Memory of table metadata that cannot be evicted, in bytes. It counts against `storage.cache_mb`.",
+            m.resident_bytes as f64,
+        ),
+        metric(
+            "storage_cache_bytes",
+            "Size of the cached blocks, values, indexes and filters, in bytes.",
+            m.cache_bytes as f64,
+        ),
         metric("storage_cache_hits", "Hits in the block and value cache.", m.cache_hits as f64),
         metric("storage_file_reads", "Blocks and values read from files.", m.file_reads as f64),
         metric(

@@ -21,7 +21,8 @@ const KEYSPACES_MAX: usize = 100;
 const OTHERS: &str = "(others)";
 
 /// Values of the `kind` label.
-pub(crate) const KINDS: [&str; 6] = ["get", "put", "delete", "apply", "query", "scan"];
+pub(crate) const KINDS: [&str; 8] = ["get", "put", "delete", "apply", "query", "scan", "import", "watch"];
+const WATCH: usize = 7;
 /// Values of the `outcome` label.
 pub(crate) const OUTCOMES: [&str; 7] =
     ["ok", "refused", "overloaded", "elsewhere", "unavailable", "uncertain", "failed"];
@@ -72,12 +73,14 @@ impl Requests {
             None => self.others.get_or_insert_with(|| series(all, OTHERS)),
         };
         let kind = match request.operation {
-            Operation::Get { .. } | Operation::GetOutcome(_) => 0,
+            Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Inspect => 0,
             Operation::Put { .. } => 1,
             Operation::Delete { .. } => 2,
             Operation::Apply { .. } => 3,
             Operation::Query { .. } => 4,
             Operation::Scan(_) => 5,
+            Operation::Import { .. } => 6,
+            Operation::Watch(_) => WATCH,
         };
         RequestTimer { series: Arc::clone(series), kind, at }
     }
@@ -101,12 +104,14 @@ impl RequestTimer {
     /// Records the request's outcome and its latency at `now`.
     pub(crate) fn finish(&self, outcome: &Outcome, now: Instant) {
         let place = match outcome {
-            Outcome::Got(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => 0,
+            // The duration of a watch is its wait, which would distort every query over all kinds.
+            _ if self.kind == WATCH => return,
             Outcome::Wrote(reply) => {
                 self.series.siblings.record(reply.siblings.into());
                 0
             }
             Outcome::Failed(problem) => class(problem),
+            _ => 0,
         };
         self.series.times[self.kind][place].record_duration(self.elapsed(now));
     }
@@ -131,11 +136,7 @@ impl RequestTimer {
 pub(crate) fn failure_label(outcome: &Outcome) -> Option<&'static str> {
     match outcome {
         Outcome::Failed(problem) => Some(OUTCOMES[class(problem)]),
-        Outcome::Got(_)
-        | Outcome::Queried(_)
-        | Outcome::Wrote(_)
-        | Outcome::Scanned(_)
-        | Outcome::LookedUp(_) => None,
+        _ => None,
     }
 }
 

@@ -60,7 +60,7 @@ impl Announcer {
         if links_have_ended || !addresses.is_empty() {
             let linked = self.linked.iter().map(|node| node.0).collect();
             let announcements = Some(Announcements { addresses, linked });
-            self.outbox.push_first(frame::Frame::Messages(Messages { messages: Vec::new(), announcements }));
+            self.outbox.push_first(frame::Frame::Messages(Messages { announcements, ..Messages::default() }));
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use super::announce;
 use super::bulk::{self, Bulk};
+use super::frames;
 use super::handshake::{self, Credentials, NONCE_BYTES, Refusal};
 use super::outbox::Outbox;
 use super::pairs::Pairs;
@@ -15,10 +16,8 @@ use crate::addresses::{AddressBook, Announcement};
 use crate::driver::{DriverHandle, Input};
 use crate::metrics::Metrics;
 use crate::tls::Tls;
-use crate::traces::{self, Parent};
 use merganser_core::base::id::NodeId;
-use merganser_core::protocol::message::Message;
-use merganser_proto::internal::v1::{Announcements, Hello, Messages, Proof, frame};
+use merganser_proto::internal::v1::{Announcements, Hello, Proof, frame};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -229,7 +228,7 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
     let frame_slots = Arc::new(Semaphore::new(FRAMES_WAITING_MAX));
     let reason = loop {
         let Ok(permit) = Arc::clone(&frame_slots).acquire_owned().await else { break "closed".to_owned() };
-        // The driver shares this thread and never waits for a link, so a permit becomes available quickly.
+        // The driver never waits for a link, so a permit becomes available quickly.
         match wire.next().await {
             Ok(frame::Frame::Messages(mut messages)) => {
                 if let Some(Announcements { addresses, linked }) = messages.announcements.take() {
@@ -237,8 +236,12 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
                     let addresses = addresses.into_iter().filter_map(Announcement::from_wire).collect();
                     shared.driver.send(Input::Announced { from: peer, link, addresses });
                 }
-                let (messages, parents) = decode(shared, name, messages);
-                shared.driver.send(Input::Frame { from: peer, link, messages, parents, permit });
+                let incoming = frames::decode(messages, |error| {
+                    shared.metrics.peer_messages_malformed.add(1);
+                    tracing::warn!(peer = name, %error, "cannot decode a message from a peer");
+                });
+                shared.metrics.peer_messages_received.add(incoming.messages.len() as u64);
+                shared.driver.send(Input::Frame { from: peer, link, incoming, permit });
             }
             Ok(_) => break "unexpected frame type on a link".to_owned(),
             Err(ended) => break ended.to_string(),
@@ -249,29 +252,6 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
     drop((linked, announcer));
     shared.driver.send(Input::LinkDown { peer, link });
     wire.close(None).await;
-}
-
-/// Decodes the messages of a frame, and returns them with the parent spans of traced ones, by index. A
-/// message that does not decode is skipped, because the peer may run another release and the rest are still
-/// usable.
-fn decode(shared: &Shared, name: &str, messages: Messages) -> (Vec<Message>, Vec<(usize, Parent)>) {
-    let mut decoded = Vec::with_capacity(messages.messages.len());
-    let mut parents = Vec::new();
-    for bytes in messages.messages {
-        let (parent, bytes) = traces::open(bytes);
-        match Message::decode(bytes) {
-            Ok(message) => {
-                parents.extend(parent.map(|parent| (decoded.len(), parent)));
-                decoded.push(message);
-            }
-            Err(error) => {
-                shared.metrics.peer_messages_malformed.add(1);
-                tracing::warn!(peer = name, %error, "cannot decode a message from a peer");
-            }
-        }
-    }
-    shared.metrics.peer_messages_received.add(decoded.len() as u64);
-    (decoded, parents)
 }
 
 fn count_refusal(metrics: &Metrics, failure: &Failure) {

@@ -13,6 +13,7 @@
 mod announce;
 mod bulk;
 mod dial;
+mod frames;
 mod handshake;
 mod layout;
 mod link;
@@ -25,6 +26,7 @@ mod wire;
 
 pub(crate) use bulk::Bulk;
 pub(crate) use dial::dial_all;
+pub(crate) use frames::{Incoming, Outgoing};
 pub(crate) use handshake::{Credentials, Finalized};
 pub(crate) use outbox::Outbox;
 pub(crate) use pairs::Pairs;

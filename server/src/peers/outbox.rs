@@ -4,9 +4,8 @@
 //! Each frame takes all queued messages up to about 1 MiB, without waiting for more. The queue is bounded in
 //! bytes: messages that do not fit are dropped and counted, as on a lossy network.
 
+use super::frames::{self, Outgoing};
 use crate::metrics::Metrics;
-use bytes::Bytes;
-use merganser_proto::internal::v1::Messages;
 use merganser_proto::internal::v1::frame::Frame;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -27,7 +26,7 @@ pub(crate) struct Outbox {
 struct State {
     /// Control frames, which are sent before any message.
     first: VecDeque<Frame>,
-    messages: VecDeque<Bytes>,
+    messages: VecDeque<Outgoing>,
     bytes: usize,
     is_closed: bool,
     waker: Option<Waker>,
@@ -46,15 +45,16 @@ impl Outbox {
     }
 
     /// Queues the messages of one iteration, in order, and leaves `messages` empty.
-    pub(crate) fn push(&self, messages: &mut Vec<Bytes>) {
+    pub(crate) fn push(&self, messages: &mut Vec<Outgoing>) {
         let mut state = self.state.lock();
         for message in messages.drain(..) {
-            if state.is_closed || (state.bytes + message.len() > self.bytes_max && !state.messages.is_empty())
+            if state.is_closed
+                || (state.bytes + message.size_bytes() > self.bytes_max && !state.messages.is_empty())
             {
                 self.metrics.peer_messages_dropped.add(1);
                 continue;
             }
-            state.bytes += message.len();
+            state.bytes += message.size_bytes();
             state.messages.push_back(message);
         }
         wake(state);
@@ -84,10 +84,14 @@ impl Outbox {
             return Poll::Ready(Some(frame));
         }
         if let Some(messages) = take_frame(&mut state) {
+            // Encoding compresses, and the driver must not wait for that.
+            drop(state);
+            let frame = frames::encode(messages);
+            let parts = frame.messages.iter().chain(frame.bodies.iter().map(|body| &body.stored));
             self.metrics.peer_frames_sent.add(1);
-            self.metrics.peer_messages_sent.add(messages.len() as u64);
-            self.metrics.peer_bytes_sent.add(messages.iter().map(|message| message.len() as u64).sum());
-            return Poll::Ready(Some(Frame::Messages(Messages { messages, announcements: None })));
+            self.metrics.peer_messages_sent.add(frame.messages.len() as u64);
+            self.metrics.peer_bytes_sent.add(parts.map(|part| part.len() as u64).sum());
+            return Poll::Ready(Some(Frame::Messages(frame)));
         }
         state.poll_closed(cx).map(|()| None)
     }
@@ -103,16 +107,16 @@ impl State {
     }
 }
 
-fn take_frame(state: &mut State) -> Option<Vec<Bytes>> {
+fn take_frame(state: &mut State) -> Option<Vec<Outgoing>> {
     let first = state.messages.pop_front()?;
-    let mut size = first.len();
+    let mut size = first.size_bytes();
     let mut frame = Vec::with_capacity(state.messages.len().min(256) + 1);
     frame.push(first);
     while let Some(next) = state.messages.front() {
-        if size + next.len() > FRAME_BYTES {
+        if size + next.size_bytes() > FRAME_BYTES {
             break;
         }
-        size += next.len();
+        size += next.size_bytes();
         frame.extend(state.messages.pop_front());
     }
     state.bytes -= size;
@@ -131,6 +135,7 @@ fn wake(mut state: parking_lot::MutexGuard<'_, State>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     fn next(outbox: &Outbox) -> Poll<Option<Frame>> {
         outbox.poll_frame(&mut Context::from_waker(Waker::noop()))
@@ -146,7 +151,7 @@ mod tests {
     }
 
     fn push(outbox: &Outbox, lengths: &[usize]) {
-        outbox.push(&mut lengths.iter().map(|length| Bytes::from(vec![0; *length])).collect());
+        outbox.push(&mut lengths.iter().map(|length| Bytes::from(vec![0; *length]).into()).collect());
     }
 
     #[test]

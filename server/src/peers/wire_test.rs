@@ -24,7 +24,7 @@ fn message(bytes: usize) -> Bytes {
 }
 
 fn frame_of(bytes: usize) -> frame::Frame {
-    frame::Frame::Messages(Messages { messages: vec![message(bytes)], announcements: None })
+    frame::Frame::Messages(Messages { messages: vec![message(bytes)], ..Messages::default() })
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,7 +101,7 @@ async fn a_frame_that_takes_longer_than_the_keepalive_ends_no_link() {
         }
     });
     let (mut near, mut far) = (trusted(near, KEEPALIVE), trusted(far, KEEPALIVE));
-    near.outbox.push(&mut vec![message(100_000)]);
+    near.outbox.push(&mut vec![message(100_000).into()]);
     tokio::select! {
         ended = near.next() => panic!("{ended:?}"),
         came = far.next() => assert!(came.expect("a frame") == frame_of(100_000)),
@@ -128,7 +128,7 @@ async fn a_link_that_this_node_closes_ends_though_the_other_side_reads_nothing()
     let (near, _far) = duplex(10);
     let mut wire = trusted(near, Keepalive { interval: HOUR, timeout: HOUR });
     let outbox = Arc::clone(&wire.outbox);
-    outbox.push(&mut vec![message(100)]);
+    outbox.push(&mut vec![message(100).into()]);
     tokio::spawn(async move {
         sleep(SECOND).await;
         outbox.close(None);
