@@ -189,6 +189,10 @@ impl Kv for Echo {
         Ok(Response::new(Box::pin(replies)))
     }
 
+    async fn watch(&self, _: Request<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
+        unsupported()
+    }
+
     async fn now(&self, _: Request<v1::NowRequest>) -> Result<Response<v1::NowReply>, Status> {
         unsupported()
     }

@@ -125,6 +125,21 @@ impl Cluster {
         found.context("the ring names a node that was not started")
     }
 
+    /// Returns the size of all nodes' tables and value files, including those that are being written.
+    pub(crate) fn stored_bytes(&self) -> Result<u64> {
+        let mut bytes = 0;
+        for node in &self.nodes {
+            for file in fs::read_dir(node.config.with_file_name("data"))?.flatten() {
+                let name = file.file_name().to_string_lossy().into_owned();
+                if name.starts_with(|first: char| first.is_ascii_digit()) && !name.contains(".wal") {
+                    // A compaction may have removed the file meanwhile.
+                    bytes += file.metadata().map_or(0, |file| file.len());
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Returns each node's metrics.
     pub(crate) async fn metrics(&self) -> Result<Vec<Vec<v1::Metric>>> {
         let mut all = Vec::new();

@@ -17,6 +17,7 @@
 //! Compare **server CPU per operation** first. Throughput also depends on the load generator, which shares
 //! the machine with the servers.
 
+mod backup;
 mod baseline;
 mod caller;
 mod cluster;
@@ -27,6 +28,7 @@ mod http;
 mod load;
 mod metrics;
 mod noisy_neighbour;
+mod open_conflicts;
 mod outage;
 mod point;
 mod process;
@@ -34,6 +36,8 @@ mod report;
 mod runner;
 mod running;
 mod steady;
+mod timeline;
+mod watch;
 mod workload;
 
 use anyhow::{Context, Result, bail};
@@ -62,6 +66,9 @@ enum Command {
         /// Use TLS for clients and nodes, with certificates from `merganser cert`.
         #[arg(long)]
         tls: bool,
+        /// Network threads of each node [default: by CPU count].
+        #[arg(long, value_name = "N")]
+        network_threads: Option<u32>,
         #[command(flatten)]
         point: Point,
         #[command(flatten)]
@@ -92,6 +99,13 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
+    /// Measure backups, a restore, and client latency beside a backup.
+    Backup {
+        #[command(flatten)]
+        backup: backup::Backup,
+        #[command(flatten)]
+        how: RunOptions,
+    },
     /// Compare the servers' CPU time for a get over HTTP with that for a get over gRPC.
     Http {
         #[command(flatten)]
@@ -104,7 +118,14 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
-    /// Run the same puts and gets against Merganser, etcd and Redis, and print a Markdown table.
+    /// Measure how soon a watcher is notified, and what idle watches cost.
+    Watch {
+        #[command(flatten)]
+        watches: watch::Watches,
+        #[command(flatten)]
+        how: RunOptions,
+    },
+    /// Run the same puts and gets against Merganser, etcd and Valkey or Redis, and print Markdown tables.
     Compare {
         /// Directory for the servers' data; it must be on a disk, not in memory.
         #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
@@ -112,6 +133,15 @@ enum Command {
         #[command(flatten)]
         times: Times,
     },
+    /// Measure the time to list conflicts, to try a plugin on them, and to settle them.
+    OpenConflicts {
+        #[command(flatten)]
+        sizes: open_conflicts::OpenConflicts,
+        #[command(flatten)]
+        how: RunOptions,
+    },
+    /// Record latency over time beside flushes, compactions, log rotations and syncs.
+    Timeline(timeline::Timeline),
     /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -159,20 +189,31 @@ async fn run(command: Command) -> Result<()> {
     match command {
         Command::Floor { value_bytes } => baseline::serve(value_bytes).await,
         Command::Compare { dir, times } => compare::run(Settings { dir, times }).await,
+        Command::Timeline(timeline) => timeline.run().await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Beside { beside, how } => {
             noisy_neighbour::run(&beside, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
+        Command::Backup { backup, how } => {
+            let window = std::time::Duration::from_secs(how.times.seconds);
+            backup::run(&backup, &cluster::binary()?, &how.settings()?.dir, window).await
+        }
         Command::Http { gets, how } => {
             http::run(&gets, &cluster::binary()?, &how.settings()?, how.json).await
         }
+        Command::OpenConflicts { sizes, how } => {
+            open_conflicts::run(&sizes, &cluster::binary()?, &how.settings()?.dir, how.json).await
+        }
         Command::Conflicts { how } => conflicts::run(&cluster::binary()?, &how.settings()?, how.json).await,
-        Command::Run { target, tls, point, how } => {
+        Command::Watch { watches, how } => {
+            watch::run(&watches, &cluster::binary()?, &how.settings()?, how.json).await
+        }
+        Command::Run { target, tls, network_threads, point, how } => {
             let point = Point { target, tls, ..point };
             point.check()?;
-            let mut runner = Runner::new(how.settings()?);
+            let mut runner = Runner::new(how.settings()?).with_network_threads(network_threads);
             let pids = runner.pids(&point).await?;
             eprintln!("servers: {}", pids.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
             let metrics = runner.measure(&point).await?;

@@ -73,6 +73,13 @@ pub(crate) struct Costs {
     pub(crate) others_share: f64,
 }
 
+impl Costs {
+    /// Returns the part of `server_us` that was spent on the nodes' main threads, which make all decisions.
+    pub(crate) fn main_thread_us(&self) -> f64 {
+        self.threads_us.iter().filter(|(name, _)| name.starts_with("node-")).map(|(_, us)| us).sum()
+    }
+}
+
 /// Ratios computed from the counters of all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct NodeCounters {
@@ -95,9 +102,6 @@ pub(crate) struct NodeCounters {
 impl NodeCounters {
     /// Computes the ratios from two samples of all nodes' metrics.
     pub(crate) fn between(before: &[Vec<Metric>], after: &[Vec<Metric>], operations: u64) -> NodeCounters {
-        let sum = |samples: &[Vec<Metric>], name: &str| -> f64 {
-            samples.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
-        };
         let grown = |name: &str| sum(after, name) - sum(before, name);
         let operations = operations as f64;
         let files = ["storage_log_bytes", "storage_flushed_bytes", "storage_compacted_bytes"];
@@ -129,6 +133,11 @@ impl UsageSample {
         let busy = self.machine.busy_us - earlier.machine.busy_us;
         ratio(busy - ours, self.machine.total_us - earlier.machine.total_us).max(0.0)
     }
+}
+
+/// Returns the sum of one metric over all nodes.
+pub(crate) fn sum(nodes: &[Vec<Metric>], name: &str) -> f64 {
+    nodes.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
 }
 
 /// Returns `part / whole`, or 0 if `whole` is not positive.

@@ -68,6 +68,8 @@ pub(crate) enum Mix {
     W,
     /// Half gets, half puts.
     A,
+    /// Two gets for each put.
+    TwoToOne,
     /// Gets.
     C,
     /// Send a value and receive it back (only with `--target floor`).
@@ -185,6 +187,7 @@ impl fmt::Display for Point {
         let what = match self.mix {
             Mix::W => "put",
             Mix::A => "get and put",
+            Mix::TwoToOne => "two gets to one put of",
             Mix::C => "get",
             Mix::Echo => "echo",
         };
@@ -200,10 +203,10 @@ impl fmt::Display for Point {
             f.write_str(", uniform keys")?;
         }
         if self.target == Target::Cluster {
-            if matches!(self.mix, Mix::A | Mix::C) {
+            if matches!(self.mix, Mix::A | Mix::TwoToOne | Mix::C) {
                 write!(f, ", R={}", self.read)?;
             }
-            if matches!(self.mix, Mix::A | Mix::W) {
+            if matches!(self.mix, Mix::A | Mix::TwoToOne | Mix::W) {
                 write!(f, ", W={}", self.write)?;
             }
             if self.policy == Policy::Lww {
@@ -221,7 +224,7 @@ impl fmt::Display for Point {
 }
 
 /// Parses a size such as `100`, `1KiB` or `10KB`. Both `KB` and `KiB` mean 1,024 bytes.
-fn size(text: &str) -> Result<usize, String> {
+pub(crate) fn size(text: &str) -> Result<usize, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit_bytes = match unit.to_ascii_lowercase().as_str() {

@@ -14,7 +14,7 @@ use crate::{
     process,
     workload::Records,
 };
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use merganser_client::proto::Metric;
 use rand::{SeedableRng, rngs::SmallRng};
@@ -54,6 +54,8 @@ pub(crate) struct Times {
 /// Runs points, and owns the servers and the records stored in them.
 pub(crate) struct Runner {
     settings: Settings,
+    network_threads: Option<u32>,
+    preconditions: bool,
     random: SmallRng,
     cluster: Option<Cluster>,
     /// Baseline servers, by value size.
@@ -67,12 +69,29 @@ impl Runner {
     pub(crate) fn new(settings: Settings) -> Runner {
         Runner {
             settings,
+            network_threads: None,
+            preconditions: true,
             random: load::seeded(),
             cluster: None,
             baselines: HashMap::new(),
             records: HashMap::new(),
             is_preconditioned: false,
         }
+    }
+
+    /// Sets `limits.network_threads` on the nodes. `None` keeps their default.
+    pub(crate) fn with_network_threads(self, network_threads: Option<u32>) -> Runner {
+        Runner { network_threads, ..self }
+    }
+
+    /// Keeps the preconditioning records out of the cluster, for a benchmark that measures disk usage.
+    pub(crate) fn without_preconditioning(self) -> Runner {
+        Runner { preconditions: false, ..self }
+    }
+
+    /// Returns the cluster of the last point.
+    pub(crate) fn cluster(&self) -> Result<&Cluster> {
+        self.cluster.as_ref().context("no cluster is running")
     }
 
     /// Returns the process ids of the servers that `point` needs, starting them if necessary.
@@ -83,7 +102,9 @@ impl Runner {
                     self.cluster = None;
                     self.is_preconditioned = false;
                     self.records.retain(|(target, ..), _| *target != Target::Cluster);
-                    let (binary, tables) = (cluster::binary()?, serde_json::json!({}));
+                    let limits = |threads| serde_json::json!({ "limits": { "network_threads": threads } });
+                    let (binary, tables) =
+                        (cluster::binary()?, self.network_threads.map(limits).unwrap_or_default());
                     let started = Cluster::start(&binary, &self.settings.dir, tables, point.tls);
                     self.cluster = Some(started.await?);
                 }
@@ -103,16 +124,21 @@ impl Runner {
 
     /// Measures one point. Must run on a `LocalSet`.
     pub(crate) async fn measure(&mut self, point: &Point) -> Result<Metrics> {
+        let (load, pids) = (self.prepare(point).await?, self.pids(point).await?);
+        observe(&load, self.settings.times, &pids, async || self.node_metrics(point).await).await
+    }
+
+    /// Brings the servers into the state in which `point` is measured, and returns its load, not yet started.
+    pub(crate) async fn prepare(&mut self, point: &Point) -> Result<Rc<Load>> {
         point.check()?;
         let pids = self.pids(point).await?;
-        if point.target == Target::Cluster && !self.is_preconditioned {
+        if point.target == Target::Cluster && self.preconditions && !self.is_preconditioned {
             self.precondition().await?;
             self.is_preconditioned = true;
         }
         let records = self.records(point).await?;
         wait_until_idle(&pids).await?;
-        let load = Load::new(point.clone(), self.callers(point, point.client).await?, records, self.random());
-        observe(&load, self.settings.times, &pids, async || self.node_metrics(point).await).await
+        Ok(Load::new(point.clone(), self.callers(point, point.client).await?, records, self.random()))
     }
 
     /// Returns a new random number generator. It must not repeat an earlier one, because a repeated request

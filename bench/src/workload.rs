@@ -124,6 +124,7 @@ impl Sampler {
         match self.mix {
             Mix::W => true,
             Mix::A => random.random(),
+            Mix::TwoToOne => random.random_ratio(1, 3),
             Mix::C | Mix::Echo => false,
         }
     }

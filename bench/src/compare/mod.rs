@@ -1,15 +1,16 @@
-//! Runs one workload against Merganser, etcd and Redis in turn, on this machine.
+//! Runs the same workloads against Merganser, etcd and Valkey or Redis in turn, on this machine.
 //!
 //! Each system has three server processes and acknowledges a write once two of them have synced it. The
-//! workload is blind puts and then gets of 1 KiB values, with uniformly chosen keys and 64 requests in flight.
-//! `etcd` and `redis-server` (7.2 or later) must be on the `PATH`.
+//! workloads are puts and then gets of 1 KiB and 10 KiB, with uniformly chosen keys and 64 requests in flight.
+//! `etcd`, and `valkey-server` or `redis-server` (7.2 or later), must be on the `PATH`.
 
 mod etcd;
 mod redis;
+mod tables;
 
 use crate::{
     cluster,
-    metrics::Latency,
+    metrics::{Latency, Metrics},
     point::{Keys, Mix, Point, Policy},
     process,
     runner::{Runner, Settings},
@@ -24,7 +25,11 @@ use std::{
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
+use tables::Row;
 
+const VALUE_BYTES: [usize; 2] = [1 << 10, 10 << 10];
+/// The default on four CPUs, which is the smallest machine that gets network threads.
+const NETWORK_THREADS: u32 = 2;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One client of another store, with one request in flight.
@@ -55,27 +60,67 @@ impl Drop for Server {
     }
 }
 
-/// Measures the three systems and prints a Markdown table.
+/// Measures the three systems, and then Merganser with TLS and network threads. Prints two Markdown tables.
 pub(crate) async fn run(settings: Settings) -> Result<()> {
-    let put = Point { keys: Keys::Uniform, policy: Policy::Lww, ..Point::default() };
-    let points = [put.clone(), Point { mix: Mix::C, ..put }];
-    println!("| System | Request | Per second | p50 / p99, ms | Server CPU, µs |\n|---|---|--:|--:|--:|");
+    let etcd_name = name_and_version("etcd").context("etcd is not on the PATH")?;
+    let installed = |program| Some((program, name_and_version(program)?));
+    let (redis_program, redis_name) = installed("valkey-server")
+        .or_else(|| installed("redis-server"))
+        .context("neither valkey-server nor redis-server is on the PATH")?;
 
-    let mut runner = Runner::new(settings.clone());
-    for point in &points {
-        let result = runner.measure(point).await?;
-        anyhow::ensure!(result.errors == 0, "{} requests failed", result.errors);
-        let server_us = result.costs.map_or(0.0, |costs| costs.server_us);
-        print_row("Merganser", point, result.per_second, result.latency, server_us);
+    let mut rows = Vec::new();
+    for value_bytes in VALUE_BYTES {
+        let both = [Policy::Siblings, Policy::Lww].map(|policy| put_and_get(value_bytes, policy, false));
+        rows.extend(
+            measure_merganser(Runner::new(settings.clone()), both.as_flattened()).await?.iter().map(Row::of),
+        );
+
+        let (dir, points) = (tempfile::tempdir_in(&settings.dir)?, &both[0]);
+        let clients = points[0].in_flight as usize;
+        let (servers, connections) = etcd::start(dir.path(), &cluster::free_ports(6)?, clients).await?;
+        rows.extend(measure(&etcd_name, servers, connections, points, &settings).await?);
+        let (servers, connections) =
+            redis::start(redis_program, dir.path(), &cluster::free_ports(3)?, clients).await?;
+        rows.extend(measure(&redis_name, servers, connections, points, &settings).await?);
     }
-    drop(runner);
+    println!("{}", tables::systems(rows, &etcd_name));
 
-    let dir = tempfile::tempdir_in(&settings.dir)?;
-    let clients = points[0].in_flight as usize;
-    let (servers, connections) = etcd::start(dir.path(), &cluster::free_ports(6)?, clients).await?;
-    measure("etcd", servers, connections, &points, &settings).await?;
-    let (servers, connections) = redis::start(dir.path(), &cluster::free_ports(3)?, clients).await?;
-    measure("Redis", servers, connections, &points, &settings).await
+    let runner = Runner::new(settings).with_network_threads(Some(NETWORK_THREADS));
+    let points = VALUE_BYTES.map(|value_bytes| put_and_get(value_bytes, Policy::Siblings, true));
+    print!("{}", tables::costs(&measure_merganser(runner, points.as_flattened()).await?, NETWORK_THREADS));
+    Ok(())
+}
+
+fn put_and_get(value_bytes: usize, policy: Policy, tls: bool) -> [Point; 2] {
+    [Mix::W, Mix::C].map(|mix| Point {
+        mix,
+        value_bytes,
+        policy,
+        tls,
+        keys: Keys::Uniform,
+        ..Point::default()
+    })
+}
+
+/// Returns a text such as `etcd 3.7.5`, or `None` if the program cannot be run.
+fn name_and_version(program: &str) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut words = text.split([' ', '=', '\n']);
+    Some(format!("{} {}", words.next()?, words.find(|word| word.contains('.'))?))
+}
+
+async fn measure_merganser(mut runner: Runner, points: &[Point]) -> Result<Vec<Metrics>> {
+    let mut results = Vec::new();
+    for point in points {
+        eprintln!("Merganser: {point}");
+        let result = runner.measure(point).await?;
+        if let Some(error) = &result.error {
+            anyhow::bail!("{} requests failed; the first: {error}", result.errors);
+        }
+        results.push(result);
+    }
+    Ok(results)
 }
 
 async fn measure(
@@ -84,7 +129,7 @@ async fn measure(
     mut connections: Vec<impl Connection>,
     points: &[Point],
     settings: &Settings,
-) -> Result<()> {
+) -> Result<Vec<Row>> {
     let pids: Vec<u32> = servers.iter().map(|server| server.0.id()).collect();
     let (clients, first) = (connections.len(), &points[0]);
     let store = connections.iter_mut().enumerate().map(async |(client, connection)| {
@@ -94,14 +139,17 @@ async fn measure(
         anyhow::Ok(())
     });
     try_join_all(store).await?;
+    let mut rows = Vec::new();
     for point in points {
+        eprintln!("{system}: {}", tables::request(point));
         closed_loop(&mut connections, point, settings.times.warm_up).await?;
         let (before, began) = (process::usage(&pids)?, Instant::now());
         let (count, latency) = closed_loop(&mut connections, point, settings.times.seconds).await?;
         let per_second = count / began.elapsed().as_secs_f64();
-        print_row(system, point, per_second, latency, process::usage(&pids)?.since(&before).cpu_us / count);
+        let server_us = process::usage(&pids)?.since(&before).cpu_us / count;
+        rows.push(Row { system: system.to_owned(), point: point.clone(), per_second, latency, server_us });
     }
-    Ok(())
+    Ok(rows)
 }
 
 /// Keeps every connection busy for `seconds`. Returns the number of requests and their latency.
@@ -146,10 +194,4 @@ async fn when_ready<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
             result => return result.context("the servers did not become ready"),
         }
     }
-}
-
-fn print_row(system: &str, point: &Point, per_second: f64, latency: Latency, server_us: f64) {
-    let (request, Latency { p50_ms, p99_ms, .. }) =
-        (if point.mix == Mix::W { "put" } else { "get" }, latency);
-    println!("| {system} | {request} | {per_second:.0} | {p50_ms:.1} / {p99_ms:.1} | {server_us:.0} |");
 }

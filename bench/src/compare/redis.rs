@@ -1,4 +1,4 @@
-//! A Redis primary with two replicas, all with `appendfsync always`, and a minimal client.
+//! A Valkey or Redis primary with two replicas, all with `appendfsync always`, and a minimal client.
 //!
 //! Each `SET` is followed by `WAITAOF 1 1`, which waits until the primary and one replica have synced it.
 //! Gets read the primary alone.
@@ -12,14 +12,19 @@ use tokio::net::TcpStream;
 pub(super) struct Redis(BufReader<TcpStream>);
 
 /// Starts the primary on the first port, and a replica on each other port.
-pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(Vec<Server>, Vec<Redis>)> {
+pub(super) async fn start(
+    program: &str,
+    dir: &Path,
+    ports: &[u16],
+    clients: usize,
+) -> Result<(Vec<Server>, Vec<Redis>)> {
     let mut servers = Vec::new();
     for port in ports {
         let mut arguments = format!("--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always");
         if *port != ports[0] {
             arguments += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
         }
-        servers.push(Server::start("redis-server", &dir.join(format!("redis-{port}")), &arguments)?);
+        servers.push(Server::start(program, &dir.join(format!("redis-{port}")), &arguments)?);
     }
     let connect = async || {
         let stream = TcpStream::connect(("127.0.0.1", ports[0])).await?;
