@@ -88,11 +88,15 @@ impl Global {
         Ok(Some(Tls::read(dir)?))
     }
 
-    /// Returns an admin client that contacts only the nodes given by --node, in order, with the timeout given
-    /// by --timeout. An operator who queries a troubled node thus gets the response of that node.
+    /// Returns a client that contacts only the nodes given by --node, in order. An operator who queries a troubled
+    /// node thus gets the response of that node.
+    pub(crate) async fn connect_to_given(&self) -> Result<Client> {
+        Ok(self.builder()?.follow_topology(false).connect(self.addresses.iter()).await?)
+    }
+
+    /// Returns an admin client for the nodes given by --node, with the timeout given by --timeout.
     pub(crate) async fn admin(&self) -> Result<merganser_client::Admin> {
-        let client = self.builder()?.follow_topology(false).connect(self.addresses.iter()).await?;
-        let admin = client.admin();
+        let admin = self.connect_to_given().await?.admin();
         Ok(match self.timeout {
             Some(timeout) => admin.with_timeout(timeout),
             None => admin,

@@ -345,8 +345,12 @@ fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: O
         let kept = context_file::write(path, keyspace, key, &written.context);
         kept.map_err(|error| error.context("the write succeeded, but its context could not be saved"))?;
     }
+    print_written(&written, output)
+}
+
+pub(crate) fn print_written(written: &Written, output: Output) -> Result<Exit> {
     if output.json {
-        output.result(String::new, || written_json(&written))?;
+        output.result(String::new, || written_json(written))?;
         return Ok(Exit::Ok);
     }
     let (acks, needed) = (written.acks.replicas.join(", "), written.acks.needed);
@@ -411,7 +415,7 @@ fn with_encoding(error: anyhow::Error, note: Option<&str>) -> anyhow::Error {
 
 /// Reads the value. Reads at most one byte more than the size limit, so that oversized input gives an error
 /// without exhausting memory.
-fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
+pub(crate) fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
     let limit = VALUE_BYTES_MAX as u64 + 1;
     let mut read = Vec::new();
     match (&bytes.value, &bytes.file) {
@@ -494,12 +498,16 @@ fn sibling_json(sibling: &Sibling) -> Value {
         "content_type": sibling.content_type,
         "apart": sibling.apart,
         "context": hex(sibling.context.as_bytes()),
-        "receipt": sibling.receipt.as_ref().map(|receipt| json!({
-            "merged_from": receipt.merged_from.iter()
-                .map(|dot| format!("{:016x}:{}", dot.actor, dot.counter)).collect::<Vec<_>>(),
-            "plugin_hash": hex(&receipt.plugin_hash),
-            "policy_epoch": receipt.policy_epoch,
-        })),
+        "receipt": sibling.receipt.as_ref().map(receipt_json),
+    })
+}
+
+pub(crate) fn receipt_json(receipt: &proto::Receipt) -> Value {
+    json!({
+        "merged_from": receipt.merged_from.iter()
+            .map(|dot| format!("{:016x}:{}", dot.actor, dot.counter)).collect::<Vec<_>>(),
+        "plugin_hash": hex(&receipt.plugin_hash),
+        "policy_epoch": receipt.policy_epoch,
     })
 }
 

@@ -2,16 +2,18 @@
 //!
 //! `command_line` defines the command line, and `failure` the exit codes. Most commands have a module of the same
 //! name. The exceptions are `kv` (get, put, del, apply, query), `scan` (scan, keys, count), `tree` (import,
-//! export) and `reference` (completions, manual). A node's logic is not here, but in the `core` and `server`
-//! crates.
+//! export), `conflicts` (also explain), `watch_keys` (watch) and `reference` (completions, manual). A node's logic
+//! is not here, but in the `core` and `server` crates.
 
 mod args;
+mod backup;
 mod batch;
 mod bench;
 mod cert;
 mod cluster;
 mod command_line;
 mod config;
+mod conflicts;
 mod connect;
 mod context_file;
 mod dev;
@@ -38,6 +40,7 @@ mod tree;
 mod unused_flags;
 mod user;
 mod watch;
+mod watch_keys;
 mod whole_file;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
@@ -91,6 +94,9 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Outcome(args) => connect::block_on(outcome::run(args, global, output)),
         Command::Count(args) => connect::block_on(scan::count(args, global, output)),
         Command::Scan(args) => connect::block_on(scan::scan(args, global, output)),
+        Command::Watch(args) => connect::block_on(watch_keys::run(args, global, output)),
+        Command::Explain(args) => connect::block_on(conflicts::explain(args, global, output)),
+        Command::Conflicts(args) => connect::block_on(conflicts::run(args, global, output)),
         Command::Keyspace(args) => connect::block_on(keyspace::run(args, global, output)),
         Command::Config(args) => config::run(args, global, output).map_err(rights::needs_operator),
         Command::Doctor(args) => doctor::run(&args, global, output).map_err(rights::needs_operator),
@@ -102,6 +108,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Cluster(args) => connect::block_on(cluster::run(args, global, output)),
         Command::Import(args) => connect::block_on(tree::import(args, global, output)),
         Command::Export(args) => connect::block_on(tree::export(args, global, output)),
+        Command::Backup(args) => connect::block_on(backup::run(args, global, output)),
         Command::Bench(args) => connect::block_on(bench::run(args, global, output)),
         Command::Completions(args) => reference::completions(Cli::command(), &args, output),
         Command::Manual(args) => reference::manual(Cli::command(), &args, output),

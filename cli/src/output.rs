@@ -169,6 +169,14 @@ pub(crate) fn size(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 
+/// Formats a Unix time as in RFC 3339.
+pub(crate) fn time(at_ms: u64) -> String {
+    let Ok(at) = time::OffsetDateTime::from_unix_timestamp((at_ms / 1_000) as i64) else {
+        return at_ms.to_string();
+    };
+    format!("{}T{:02}:{:02}:{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at_ms % 1_000)
+}
+
 /// Formats a table with aligned columns and no borders.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = comfy_table::Table::new();

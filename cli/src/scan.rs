@@ -15,7 +15,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use merganser_client::{Bare, Error, Page, Quorum, Scan, add_counts, proto::Counts};
+use merganser_client::{Bare, Entry, Error, Page, Quorum, Scan, add_counts, proto::Counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -79,7 +79,7 @@ pub(crate) struct CountArgs {
     exact: bool,
 }
 
-fn page_token(digits: &str) -> Result<Bytes, String> {
+pub(crate) fn page_token(digits: &str) -> Result<Bytes, String> {
     let bytes = from_hex(digits).filter(|bytes| !bytes.is_empty());
     bytes.map(Bytes::from).ok_or_else(|| "expected the page token that an earlier scan ended with".into())
 }
@@ -128,13 +128,7 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
     };
     let json = |item: &Result<Bare, Error>| match item {
         Ok(Bare::Value { .. }) => unreachable!("JSON pages contain only entries"),
-        Ok(Bare::Entry(entry)) => {
-            let mut json = entry_json(entry);
-            json["key"] = bytes_json(entry.key());
-            // A scan does not report for each key which replicas responded.
-            json.as_object_mut().map(|json| json.remove("acks"));
-            json
-        }
+        Ok(Bare::Entry(entry)) => item_json(entry),
         Err(error) => json!({ "error": error.what() }),
     };
     run((&args, PAGE_VALUES), (global, output), page, line, json).await?;
@@ -234,13 +228,22 @@ fn age(ms_since_1970: u64) -> indicatif::HumanDuration {
 
 /// Formats a key and its value as one line.
 fn line(item: &Result<Bare, Error>) -> String {
-    let entry = match item {
-        Ok(Bare::Value { key, value }) => return format!("{}\t{}", key::shown(key), shown(value)),
-        Ok(Bare::Entry(entry)) => entry,
-        Err(error) => {
-            return format!("failed: {}", failure::describe(&anyhow::anyhow!(error.what())).message);
-        }
-    };
+    match item {
+        Ok(Bare::Value { key, value }) => format!("{}\t{}", key::shown(key), shown(value)),
+        Ok(Bare::Entry(entry)) => entry_line(entry),
+        Err(error) => format!("failed: {}", failure::describe(&anyhow::anyhow!(error.what())).message),
+    }
+}
+
+pub(crate) fn item_json(entry: &Entry) -> Value {
+    let mut json = entry_json(entry);
+    json["key"] = bytes_json(entry.key());
+    // A scan does not report for each key which replicas responded.
+    json.as_object_mut().map(|json| json.remove("acks"));
+    json
+}
+
+pub(crate) fn entry_line(entry: &Entry) -> String {
     let held = match entry.value() {
         Ok(Some(value)) => shown(value),
         Ok(None) => "(nothing)".to_owned(),

@@ -5,17 +5,21 @@
 //! unmerged.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
+use crate::call_file;
 use crate::plugin::World;
 
 /// The key that a call is for, and its keyspace's plugin settings.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeyInfo {
     /// The keyspace's name.
     pub keyspace: String,
     /// The key.
+    #[serde(with = "call_file")]
     pub key: Bytes,
     /// The keyspace's configuration for the plugin. Part of the policy epoch.
+    #[serde(with = "call_file")]
     pub config: Bytes,
     /// The keyspace's budget for the plugin, or `None` for the budget that the plugin declares. Part of the
     /// policy epoch.
@@ -23,7 +27,7 @@ pub struct KeyInfo {
 }
 
 /// One of several concurrent versions of a key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sibling {
     /// The `(actor, counter)` of every write that stored these bytes, in order.
     pub dots: Vec<(u64, u64)>,
@@ -32,17 +36,20 @@ pub struct Sibling {
     /// The logical part of the hybrid logical timestamp.
     pub logical: u32,
     /// The value, or `None` for a tombstone.
+    #[serde(with = "call_file")]
     pub content: Option<Bytes>,
     /// The content type the client gave, if any.
     pub content_type: Option<String>,
 }
 
 /// The common ancestor of two siblings.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Base {
     /// Both siblings descend from this value, and from no later one.
     Value {
         /// The value.
+        #[serde(with = "call_file")]
         value: Bytes,
         /// Its content type, if known.
         content_type: Option<String>,
@@ -54,7 +61,7 @@ pub enum Base {
 }
 
 /// A range of one actor's dots: the counters above `after`, up to and including `upto`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// The actor.
     pub actor: u64,
@@ -65,9 +72,10 @@ pub struct Span {
 }
 
 /// A client's operation, with metadata that the caller guarantees to be correct.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
     /// The operation as the client sent it, in the plugin's format.
+    #[serde(with = "call_file")]
     pub body: Bytes,
     /// The `(actor, counter)` that is unique to this call.
     pub dot: (u64, u64),
@@ -78,19 +86,22 @@ pub struct Operation {
     /// The logical part of the write's timestamp.
     pub logical: u32,
     /// The client's id for the operation. A retry has the same id.
+    #[serde(with = "call_file")]
     pub op_id: Bytes,
     /// The writes that the client had seen, in order, or `None` if it sent no context.
     pub seen: Option<Vec<Span>>,
 }
 
 /// A call to a plugin.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Call {
     /// Checks whether a value may be stored. Supported by all worlds.
     Validate {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The value that a client is writing.
+        #[serde(with = "call_file")]
         value: Bytes,
     },
     /// Resolves siblings. Supported by the `resolver` world.
@@ -116,6 +127,7 @@ pub enum Call {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The states.
+        #[serde(with = "call_file")]
         states: Vec<Bytes>,
     },
     /// Computes a fingerprint that is equal for equivalent states. Supported by the `lattice` and
@@ -124,6 +136,7 @@ pub enum Call {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
+        #[serde(with = "call_file")]
         state: Bytes,
     },
     /// Applies an operation to a state. Supported by the `replicated-type` world.
@@ -131,6 +144,7 @@ pub enum Call {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The current state, or `None` if the key does not exist.
+        #[serde(with = "call_file")]
         state: Option<Bytes>,
         /// The operation and its metadata.
         operation: Operation,
@@ -140,6 +154,7 @@ pub enum Call {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
+        #[serde(with = "call_file")]
         state: Bytes,
         /// The actors that will never write again.
         actors: Vec<u64>,
@@ -149,8 +164,10 @@ pub enum Call {
         /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
+        #[serde(with = "call_file")]
         state: Bytes,
         /// What to query, in the plugin's format.
+        #[serde(with = "call_file")]
         path: Bytes,
     },
 }

@@ -66,8 +66,8 @@ pub(crate) fn for_compiling() -> Result<Engine, Error> {
 
 /// Creates the engine that runs plugins of this size.
 pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
-    // Law checks have one instance of their own.
-    let calls = limits.concurrent_calls.max(1) + 1;
+    // Law checks and dry runs each have one instance of their own.
+    let calls = limits.concurrent_calls.max(1) + 2;
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
         // The pool must fit anything that admission accepts, so that every admitted plugin can be called.

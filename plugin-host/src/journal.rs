@@ -30,6 +30,8 @@ pub struct LogEntry {
     pub message: String,
     /// The plugin's own functions that were running when it failed, innermost first.
     pub backtrace: Vec<String>,
+    /// For a failure whose input was kept: its id for [`crate::Host::failed_input`].
+    pub input_id: Option<String>,
 }
 
 impl LogEntry {
@@ -69,12 +71,13 @@ impl Ring {
 }
 
 impl Journal {
-    /// Records the lines of a call, each with its level, and then its failure with the backtrace.
+    /// Records the lines of a call, each with its level, and then its failure with the backtrace and the id of
+    /// its input.
     pub(crate) fn record(
         &self,
         call: &Call,
         lines: Vec<(&'static str, String)>,
-        failure: Option<(&Failure, Vec<String>)>,
+        failure: Option<(&Failure, Vec<String>, Option<String>)>,
     ) {
         let at_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
         // The key is copied, because it may be a slice of a large request.
@@ -87,20 +90,21 @@ impl Journal {
             function: call.function(),
             message,
             backtrace,
+            input_id: None,
         };
         let state = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (level, line) in lines {
             state.count += 1;
             state.lines.push(state.count, entry(level, line, Vec::new()));
         }
-        if let Some((failure, backtrace)) = failure {
+        if let Some((failure, backtrace, input_id)) = failure {
             let mut message = failure.to_string();
             // The text of a trap ends with the first names of the backtrace.
             if let Some(at) = backtrace.first().and_then(|name| message.rfind(&format!("; in {name}"))) {
                 message.truncate(at);
             }
             state.count += 1;
-            state.failures.push(state.count, entry("failure", message, backtrace));
+            state.failures.push(state.count, LogEntry { input_id, ..entry("failure", message, backtrace) });
         }
     }
 

@@ -276,6 +276,7 @@ mod tests {
             key: item.key.to_vec().into(),
             sort_key: item.sort_key.to_vec().into(),
             outcome: Some(Outcome::Reply(reply)),
+            ..ScanItem::default()
         }
     }
 

@@ -4,6 +4,7 @@
 mod admin;
 mod chunks;
 mod cluster;
+mod conflicts;
 mod http;
 mod kv;
 mod lifecycle;

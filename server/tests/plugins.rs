@@ -151,7 +151,7 @@ async fn a_plugin_that_violates_a_law_is_attached_only_with_the_override() {
 }
 
 #[tokio::test]
-async fn logs_show_only_the_keyspaces_that_the_caller_may_read() {
+async fn logs_inputs_and_counts_show_only_the_keyspaces_that_the_caller_may_read() {
     // This module differs from that of the other tests, whose nodes share their engine with this one.
     let cluster = Cluster::start(1);
     upload(&cluster, "traps", wat::parse_str(TRAPS.replace("4096", "8192")).unwrap().into()).await.unwrap();
@@ -167,6 +167,7 @@ async fn logs_show_only_the_keyspaces_that_the_caller_may_read() {
         entries.into_iter().map(|entry| entry.keyspace).collect::<std::collections::BTreeSet<_>>()
     };
     assert_eq!(keyspaces(&client).await, ["k".into(), "other".into()].into());
+    let failures = client.admin().plugin_logs_of(address[0], "traps").await.unwrap();
 
     let ada = AddPrincipalRequest {
         name: "ada".into(),
@@ -176,4 +177,8 @@ async fn logs_show_only_the_keyspaces_that_the_caller_may_read() {
     let token = Token::new(&client.admin().add_principal(ada).await.unwrap().token).unwrap();
     let ada = Client::builder().token(token).connect(address).await.unwrap();
     assert_eq!(keyspaces(&ada).await, ["k".into()].into());
+    let other = failures.iter().find(|entry| entry.keyspace == "other").unwrap();
+    assert_eq!(ada.admin().plugin_input(&other.input_id).await.unwrap_err().code(), "missing_right");
+    let counted = ada.admin().plugin_stats().await.unwrap().stats;
+    assert!(matches!(&counted[..], [only] if only.keyspace == "k" && only.failures > 0), "{counted:?}");
 }

@@ -24,7 +24,7 @@ const FOR_ALL: [&str; 4] = [
     "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 /// Methods that any authenticated user may call, without any rights.
-const FOR_PRINCIPALS: [&str; 11] = [
+const FOR_PRINCIPALS: [&str; 14] = [
     "merganser.v1.Cluster/Topology",
     "merganser.v1.Keyspaces/Get",
     "merganser.v1.Keyspaces/List",
@@ -36,7 +36,11 @@ const FOR_PRINCIPALS: [&str; 11] = [
     "merganser.v1.Plugins/Get",
     "merganser.v1.Plugins/List",
     "merganser.v1.Plugins/Logs",
+    "merganser.v1.Plugins/Stats",
     "merganser.v1.Principals/WhoAmI",
+    // These check a right once they have found what the request names.
+    "merganser.v1.Plugins/Download",
+    "merganser.v1.Plugins/GetInput",
 ];
 
 fn client(token: &str) -> Builder {
@@ -47,7 +51,7 @@ fn client(token: &str) -> Builder {
     }
 }
 
-async fn connect(cluster: &Cluster, token: &str) -> Result<Client, Error> {
+pub(crate) async fn connect(cluster: &Cluster, token: &str) -> Result<Client, Error> {
     client(token).connect([&cluster.members[0].client_address]).await
 }
 
@@ -61,7 +65,7 @@ async fn add(admin: &Admin, name: &str, rights: &[&str]) -> PrincipalReply {
 
 /// Starts a node with access control and the keyspaces `k` and `other`. Returns it with an operator's client
 /// and the access token of `ada`.
-async fn closed(rights: &[&str]) -> (Cluster, Admin, String) {
+pub(crate) async fn closed(rights: &[&str]) -> (Cluster, Admin, String) {
     let cluster = single("siblings").await;
     cluster.keyspace("other", "siblings", 1).await;
     let ada = add(&connect(&cluster, "").await.unwrap().admin(), "ada", rights).await;

@@ -9,6 +9,7 @@
 
 mod addresses;
 mod certificates;
+mod conflicts;
 mod crash;
 mod curl;
 mod export;

@@ -4,7 +4,7 @@
 
 mod values;
 
-pub(crate) use values::{PORT_DEFAULT, duration, keep, list_item, ttl, write_back_delay};
+pub(crate) use values::{PORT_DEFAULT, conflict_log, duration, keep, list_item, ttl, write_back_delay};
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};

@@ -1,6 +1,6 @@
 //! Parsers for durations, addresses and list items, in the forms in which people type them.
 
-use merganser_core::model::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
+use merganser_core::model::catalog::{CONFLICT_LOG_MS_MAX, TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
 use std::{convert::Infallible, time::Duration};
 
 /// The default port for clients.
@@ -33,6 +33,14 @@ pub(crate) fn keep(text: &str) -> Result<Duration, String> {
     match text.trim() {
         "0" => Ok(Duration::ZERO),
         text => duration_up_to(text, 365 * DAY_MS).map_err(|why| format!("{why}, or 0")),
+    }
+}
+
+/// Parses how long a conflict log keeps its entries. `off` and `0` give zero.
+pub(crate) fn conflict_log(text: &str) -> Result<Duration, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "off" | "0" => Ok(Duration::ZERO),
+        _ => duration_up_to(text, CONFLICT_LOG_MS_MAX).map_err(|why| format!("{why}, or off")),
     }
 }
 

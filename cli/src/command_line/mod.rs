@@ -50,6 +50,12 @@ pub(crate) enum Command {
     Keys(crate::scan::ScanArgs),
     /// Count keys, bytes and conflicts: a quick estimate, or exactly with --exact.
     Count(crate::scan::CountArgs),
+    /// Print a key or a partition, and then each change until Ctrl-C. With --json, each event is one line.
+    Watch(crate::watch_keys::WatchArgs),
+    /// Show a key's versions, what each replica holds, and what the policy answers. This repairs nothing.
+    Explain(crate::conflicts::ExplainArgs),
+    /// List and resolve conflicts, and review and undo resolutions.
+    Conflicts(crate::conflicts::ConflictsArgs),
     /// Manage keyspaces, their replication and their conflict policy.
     Keyspace(crate::keyspace::KeyspaceArgs),
     /// Create, build, check and upload conflict resolution plugins.
@@ -74,6 +80,8 @@ pub(crate) enum Command {
     Import(crate::tree::ImportArgs),
     /// Write the keys of a keyspace to a directory as files.
     Export(crate::tree::ExportArgs),
+    /// Back up keyspaces to a directory or S3, and restore them.
+    Backup(crate::backup::BackupArgs),
     /// Benchmark a running cluster.
     Bench(crate::bench::BenchArgs),
     /// Print a shell completion script.

@@ -7,7 +7,7 @@ use crate::{
     args::Global,
     failure::Exit,
     hex::hex,
-    output::{Output, bytes_json},
+    output::{Output, bytes_json, time},
 };
 use anyhow::Result;
 use clap::Args;
@@ -111,18 +111,14 @@ pub(super) async fn run(args: LogsArgs, global: &Global, output: Output) -> Resu
 }
 
 fn entry_text(node: &str, entry: &PluginLogEntry) -> String {
-    let PluginLogEntry { at_ms, level, keyspace, key, function, message, backtrace } = entry;
+    let PluginLogEntry { at_ms, level, keyspace, key, function, message, backtrace, input_id } = entry;
     let key = std::str::from_utf8(key).map_or_else(|_| hex(key), |key| format!("{key:?}"));
     let frames: String = backtrace.iter().map(|name| format!("\n    in {name}")).collect();
-    format!("{} {node} {level} {keyspace} {key} {function}: {message}{frames}", time(*at_ms))
-}
-
-/// Formats a Unix time as in RFC 3339.
-fn time(at_ms: u64) -> String {
-    let Ok(at) = time::OffsetDateTime::from_unix_timestamp((at_ms / 1_000) as i64) else {
-        return at_ms.to_string();
+    let replay = match input_id.as_str() {
+        "" => String::new(),
+        id => format!("\n    {}", super::replay_hint(id)),
     };
-    format!("{}T{:02}:{:02}:{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at_ms % 1_000)
+    format!("{} {node} {level} {keyspace} {key} {function}: {message}{frames}{replay}", time(*at_ms))
 }
 
 fn entry_json(node: &str, entry: &PluginLogEntry) -> Value {
@@ -135,6 +131,7 @@ fn entry_json(node: &str, entry: &PluginLogEntry) -> Value {
         "function": entry.function,
         "message": entry.message,
         "backtrace": entry.backtrace,
+        "input_id": Some(&entry.input_id).filter(|id| !id.is_empty()),
     })
 }
 

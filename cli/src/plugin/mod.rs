@@ -1,5 +1,5 @@
-//! `plugin new | build | run | test | check | push | list | show | logs | rearm | remove`: the life cycle of a
-//! plugin.
+//! `plugin new | build | run | test | check | dry-run | push | list | show | logs | input | rearm | remove`: the
+//! life cycle of a plugin.
 //!
 //! ```text
 //!   new ──▶ a project ──▶ build ──▶ .wasm ──▶ check ──▶ push ──▶ keyspace set --policy resolver:NAME
@@ -11,6 +11,7 @@
 
 mod build;
 mod check;
+mod dry_run;
 mod language;
 mod local;
 mod logs;
@@ -62,6 +63,9 @@ enum Action {
     Test(run::TestArgs),
     /// Check offline that a plugin obeys the plugin laws, using the same engine as a node.
     Check(check::CheckArgs),
+    /// Run a plugin on a keyspace's open and logged conflicts, and report which answers would change. This changes
+    /// nothing, and exits with 1 if the plugin fails.
+    DryRun(dry_run::DryRunArgs),
     /// Upload a plugin to the cluster. This changes no keyspace.
     Push(PushArgs),
     /// List the cluster's plugins.
@@ -76,10 +80,13 @@ enum Action {
     },
     /// Show a plugin's recent log lines and failed calls from all nodes, for the keyspaces that you may read.
     Logs(logs::LogsArgs),
+    /// Print the input of a recent failed call, for `plugin run --replay`.
+    Input {
+        /// The id that `plugin logs`, `plugin dry-run` or `explain` printed.
+        id: String,
+    },
     /// Re-enable a keyspace's plugin after it was disabled for failing, and retry the resolutions that had
     /// stopped.
-    ///
-    /// This does not search for other conflicts, such as those from before the plugin was attached.
     Rearm { keyspace: String },
     /// Remove a plugin that no keyspace uses or has recently used.
     Remove {
@@ -109,15 +116,24 @@ pub(crate) fn run(args: PluginArgs, global: &Global, output: Output) -> Result<E
         Action::Run(args) => run::run(args, output),
         Action::Test(args) => run::test(args, output),
         Action::Check(args) => check::run(args, output),
+        Action::DryRun(args) => connect::block_on(dry_run::run(args, global, output)),
         Action::Push(args) => connect::block_on(push(args, global, output)),
         Action::List { watch } => {
             connect::block_on(watch.show(output, async |output| list(global, output).await))
         }
         Action::Show { plugin } => connect::block_on(show(&plugin, global, output)),
         Action::Logs(args) => connect::block_on(logs::run(args, global, output)),
+        Action::Input { id } => connect::block_on(input(&id, global, output)),
         Action::Rearm { keyspace } => connect::block_on(rearm(&keyspace, global, output)),
         Action::Remove { plugin } => connect::block_on(remove(&plugin, global, output)),
     }
+}
+
+/// Returns the commands that repeat a failed call.
+pub(crate) fn replay_hint(input_id: &str) -> String {
+    format!(
+        "replay: merganser plugin input {input_id} > call.json && merganser plugin run --replay call.json"
+    )
 }
 
 /// Returns the path and the bytes of the module at `path`. If `path` is a project directory, builds it first.
@@ -226,6 +242,12 @@ async fn show(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+async fn input(id: &str, global: &Global, output: Output) -> Result<Exit> {
+    // This client knows all nodes, of which only one may have the input.
+    output.raw(&global.connect().await?.admin().plugin_input(id).await?)?;
+    Ok(Exit::Ok)
+}
+
 async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let (mut breakers, mut keys, mut away) = (0, 0, Vec::new());
@@ -253,7 +275,7 @@ async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> 
     let text = || {
         let mut text = format!(
             "the plugin of {keyspace} is enabled again ({breakers} nodes had disabled it); {keys} \
-             stopped resolutions are retried, and other conflicts stay as they are"
+             stopped resolutions are retried"
         );
         if !away.is_empty() {
             text +=

@@ -22,12 +22,17 @@ const DELETED: &str = "deleted";
 const UNRESOLVED: &str = "unresolved";
 /// The extension of a base that is not known. Its content is ignored.
 const LOST: &str = "lost";
+/// The size limit of a replayed call. It admits the largest that a node keeps, also if saved as UTF-16.
+const CALL_FILE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
     /// Two or more files with concurrent values, oldest first. A file named `*.deleted` stands for a delete.
-    #[arg(value_name = "FILE", required = true, num_args = 2..)]
+    #[arg(value_name = "FILE", required_unless_present = "replay", num_args = 2..)]
     files: Vec<PathBuf>,
+    /// Repeat exactly the call in this file, which `plugin input` printed.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "base", "base_lost", "CallArgs"])]
+    replay: Option<PathBuf>,
     /// The Wasm module, the directory of its project, or the name of a built-in plugin.
     #[arg(long, value_name = "PATH", default_value = ".")]
     plugin: PathBuf,
@@ -78,6 +83,26 @@ impl Merger {
         let (answer, _) = self.host.call(&self.loaded.hash, call);
         let hint = "a node would keep the values unmerged; `merganser plugin check` searches for such inputs";
         Ok(answer.map_err(|failure| Failure::new("plugin_failed", failure.to_string(), hint))?)
+    }
+
+    fn replay(&self, file: &Path) -> Result<Answer> {
+        let unusable = |why: String| {
+            Failure::new(
+                "file",
+                format!("{}: {why}", file.display()),
+                "pass a file that `merganser plugin input` printed",
+            )
+        };
+        let text =
+            merganser_text::read(file, CALL_FILE_BYTES_MAX).map_err(|error| unusable(error.to_string()))?;
+        let call =
+            Call::from_file(&text).map_err(|error| unusable(format!("it is not a plugin call: {error}")))?;
+        let (name, world) = (&self.loaded.description.name, self.loaded.world);
+        if !call.is_supported_by(world) {
+            let what = format!("{name} is a {world} plugin, and the call was made to another kind");
+            return Err(Failure::usage(what, "name the plugin that failed with --plugin").into());
+        }
+        self.call(call)
     }
 
     /// Reads a value that a node would accept, or `None` for a delete.
@@ -192,13 +217,17 @@ fn is_equivalent(expected: &[u8], result: &[u8]) -> bool {
 
 pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
     let merger = Merger::load(&args.plugin, &args.call, output)?;
-    let answer = merger.merge(&args.files, &merger.base(args.base.as_deref(), args.base_lost)?);
+    let answer = match &args.replay {
+        Some(file) => merger.replay(file),
+        None => merger.merge(&args.files, &merger.base(args.base.as_deref(), args.base_lost)?),
+    };
     for entry in merger.host.logs(&merger.loaded.hash).iter().filter(|entry| entry.level != "failure") {
         output.warn(format!("{} {}: {}", entry.level, entry.function, entry.message));
     }
     let (kind, value, content_type, reason, exit) = match answer? {
         Answer::Value(value) => ("merged", Some(value), None, None, Exit::Ok),
         Answer::Keep { value, content_type } => ("merged", Some(value), content_type, None, Exit::Ok),
+        Answer::Valid => ("valid", None, None, None, Exit::Ok),
         Answer::Delete => (DELETED, None, None, None, Exit::NotFound),
         Answer::Unresolved(reason) => (UNRESOLVED, None, None, Some(reason), Exit::Siblings),
         rejected => {
@@ -215,6 +244,7 @@ pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
             )?;
         }
         (Some(value), _) => output.raw(value)?,
+        (None, _) if exit == Exit::Ok => output.note("the value is valid"),
         (None, _) => output
             .note(reason.map_or("the result is a delete".into(), |reason| format!("unresolved: {reason}"))),
     }

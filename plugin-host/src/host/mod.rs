@@ -23,6 +23,7 @@ use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
 use crate::error::Error;
 use crate::exports::Running;
+use crate::failed_inputs::{FailedInput, FailedInputs};
 use crate::journal::{Journal, LogEntry};
 use crate::limits::{BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
@@ -30,8 +31,8 @@ use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::sandbox::Guest;
 use crate::text::printable;
 use loading::Loading;
-pub use trial::Staged;
 pub(crate) use trial::Trial;
+pub use trial::{DryRun, Staged};
 
 /// Runs plugins. `Send` and `Sync`; share it in an `Arc`.
 pub struct Host {
@@ -45,6 +46,11 @@ pub struct Host {
     slots: Slots,
     /// The one slot of all law checks.
     trial_slot: Slots,
+    /// The one slot of all dry runs.
+    dry_run_slot: Slots,
+    failed_inputs: FailedInputs,
+    /// Kept separately, so that a dry run cannot push out the inputs of real calls.
+    dry_run_inputs: FailedInputs,
     plugins: Plugins,
     /// The uploads that are [`Staged`].
     staged: Plugins,
@@ -73,6 +79,8 @@ enum Purpose<'a> {
     Other,
     /// A call of a law check, with the check's deadline.
     Trial(Option<Instant>),
+    /// A call whose answer is only reported.
+    DryRun,
 }
 
 impl Host {
@@ -90,6 +98,9 @@ impl Host {
             watchdog: Watchdog::start([&engine, &large], limits.wall)?,
             slots: Slots::new(limits.concurrent_calls),
             trial_slot: Slots::new(1),
+            dry_run_slot: Slots::new(1),
+            failed_inputs: FailedInputs::default(),
+            dry_run_inputs: FailedInputs::default(),
             plugins: RwLock::default(),
             staged: RwLock::default(),
             compiler,
@@ -267,6 +278,17 @@ impl Host {
         plugins.values().for_each(|plugin| plugin.journal.forget(keyspace));
     }
 
+    /// Returns the input of a recent call that failed.
+    pub fn failed_input(&self, id: &str) -> Option<FailedInput> {
+        self.failed_inputs.get(id).or_else(|| self.dry_run_inputs.get(id))
+    }
+
+    /// Removes the inputs of a keyspace's failed calls.
+    pub fn forget_inputs(&self, keyspace: &str) {
+        self.failed_inputs.forget(keyspace);
+        self.dry_run_inputs.forget(keyspace);
+    }
+
     fn with_plugin<T>(
         &self,
         plugin: &PluginHash,
@@ -287,7 +309,11 @@ impl Host {
             });
         let answer = answer.and_then(|answer| self.within_limits(answer));
         if let (Err(failure @ Failure::TooLarge { .. }), Purpose::Key(_, journal)) = (&answer, purpose) {
-            journal.record(call, Vec::new(), Some((failure, Vec::new())));
+            journal.record(
+                call,
+                Vec::new(),
+                Some((failure, Vec::new(), self.failed_inputs.keep(call, failure))),
+            );
         }
         (answer, stats)
     }
@@ -335,6 +361,7 @@ impl Host {
     ) -> (Result<T, Failure>, Stats) {
         let (slots, log_rate, deadline) = match purpose {
             Purpose::Trial(deadline) => (&self.trial_slot, None, deadline),
+            Purpose::DryRun => (&self.dry_run_slot, None, None),
             Purpose::Key(..) | Purpose::Other => (&self.slots, Some(Arc::clone(&compiled.log_rate)), None),
         };
         let _slot = slots.acquire();
@@ -367,7 +394,8 @@ impl Host {
         if let Purpose::Key(call, journal) = purpose
             && (!lines.is_empty() || outcome.is_err())
         {
-            journal.record(call, lines, outcome.as_ref().err().map(|failure| (failure, backtrace)));
+            let failed = |failure| (failure, backtrace, self.failed_inputs.keep(call, failure));
+            journal.record(call, lines, outcome.as_ref().err().map(failed));
         }
         let stats = Stats {
             fuel: fuel - store.get_fuel().expect("fuel is switched on in the engine").min(fuel),

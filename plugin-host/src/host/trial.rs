@@ -1,4 +1,4 @@
-//! The calls of a law check, and uploads that are compiled only to be checked.
+//! The calls of law checks and dry runs, and uploads that are compiled only to be checked.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Instant;
@@ -27,7 +27,39 @@ pub(crate) struct Trial<'a> {
     deadline: Option<Instant>,
 }
 
+/// Calls a plugin on real inputs, only to report its answers. The calls have an instance slot of their own, so no
+/// other call waits for them, and they write no logs.
+#[derive(Clone)]
+pub struct DryRun {
+    host: Arc<Host>,
+    plugin: Arc<Plugin>,
+}
+
+impl DryRun {
+    /// Returns the plugin's metadata.
+    pub fn loaded(&self) -> &Loaded {
+        &self.plugin.loaded
+    }
+
+    /// Returns the limits of each call.
+    pub fn limits(&self) -> &Limits {
+        &self.host.limits
+    }
+
+    /// Like [`Host::call`]. For a failure, also returns the id for [`Host::failed_input`].
+    pub fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats, Option<String>) {
+        let (answer, stats) = self.host.invoke(&self.plugin, call, Purpose::DryRun);
+        let input_id = answer.as_ref().err().and_then(|failure| self.host.dry_run_inputs.keep(call, failure));
+        (answer, stats, input_id)
+    }
+}
+
 impl Host {
+    /// Prepares dry runs of a loaded plugin.
+    pub fn dry_run(self: &Arc<Host>, plugin: &PluginHash) -> Option<DryRun> {
+        Some(DryRun { host: Arc::clone(self), plugin: self.find(plugin)? })
+    }
+
     /// Admits and compiles a plugin like [`Host::load`], but does not load it.
     pub fn stage(self: &Arc<Host>, wasm: &[u8]) -> Result<Staged, Error> {
         let plugin = self.admit(wasm, Priority::Background, &self.staged)?;
@@ -40,6 +72,11 @@ impl Host {
 }
 
 impl Staged {
+    /// Prepares dry runs, for which the code stays in memory only.
+    pub fn into_dry_run(self) -> DryRun {
+        DryRun { host: Arc::clone(&self.host), plugin: Arc::clone(&self.plugin) }
+    }
+
     pub(crate) fn trial(&self) -> Trial<'_> {
         Trial { host: &self.host, plugin: Arc::clone(&self.plugin), deadline: None }
     }

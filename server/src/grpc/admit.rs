@@ -10,6 +10,7 @@ use merganser_core::model::catalog::Right;
 use merganser_core::model::request::{Problem, Request};
 use merganser_proto::v1::{
     ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PutRequest, QueryRequest, ScanRequest,
+    WatchRequest,
 };
 
 pub(super) fn get(requester: &Requester, get: GetRequest) -> Result<Request, Problem> {
@@ -25,6 +26,11 @@ pub(super) fn query(requester: &Requester, query: QueryRequest) -> Result<Reques
 pub(super) fn scan(requester: &Requester, scan: ScanRequest) -> Result<Request, Problem> {
     requester.may(Right::Read, &scan.keyspace)?;
     convert::scan(scan)
+}
+
+pub(super) fn watch(requester: &Requester, watch: WatchRequest) -> Result<Request, Problem> {
+    requester.may(Right::Read, &watch.keyspace)?;
+    convert::watch(watch)
 }
 
 pub(super) fn put(requester: &Requester, put: PutRequest, ids: &RequestIds) -> Result<Request, Problem> {

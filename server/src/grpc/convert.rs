@@ -10,10 +10,11 @@ use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key::{self, SortRange};
 use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{
     Acks, Basis, Counts, GetReply, Item, Level, LoneValues, Operation, OutcomeReply, Piece, Presence,
     Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
-    WriteEffect, WriteId, WriteReply,
+    Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::Stamp;
 use merganser_core::protocol::event::Durability;
@@ -26,6 +27,8 @@ const SCAN_KEYS_DEFAULT: u32 = 1_000;
 /// while a page is built, which takes a few microseconds per key.
 const SCAN_VALUES_DEFAULT: u32 = 250;
 const SCAN_BYTES_DEFAULT: u32 = 128 << 10;
+/// How long a watch waits for a change by default.
+const WATCH_WAIT_MS_DEFAULT: u32 = 60_000;
 
 fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
     Problem::InvalidArgument { field, reason: reason.into() }
@@ -95,15 +98,11 @@ pub(crate) fn query(query: v1::QueryRequest) -> Result<Request, Problem> {
 
 pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
     let or_default = |number: u32, default| if number == 0 { default } else { number };
-    let sort = SortRange { from: scan.sort_from, to: scan.sort_to };
+
     let shows_values = scan.show == i32::from(v1::scan_request::Show::Values);
     let limit = if shows_values { SCAN_VALUES_DEFAULT } else { SCAN_KEYS_DEFAULT };
     let operation = Operation::Scan(Scan {
-        sort: if scan.sort_prefix.is_empty() {
-            sort
-        } else {
-            sort.and(SortRange::of_prefix(&scan.sort_prefix))
-        },
+        sort: sort_range(scan.sort_from, scan.sort_to, &scan.sort_prefix),
         backwards: scan.backwards,
         is_bare: scan.bare,
         segment: Segment { index: scan.segment, count: or_default(scan.segments, 1) },
@@ -120,6 +119,29 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
         page: (!scan.page.is_empty()).then_some(scan.page),
     });
     request(scan.keyspace, scan.key, scan.read, "read", (scan.timeout_ms, None, 0), operation)
+}
+
+fn sort_range(from: Bytes, to: Bytes, prefix: &[u8]) -> SortRange {
+    let sort = SortRange { from, to };
+    if prefix.is_empty() { sort } else { sort.and(SortRange::of_prefix(prefix)) }
+}
+
+pub(crate) fn watch(watch: v1::WatchRequest) -> Result<Request, Problem> {
+    let (key, sort) = match (watch.sort_key, sort_range(watch.sort_from, watch.sort_to, &watch.sort_prefix)) {
+        (None, range) => (watch.key, range),
+        (Some(sort_key), range) if range == SortRange::default() => {
+            let whole = whole_key(watch.key, &sort_key)?;
+            let (partition, sort_key) = key::parts(&whole);
+            (whole.slice_ref(partition), SortRange::only(sort_key))
+        }
+        (Some(_), _) => return Err(invalid("sort_key", "cannot be combined with a range or a prefix")),
+    };
+    let operation = Operation::Watch(Watch {
+        sort,
+        cursor: watch.cursor,
+        wait_ms: watch.wait_ms.unwrap_or(WATCH_WAIT_MS_DEFAULT),
+    });
+    request(watch.keyspace, key, watch.read, "read", (watch.timeout_ms, None, 0), operation)
 }
 
 pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem> {
@@ -142,7 +164,7 @@ pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem>
 }
 
 /// Combines a key and its sort key into the stored key.
-fn whole_key(key: Bytes, sort_key: &Bytes) -> Result<Bytes, Problem> {
+pub(super) fn whole_key(key: Bytes, sort_key: &Bytes) -> Result<Bytes, Problem> {
     if sort_key.is_empty() {
         return Ok(key);
     }
@@ -150,7 +172,7 @@ fn whole_key(key: Bytes, sort_key: &Bytes) -> Result<Bytes, Problem> {
         .ok_or_else(|| invalid("sort_key", "requires a key that does not already contain a sort key"))
 }
 
-fn request(
+pub(super) fn request(
     keyspace: String,
     key: Bytes,
     quorum: Option<v1::Quorum>,
@@ -158,6 +180,9 @@ fn request(
     (timeout_ms, until, retry_of_ms_ago): (u32, Option<v1::Moment>, u64),
     operation: Operation,
 ) -> Result<Request, Problem> {
+    if KeyspaceEntry::is_log_name(&keyspace) {
+        return Err(Problem::UnknownKeyspace { keyspace });
+    }
     let sloppiness = match quorum.map(|quorum| quorum::Strictness::try_from(quorum.strictness)) {
         None | Some(Ok(quorum::Strictness::Keyspace)) => Sloppiness::Keyspace,
         Some(Ok(quorum::Strictness::Strict)) => Sloppiness::Strict,
@@ -205,7 +230,7 @@ pub(crate) fn dot(dot: Dot) -> v1::Dot {
     v1::Dot { actor: dot.actor.0, counter: dot.counter }
 }
 
-fn stamp(Stamp { millis, logical }: Stamp) -> v1::Stamp {
+pub(super) fn stamp(Stamp { millis, logical }: Stamp) -> v1::Stamp {
     v1::Stamp { millis, logical }
 }
 
@@ -249,7 +274,7 @@ fn got_of(reply: GetReply) -> v1::GetReply {
     }
 }
 
-fn sibling(sibling: SiblingView) -> v1::Sibling {
+pub(super) fn sibling(sibling: SiblingView) -> v1::Sibling {
     let content = match sibling.content {
         Some(value) => sibling::Content::Value(value),
         None => sibling::Content::Tombstone(true),
@@ -272,7 +297,7 @@ fn sibling(sibling: SiblingView) -> v1::Sibling {
 }
 
 /// Converts a content type to text. Invalid UTF-8 from a peer is replaced.
-fn content_type(bytes: Option<Bytes>) -> String {
+pub(super) fn content_type(bytes: Option<Bytes>) -> String {
     bytes.map_or_else(String::new, |bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -338,7 +363,23 @@ fn item(Item { key, got }: Item, directory: &Directory) -> v1::ScanItem {
         Ok(reply) => scan_item::Outcome::Reply(got_of(reply)),
         Err(problem) => scan_item::Outcome::Problem(problem::of(&problem, directory)),
     });
-    v1::ScanItem { key: key.slice_ref(partition), sort_key: key.slice_ref(sort), outcome }
+    v1::ScanItem {
+        key: key.slice_ref(partition),
+        sort_key: key.slice_ref(sort),
+        outcome,
+        context: Bytes::new(),
+    }
+}
+
+pub(crate) fn watched(
+    WatchReply { items, cursor, reset, listing_done }: WatchReply,
+    directory: &Directory,
+) -> v1::WatchReply {
+    let fitted = |mut one: Item| {
+        let context = one.fit_to_page().map_or_else(Bytes::new, |too_large| too_large.context);
+        v1::ScanItem { context, ..item(one, directory) }
+    };
+    v1::WatchReply { items: items.into_iter().map(fitted).collect(), cursor, reset, listing_done }
 }
 
 fn encode_values(values: &LoneValues, items: &mut EncodedItems) {

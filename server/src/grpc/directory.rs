@@ -119,11 +119,11 @@ impl Directory {
                 up,
             })
         };
-        let keyspaces = catalog.keyspaces.values().map(|entry| TopologyKeyspace {
-            name: entry.name.clone(),
-            n: entry.settings.n,
-            id: entry.id.0,
-        });
+        let keyspaces = catalog
+            .keyspaces
+            .values()
+            .filter(|entry| entry.is_visible())
+            .map(|entry| TopologyKeyspace { name: entry.name.clone(), n: entry.settings.n, id: entry.id.0 });
         let next = ring.next().filter(|(_, passage)| passage.reads_next != Arcs::NONE);
         TopologyReply {
             layout_version: ring.version().0,

@@ -8,7 +8,7 @@ use super::{Shared, node_stopping, problem};
 use crate::access::Requester;
 use bytes::Bytes;
 use merganser_core::model::catalog::{
-    ANCESTORS_DEFAULT, Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
+    ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
 };
 use merganser_core::model::plugin::World;
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
@@ -23,7 +23,11 @@ use tonic::{Request, Response, Status};
 pub(crate) struct KeyspacesService(pub(crate) Shared);
 
 impl KeyspacesService {
-    async fn views(&self, requester: &Requester, request: AdminRequest) -> Result<Vec<KeyspaceView>, Status> {
+    pub(super) async fn views(
+        &self,
+        requester: &Requester,
+        request: AdminRequest,
+    ) -> Result<Vec<KeyspaceView>, Status> {
         match self.0.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
             AdminReply::Keyspaces(views) => Ok(views),
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
@@ -31,12 +35,16 @@ impl KeyspacesService {
         }
     }
 
-    async fn view(&self, requester: &Requester, request: AdminRequest) -> Result<KeyspaceView, Status> {
+    pub(super) async fn view(
+        &self,
+        requester: &Requester,
+        request: AdminRequest,
+    ) -> Result<KeyspaceView, Status> {
         let mut views = self.views(requester, request).await?;
         views.pop().ok_or_else(|| Status::internal("core's reply lacks the keyspace"))
     }
 
-    async fn one(
+    pub(super) async fn one(
         &self,
         requester: &Requester,
         request: AdminRequest,
@@ -107,6 +115,12 @@ impl KeyspacesService {
             Ok(v1::OnUnvalidated::Refuse) => Some(OnUnvalidated::Refuse),
             Err(_) => return Err(problem::invalid("on_unvalidated", "has an unknown value")),
         };
+        let compaction = match v1::Compaction::try_from(given.compaction) {
+            Ok(v1::Compaction::Unspecified) => None,
+            Ok(v1::Compaction::SizeTiered) => Some(Compaction::SizeTiered),
+            Ok(v1::Compaction::Leveled) => Some(Compaction::Leveled),
+            Err(_) => return Err(problem::invalid("compaction", "has an unknown value")),
+        };
         let write_back_delay_ms = match (given.write_back_never, given.write_back_delay_ms) {
             (true, Some(_)) => {
                 return Err(problem::invalid("write_back_never", "and write_back_delay_ms are both set"));
@@ -134,14 +148,14 @@ impl KeyspacesService {
             sloppy,
             on_unvalidated,
             ancestors: given.ancestors,
-            allow_unlawful_plugin: false,
-            force_lattice_change: false,
-            forget_former_plugins: false,
+            conflict_log_ms: given.conflict_log_ms.map(|ms| (ms != 0).then_some(ms)),
+            compaction,
+            ..Change::default()
         })
     }
 
     /// Returns the complete settings of a new keyspace.
-    async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
+    pub(super) async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
         let change = self.change(given).await?;
         let mut base = Settings::new(Policy::Siblings);
         if let Some(n) = change.n {
@@ -161,7 +175,7 @@ impl KeyspacesService {
         self.0.directory.roster().entries().filter(|(_, entry)| entry.member.weight > 0.0).count()
     }
 
-    fn to_proto(&self, requester: &Requester, view: KeyspaceView) -> v1::Keyspace {
+    pub(super) fn to_proto(&self, requester: &Requester, view: KeyspaceView) -> v1::Keyspace {
         let KeyspaceView { mut entry, ready, waiting } = view;
         // A plugin's configuration may be as sensitive as the values.
         if ![Right::Read, Right::Admin].iter().any(|right| requester.has(*right, &entry.name)) {
@@ -169,7 +183,15 @@ impl KeyspacesService {
         }
         let directory = &self.0.directory;
         let members = self.members();
+        let former =
+            |PluginRef { name, hash }| v1::FormerPlugin { name, hash: Bytes::copy_from_slice(&hash.0) };
+        let restore = entry.settings.restore.clone().filter(|restore| !restore.is_complete);
         v1::Keyspace {
+            previous_policy: entry
+                .rollback_target()
+                .map_or_else(String::new, |previous| policy_text(&previous.policy)),
+            former_plugins: entry.former.into_iter().map(former).collect(),
+            restoring: restore.map_or_else(String::new, |restore| restore.source),
             name: entry.name,
             revision: entry.revision.to_string(),
             thin: entry.settings.n as usize > members,
@@ -210,13 +232,17 @@ impl KeyspacesService {
     }
 }
 
-fn settings(settings: Settings) -> KeyspaceSettings {
-    let policy = match &settings.policy {
+pub(super) fn policy_text(policy: &Policy) -> String {
+    match policy {
         Policy::Siblings => "siblings".into(),
         Policy::Lww => "lww".into(),
         Policy::Resolver(plugin) => format!("resolver:{}", plugin.name),
         Policy::Lattice(plugin) => format!("lattice:{}", plugin.name),
-    };
+    }
+}
+
+pub(super) fn settings(settings: Settings) -> KeyspaceSettings {
+    let policy = policy_text(&settings.policy);
     let delete_semantics = match settings.delete_semantics {
         DeleteSemantics::UpdateWins => v1::DeleteSemantics::UpdateWins,
         DeleteSemantics::DeleteWins => v1::DeleteSemantics::DeleteWins,
@@ -238,6 +264,12 @@ fn settings(settings: Settings) -> KeyspaceSettings {
         ttl_ms: Some(settings.ttl_ms.unwrap_or(0)),
         key_rate_max: settings.key_rate_max.unwrap_or(0),
         ancestors: Some(settings.ancestors),
+        conflict_log_ms: Some(settings.conflict_log_ms.unwrap_or(0)),
+        compaction: match settings.compaction {
+            Compaction::SizeTiered => v1::Compaction::SizeTiered,
+            Compaction::Leveled => v1::Compaction::Leveled,
+        }
+        .into(),
         on_unvalidated: match settings.on_unvalidated {
             OnUnvalidated::Keep => v1::OnUnvalidated::Keep,
             OnUnvalidated::Refuse => v1::OnUnvalidated::Refuse,
@@ -265,8 +297,10 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
             "key_rate_max" => set(&mut change.key_rate_max, default.key_rate_max),
             "on_unvalidated" => set(&mut change.on_unvalidated, default.on_unvalidated),
             "ancestors" => set(&mut change.ancestors, default.ancestors),
+            "conflict_log_ms" => set(&mut change.conflict_log_ms, default.conflict_log_ms),
+            "compaction" => set(&mut change.compaction, default.compaction),
             other => {
-                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated, ancestors";
+                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated, ancestors, conflict_log_ms, compaction";
                 return Err(problem::invalid(
                     "reset",
                     format!("cannot reset {other:?}; the fields that can be reset are {known}"),
@@ -279,7 +313,7 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
 
 /// Checks that the requester has the keyspace's `admin` right, `attach` if the policy names a plugin, and
 /// `operator` to override a law check.
-fn may_set(
+pub(super) fn may_set(
     requester: &Requester,
     name: &str,
     settings: &KeyspaceSettings,
@@ -296,7 +330,7 @@ fn may_set(
 }
 
 /// Returns the settings that were set, for the audit log.
-fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: bool) -> Value {
+pub(super) fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: bool) -> Value {
     let config = (!given.plugin_config.is_empty()).then(|| blake3::hash(&given.plugin_config).to_string());
     let all = json!({
         "n": given.n,
@@ -315,6 +349,8 @@ fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: bool) -> Va
         "key_rate_max": given.key_rate_max,
         "on_unvalidated": given.on_unvalidated,
         "ancestors": given.ancestors,
+        "conflict_log_ms": given.conflict_log_ms.map(|ms| if ms == 0 { json!("off") } else { json!(ms) }),
+        "compaction": given.compaction,
         "allow_unlawful_plugin": allow_unlawful_plugin,
     });
     let Value::Object(all) = all else { return all };
@@ -370,10 +406,18 @@ impl Keyspaces for KeyspacesService {
             force_lattice_change,
             forget_former_plugins,
             allow_unlawful_plugin,
+            rollback,
         } = request.into_inner();
         let settings = settings.unwrap_or_default();
         may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
-        let what = json!({ "keyspace": name, "settings": audited_settings(&settings, allow_unlawful_plugin), "reset": reset });
+        let mut what = json!({ "keyspace": name, "settings": audited_settings(&settings, allow_unlawful_plugin), "reset": reset });
+        if rollback {
+            requester.must(Right::Attach, &name)?;
+            if !settings.policy.is_empty() {
+                return Err(problem::invalid("rollback", "cannot be combined with a policy"));
+            }
+            what["rollback"] = true.into();
+        }
         let if_revision = match if_revision.is_empty() {
             true => None,
             false => Some(
@@ -386,6 +430,7 @@ impl Keyspaces for KeyspacesService {
             let mut change = self.change(settings).await?;
             reset_fields(&mut change, &reset)?;
             change.allow_unlawful_plugin = allow_unlawful_plugin;
+            change.rollback = rollback;
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
             self.one(&requester, AdminRequest::UpdateKeyspace { name, change, if_revision }).await
@@ -403,11 +448,19 @@ impl Keyspaces for KeyspacesService {
         request: Request<v1::ListKeyspacesRequest>,
     ) -> Result<Response<v1::ListKeyspacesReply>, Status> {
         let requester = Requester::of(&request)?;
-        let keyspaces = match request.into_inner().dropped {
+        let v1::ListKeyspacesRequest { dropped, restoring } = request.into_inner();
+        let keyspaces = match dropped {
+            true if restoring => {
+                return Err(problem::invalid("restoring", "cannot be combined with `dropped`"));
+            }
             true => self.dropped(&requester).await?,
             false => {
                 let views = self.views(&requester, AdminRequest::ListKeyspaces).await?;
-                views.into_iter().map(|view| self.to_proto(&requester, view)).collect()
+                views
+                    .into_iter()
+                    .filter(|view| view.entry.settings.is_restoring() == restoring)
+                    .map(|view| self.to_proto(&requester, view))
+                    .collect()
             }
         };
         Ok(Response::new(v1::ListKeyspacesReply { keyspaces }))

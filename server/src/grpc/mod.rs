@@ -4,6 +4,8 @@
 //!   kv, pipeline ─┐ admit
 //!   keyspaces     ├─ convert ──▶ DriverHandle ──▶ driver ──▶ outcome ── convert ──▶ reply
 //!   plugins       │                                             └────── problem ──▶ typed status
+//!   conflicts     │
+//!   backups       │
 //!   cluster       │
 //!   operations ───┘
 //! ```
@@ -14,8 +16,10 @@
 
 mod admit;
 mod advice;
+mod backups;
 pub(crate) mod body_timeout;
 mod cluster;
+mod conflicts;
 mod convert;
 mod directory;
 mod frames;
@@ -47,12 +51,16 @@ use crate::driver::DriverHandle;
 use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use advice::Advice;
+use backups::BackupsService;
 use body_timeout::BodyTimeout;
 use cluster::ClusterService;
+use conflicts::ConflictsService;
 use keyspaces::KeyspacesService;
 use merganser_plugin_host::Host;
 use merganser_proto::v1::TopologyReply;
+use merganser_proto::v1::backups_server::BackupsServer;
 use merganser_proto::v1::cluster_server::ClusterServer;
+use merganser_proto::v1::conflicts_server::ConflictsServer;
 use merganser_proto::v1::keyspaces_server::KeyspacesServer;
 use merganser_proto::v1::kv_server::KvServer;
 use merganser_proto::v1::operations_server::OperationsServer;
@@ -81,13 +89,15 @@ const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// when that is spent. It covers ten full streams of empty messages.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// The services that reflection lists.
-pub(crate) const SERVICES: [&str; 7] = [
+pub(crate) const SERVICES: [&str; 9] = [
     "merganser.v1.Kv",
     "merganser.v1.Keyspaces",
     "merganser.v1.Plugins",
+    "merganser.v1.Conflicts",
     "merganser.v1.Principals",
     "merganser.v1.Cluster",
     "merganser.v1.Operations",
+    "merganser.v1.Backups",
     "grpc.health.v1.Health",
 ];
 
@@ -104,6 +114,8 @@ pub(crate) struct Shared {
     pub(crate) throttle: Arc<throttle::Throttle>,
     pub(crate) invitations: Arc<Invitations>,
     pub(crate) host: Arc<Host>,
+    /// For reading modules, which never change. Keys are read through the driver.
+    pub(crate) db: merganser_storage::Db,
     pub(crate) metrics: Arc<Metrics>,
     /// The current configuration, including changes made at run time.
     pub(crate) config: Arc<Mutex<Config>>,
@@ -117,17 +129,25 @@ pub(crate) struct Services {
     pub(crate) kv: Arc<KvService>,
     pub(crate) keyspaces: Arc<KeyspacesService>,
     pub(crate) plugins: Arc<PluginsService>,
+    pub(crate) conflicts: Arc<ConflictsService>,
     pub(crate) cluster: Arc<ClusterService>,
+    pub(crate) principals: Arc<PrincipalsService>,
 }
 
 impl Services {
     /// `seed` seeds the ids of requests that arrive without one.
     pub(crate) fn new(config: &Config, shared: &Shared, seed: [u8; 32]) -> Services {
+        let kv = Arc::new(KvService::new(shared.clone(), config, seed));
         Services {
-            kv: Arc::new(KvService::new(shared.clone(), config, seed)),
+            conflicts: Arc::new(ConflictsService::new(Arc::clone(&kv))),
+            kv,
             keyspaces: Arc::new(KeyspacesService(shared.clone())),
             plugins: Arc::new(PluginsService::new(shared.clone())),
             cluster: Arc::new(ClusterService(shared.clone())),
+            principals: Arc::new(PrincipalsService {
+                shared: shared.clone(),
+                dir: config.storage.dir.clone(),
+            }),
         }
     }
 }
@@ -157,9 +177,12 @@ pub(crate) fn server<L: Clone>(
     });
     let keyspaces = KeyspacesServer::from_arc(services.keyspaces).accept_compressed(Gzip);
     let plugins = PluginsServer::from_arc(services.plugins).accept_compressed(Gzip);
+    let conflicts = ConflictsServer::from_arc(services.conflicts).accept_compressed(Gzip);
+    let conflicts = conflicts.max_decoding_message_size(conflicts::REQUEST_BYTES_MAX);
+    let backups = BackupsServer::new(BackupsService::new(shared.clone())).accept_compressed(Gzip);
+    let backups = backups.max_decoding_message_size(backups::REQUEST_BYTES_MAX);
     let operations = OperationsServer::new(OperationsService(shared.clone())).accept_compressed(Gzip);
-    let principals = PrincipalsService { shared: shared.clone(), dir: config.storage.dir.clone() };
-    let principals = PrincipalsServer::new(principals).accept_compressed(Gzip);
+    let principals = PrincipalsServer::from_arc(services.principals).accept_compressed(Gzip);
     let cluster = ClusterServer::from_arc(services.cluster).accept_compressed(Gzip);
     let reflection_v1 = reflection().build_v1().expect("the descriptors are compiled in");
     let reflection_v1alpha = reflection().build_v1alpha().expect("the descriptors are compiled in");
@@ -180,6 +203,8 @@ pub(crate) fn server<L: Clone>(
         .add_service(BodyTimeout { service: kv, metrics: Arc::clone(&metrics) })
         .add_service(BodyTimeout { service: keyspaces, metrics: Arc::clone(&metrics) })
         .add_service(BodyTimeout { service: plugins, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: conflicts, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: backups, metrics: Arc::clone(&metrics) })
         .add_service(BodyTimeout { service: operations, metrics: Arc::clone(&metrics) })
         .add_service(BodyTimeout { service: principals, metrics: Arc::clone(&metrics) })
         .add_service(BodyTimeout { service: cluster, metrics })

@@ -12,6 +12,7 @@
 
 mod claims;
 mod convert;
+pub(crate) mod dry_run;
 mod lanes;
 mod loads;
 mod poison;
@@ -66,6 +67,8 @@ struct Shared {
     poison: Mutex<Poison>,
     /// The keyspaces that have a plugin, by name.
     attached: Mutex<BTreeMap<String, (KeyspaceId, PluginHash)>>,
+    /// The ids of all keyspaces, by name. Truncating a keyspace changes its id.
+    ids: Mutex<BTreeMap<String, KeyspaceId>>,
     claims: Claims,
     priorities: Priorities,
     started: Instant,
@@ -87,6 +90,7 @@ impl Plugins {
             breakers: Mutex::default(),
             poison: Mutex::default(),
             attached: Mutex::default(),
+            ids: Mutex::default(),
             claims: Claims::new(),
             priorities: Priorities::start()?,
             started: Instant::now(),
@@ -148,6 +152,12 @@ impl Plugins {
     /// Forgets what is known about the calls of keyspaces that were dropped, truncated or given another plugin. That state is
     /// kept by name, so a later keyspace of the name would inherit it.
     pub(crate) fn follow(&self, catalog: &Catalog) {
+        let mut ids = self.shared.ids.lock();
+        let current = catalog.keyspaces.iter().map(|(name, entry)| (name.clone(), entry.id));
+        let former = std::mem::replace(&mut *ids, current.collect());
+        for (name, _) in former.iter().filter(|(name, id)| ids.get(*name) != Some(id)) {
+            self.shared.host.forget_inputs(name);
+        }
         let with_plugin = catalog.keyspaces.iter().filter_map(|(name, entry)| {
             Some((name.clone(), (entry.id, entry.settings.policy.plugin()?.hash)))
         });
@@ -210,7 +220,7 @@ impl Shared {
         }
         let (outcome, stats) = match job.conflict {
             Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
-                conflict.merge(&self.host, &plugin, job.call.key())
+                conflict.merge(job.call.key(), self.host.limits(), |call| self.host.call(&plugin, call))
             }
             _ => self.host.call(&plugin, job.call),
         };

@@ -3,7 +3,7 @@
 use super::convert;
 use merganser_core::model::plugin::{Base, PluginAnswer, PluginCall, PluginSibling};
 use merganser_core::model::three_way::fold;
-use merganser_plugin_host::{self as host, Answer, Call, Failure, Host, KeyInfo, Stats};
+use merganser_plugin_host::{self as host, Answer, Call, Failure, KeyInfo, Limits, Stats};
 
 /// Siblings and their common ancestors.
 pub(super) struct Conflict {
@@ -29,13 +29,13 @@ impl Conflict {
     /// Merges all siblings. No further call starts once the calls together have taken as long as one may.
     pub(super) fn merge(
         &self,
-        host: &Host,
-        plugin: &host::PluginHash,
         key: &KeyInfo,
+        limits: &Limits,
+        mut call: impl FnMut(Call) -> (Result<Answer, Failure>, Stats),
     ) -> (Result<Answer, Failure>, Stats) {
         let mut total = Stats::default();
         let mut merge = |base, left: &PluginSibling, right: &PluginSibling| {
-            if u128::from(total.micros) > host.limits().wall.as_micros() {
+            if u128::from(total.micros) > limits.wall.as_micros() {
                 return Err(Failure::Timeout);
             }
             let base = match base {
@@ -46,7 +46,7 @@ impl Conflict {
                 Base::Lost | Base::Merged { .. } => host::Base::Lost,
             };
             let [left, right] = [left, right].map(|side| convert::sibling(side.clone()));
-            let (answer, stats) = host.call(plugin, Call::ThreeWay { key: key.clone(), base, left, right });
+            let (answer, stats) = call(Call::ThreeWay { key: key.clone(), base, left, right });
             total.fuel += stats.fuel;
             total.micros += stats.micros;
             total.memory_bytes = total.memory_bytes.max(stats.memory_bytes);

@@ -1,9 +1,10 @@
-//! The Plugins service: chunked uploads, listing, logs and removal.
+//! The Plugins service: chunked uploads and downloads, listing, logs and removal.
 //!
 //! An upload is assembled and law-checked here, and passed to core, which distributes it. It is aborted as
 //! soon as its announced or actual size exceeds the limit. Memory is charged only for bytes that have
 //! arrived, against a budget of a few modules, and a slow upload times out.
 
+mod files;
 mod law_check;
 
 use super::{Shared, body_timeout, node_stopping, problem};
@@ -18,6 +19,7 @@ use merganser_plugin_host::PluginHash;
 use merganser_proto::v1::plugins_server::Plugins;
 use merganser_proto::v1::{self, UploadReply, UploadRequest, upload_request::Part};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
@@ -39,6 +41,8 @@ pub(crate) struct PluginsService {
     queue: Semaphore,
     /// Held while a module is compiled and checked, so that only one is at a time.
     checking: Arc<Mutex<()>>,
+    /// Held while a module is read for a download.
+    reading: Mutex<()>,
 }
 
 /// A received upload. Dropping it returns its bytes to the budget.
@@ -51,7 +55,7 @@ struct Upload<'a> {
 impl PluginsService {
     pub(crate) fn new(shared: Shared) -> PluginsService {
         let (budget, queue) = (Semaphore::new(UPLOADS_BYTES_MAX), Semaphore::new(UPLOADS_MAX));
-        PluginsService { shared, budget, queue, checking: Arc::default() }
+        PluginsService { shared, budget, queue, checking: Arc::default(), reading: Mutex::default() }
     }
 
     /// Checks an upload unless the catalog has a verdict on it, and has core store it.
@@ -187,7 +191,11 @@ async fn views(
     }
 }
 
-async fn one(shared: &Shared, requester: &Requester, request: AdminRequest) -> Result<PluginView, Status> {
+pub(super) async fn one(
+    shared: &Shared,
+    requester: &Requester,
+    request: AdminRequest,
+) -> Result<PluginView, Status> {
     let mut views = views(shared, requester, request).await?;
     views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
 }
@@ -278,8 +286,56 @@ impl Plugins for PluginsService {
             function: entry.function.into(),
             message: entry.message,
             backtrace: entry.backtrace,
+            input_id: entry.input_id.unwrap_or_default(),
         });
         Ok(Response::new(v1::PluginLogsReply { entries: entries.collect() }))
+    }
+
+    async fn stats(
+        &self,
+        request: Request<v1::PluginStatsRequest>,
+    ) -> Result<Response<v1::PluginStatsReply>, Status> {
+        let requester = Requester::of(&request)?;
+        let Shared { driver, directory, metrics, .. } = &self.shared;
+        let mut lanes = driver.snapshot().await.ok_or_else(node_stopping)?.breakers;
+        lanes.retain(|((keyspace, _), _)| {
+            requester.has(Right::Metrics, "") || requester.has(Right::Read, keyspace)
+        });
+        let all: BTreeMap<_, _> = metrics.plugin_calls_by_module.all().into_iter().collect();
+        let stats = lanes.into_iter().filter_map(|((keyspace, hash), suspended)| {
+            let series = all.get(&(keyspace.clone(), format!("{hash:?}")))?;
+            let micros = series.micros.read(1.0);
+            Some(v1::PluginStats {
+                keyspace,
+                plugin_hash: Bytes::copy_from_slice(&hash.0),
+                calls: micros.count(),
+                failures: series.failed.get(),
+                fuel: series.fuel.read(1.0).sum as u64,
+                micros: micros.sum as u64,
+                suspended,
+            })
+        });
+        Ok(Response::new(v1::PluginStatsReply {
+            stats: stats.collect(),
+            node: directory.name(directory.this),
+        }))
+    }
+
+    async fn get_input(
+        &self,
+        request: Request<v1::GetPluginInputRequest>,
+    ) -> Result<Response<v1::FileChunk>, Status> {
+        files::input(&self.shared, &Requester::of(&request)?, request.get_ref()).map(Response::new)
+    }
+
+    async fn download(
+        &self,
+        request: Request<v1::DownloadPluginRequest>,
+    ) -> Result<Response<v1::FileChunk>, Status> {
+        let requester = Requester::of(&request)?;
+        // The whole module is in memory while a chunk is taken from it.
+        let _reading = self.reading.lock().await;
+        files::module(&self.shared, &requester, request.into_inner()).await.map(Response::new)
     }
 
     async fn remove(

@@ -1,21 +1,24 @@
-//! `keyspace create | set | show | list | drop | restore | truncate`.
+//! `keyspace create | set | rollback | show | list | drop | restore | truncate`.
 //!
 //! The commands print the keyspace as the cluster stores it, and which nodes are ready to serve it. The
 //! cluster, not the CLI, validates the settings.
 
+mod views;
+
 use crate::{
     args::Global,
     failure::{Exit, Failure},
-    hex::hex,
-    output::{Output, table},
+    output::Output,
     watch::Watch,
 };
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use merganser_client::KeyspaceUpdate;
-use merganser_client::proto::{self, DeleteSemantics, Durability, KeyspaceSettings, OnUnvalidated, Quorums};
-use serde_json::{Value, json};
+use merganser_client::proto::{
+    Compaction, DeleteSemantics, Durability, KeyspaceSettings, OnUnvalidated, Quorums,
+};
 use std::path::PathBuf;
+use views::{keyspace_json, list, list_dropped, print_keyspace};
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyspaceArgs {
@@ -37,7 +40,7 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
         /// Reset settings to their defaults: siblings-max, delete, durability, write-back-delay, quorums,
-        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget, ancestors.
+        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget, ancestors, conflict-log, compaction.
         #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = crate::args::list_item)]
         reset: Vec<String>,
         /// Apply the change only if the keyspace still has this revision, as `keyspace show` prints it.
@@ -51,6 +54,8 @@ enum Action {
         #[arg(long)]
         forget_former_plugins: bool,
     },
+    /// Return to the previous policy, with its plugin and configuration. Stored resolutions stay; see `conflicts undo`.
+    Rollback { name: String },
     /// Show the settings of a keyspace, and which nodes are ready to serve it.
     Show {
         name: String,
@@ -62,6 +67,9 @@ enum Action {
         /// List the dropped keyspaces that can still be restored.
         #[arg(long)]
         dropped: bool,
+        /// List the keyspaces whose restore from a backup is incomplete.
+        #[arg(long, conflicts_with = "dropped")]
+        restoring: bool,
         #[command(flatten)]
         watch: Watch,
     },
@@ -144,6 +152,21 @@ struct Settings {
     /// What to do with a put whose value the plugin did not validate in time [default: keep].
     #[arg(long, value_enum)]
     on_unvalidated: Option<Unvalidated>,
+    /// Log each resolution with its inputs for this time, such as 7d, so that it can be undone. The log also keeps
+    /// values that were deleted since; `off` deletes it [default: off].
+    #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log)]
+    conflict_log: Option<std::time::Duration>,
+    /// How the storage engine merges the keyspace's files [default: size-tiered].
+    #[arg(long, value_enum)]
+    compaction: Option<Strategy>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Strategy {
+    /// Write less to the disk, but use more space.
+    SizeTiered,
+    /// Use less space and read fewer files, but write more.
+    Leveled,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -220,6 +243,12 @@ impl Settings {
             ttl_ms: self.ttl.map(|ttl| u64::try_from(ttl.as_millis())).transpose()?,
             key_rate_max: self.key_rate_max.unwrap_or_default(),
             ancestors: self.ancestors,
+            conflict_log_ms: self.conflict_log.map(|kept| u64::try_from(kept.as_millis())).transpose()?,
+            compaction: match self.compaction {
+                None => Compaction::Unspecified,
+                Some(Strategy::SizeTiered) => Compaction::SizeTiered,
+                Some(Strategy::Leveled) => Compaction::Leveled,
+            } as i32,
             on_unvalidated: match self.on_unvalidated {
                 None => OnUnvalidated::Unspecified,
                 Some(Unvalidated::Keep) => OnUnvalidated::Keep,
@@ -247,6 +276,7 @@ impl Settings {
         let wire = |name: &String| match name.to_ascii_lowercase().as_str() {
             "delete" => "delete_semantics".to_owned(),
             "write-back-delay" | "write-back-never" => "write_back_delay_ms".into(),
+            "conflict-log" => "conflict_log_ms".into(),
             "ttl" => "ttl_ms".into(),
             name => name.replace('-', "_"),
         };
@@ -285,23 +315,26 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
             let keyspace = admin.change_keyspace(&name, update).await?;
-            if names_policy && keyspace.settings.as_ref().is_some_and(|it| it.policy.starts_with("resolver:"))
+            if let Some(settings) =
+                keyspace.settings.as_ref().filter(|it| names_policy && it.policy.starts_with("resolver:"))
             {
-                output.note(
-                    "Reads now resolve existing conflicts, but the siblings can stay stored, and \
-                     counted, until the key is written again.",
-                );
+                output.note(match settings.write_back_never {
+                    true => "Reads now resolve existing conflicts. Write-back is off, so the siblings stay stored.",
+                    false => "Reads now resolve existing conflicts, and the nodes store the results in the background.",
+                });
             }
             keyspace
         }
+        Action::Rollback { name } => admin.rollback_keyspace(&name).await?,
         Action::Show { name, watch } => {
             let view = async |output| print_keyspace(&admin.keyspace(&name).await?, output);
             return watch.show(output, view).await;
         }
-        Action::List { dropped, watch } => {
+        Action::List { dropped, restoring, watch } => {
             let view = async |output: Output| {
                 let keyspaces = match dropped {
                     true => admin.dropped_keyspaces().await?,
+                    false if restoring => admin.restoring_keyspaces().await?,
                     false => admin.keyspaces().await?,
                 };
                 let shown = || if dropped { list_dropped(&keyspaces) } else { list(&keyspaces) };
@@ -345,155 +378,4 @@ fn confirm(name: &str, yes: &str) -> Result<()> {
             Err(Failure::usage(what, "pass the keyspace's name to --yes").into())
         }
     }
-}
-
-fn list_dropped(keyspaces: &[proto::Keyspace]) -> String {
-    let now_ms = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let rows = keyspaces.iter().map(|keyspace| {
-        let left_ms = u128::from(keyspace.restorable_until_ms).saturating_sub(now_ms);
-        let policy = keyspace.settings.clone().unwrap_or_default().policy;
-        vec![keyspace.name.clone(), policy, format!("{} min", left_ms / 60_000)]
-    });
-    table(&["DROPPED", "POLICY", "CAN BE RESTORED FOR"], rows)
-}
-
-fn print_keyspace(keyspace: &proto::Keyspace, output: Output) -> Result<Exit> {
-    output.result(|| show(keyspace), || keyspace_json(keyspace))?;
-    Ok(Exit::Ok)
-}
-
-fn list(keyspaces: &[proto::Keyspace]) -> String {
-    let rows = keyspaces.iter().map(|keyspace| {
-        let settings = keyspace.settings.clone().unwrap_or_default();
-        let waiting = keyspace.prepared.as_ref().map_or(0, |prepared| prepared.waiting.len());
-        vec![
-            keyspace.name.clone(),
-            format!("{}/{}/{}", settings.n, settings.r, settings.w),
-            settings.policy,
-            keyspace.policy_epoch.to_string(),
-            if waiting == 0 && keyspace.thin {
-                "all nodes, under-replicated".into()
-            } else if waiting == 0 {
-                "all nodes".into()
-            } else {
-                format!("{waiting} nodes not ready")
-            },
-        ]
-    });
-    table(&["KEYSPACE", "N/R/W", "POLICY", "EPOCH", "READY"], rows)
-}
-
-fn show(keyspace: &proto::Keyspace) -> String {
-    let settings = keyspace.settings.clone().unwrap_or_default();
-    let prepared = keyspace.prepared.clone().unwrap_or_default();
-    let mut rows = vec![
-        ("keyspace", keyspace.name.clone()),
-        ("n / r / w", format!("{} / {} / {}", settings.n, settings.r, settings.w)),
-        ("policy", settings.policy.clone()),
-        ("policy epoch", keyspace.policy_epoch.to_string()),
-        ("delete", delete_name(settings.delete_semantics()).into()),
-        ("durability", durability_name(settings.durability()).into()),
-        ("siblings max", settings.siblings_max.to_string()),
-        ("quorums", quorums_name(settings.quorums()).into()),
-    ];
-    if !keyspace.plugin_hash.is_empty() {
-        rows.push(("plugin", hex(&keyspace.plugin_hash)));
-        rows.push(("unvalidated", unvalidated_name(settings.on_unvalidated()).into()));
-        rows.push((
-            "plugin budget",
-            match settings.plugin_budget {
-                0 => "as the plugin declares".into(),
-                times => times.to_string(),
-            },
-        ));
-    }
-    if settings.policy.starts_with("resolver:") {
-        let write_back = match (settings.write_back_never, settings.write_back_delay_ms) {
-            (true, _) => "never".into(),
-            (false, Some(delay)) => format!("after {delay} ms"),
-            (false, None) => "after the default time".into(),
-        };
-        rows.push(("write-back", write_back));
-    }
-    if let Some(ancestors @ 1..) = settings.ancestors {
-        rows.push(("ancestors", ancestors.to_string()));
-    }
-    if let Some(ttl_ms) = settings.ttl_ms.filter(|ttl_ms| *ttl_ms > 0) {
-        rows.push(("ttl", format!("{ttl_ms} ms")));
-    }
-    if settings.key_rate_max > 0 {
-        rows.push(("key rate max", format!("{}/s per node", settings.key_rate_max)));
-    }
-    rows.push(("revision", keyspace.revision.clone()));
-    rows.push(("ready", prepared.ready.join(", ")));
-    if !prepared.waiting.is_empty() {
-        rows.push(("waiting", prepared.waiting.join(", ")));
-    }
-    rows.extend(keyspace.warnings.iter().map(|warning| ("warning", warning.clone())));
-    let lines: Vec<String> = rows.into_iter().map(|(name, value)| format!("{name:<14}{value}")).collect();
-    lines.join("\n")
-}
-
-fn delete_name(semantics: DeleteSemantics) -> &'static str {
-    match semantics {
-        DeleteSemantics::UpdateWins => "update-wins",
-        DeleteSemantics::DeleteWins => "delete-wins",
-        DeleteSemantics::PluginDecides => "plugin-decides",
-    }
-}
-
-fn unvalidated_name(setting: OnUnvalidated) -> &'static str {
-    match setting {
-        OnUnvalidated::Unspecified => "unknown",
-        OnUnvalidated::Keep => "keep",
-        OnUnvalidated::Refuse => "refuse",
-    }
-}
-
-fn quorums_name(quorums: Quorums) -> &'static str {
-    match quorums {
-        Quorums::Unspecified => "unknown",
-        Quorums::Sloppy => "sloppy",
-        Quorums::Strict => "strict",
-    }
-}
-
-fn durability_name(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Sync => "sync",
-        Durability::Interval => "interval",
-        Durability::None => "none",
-    }
-}
-
-fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
-    let settings = keyspace.settings.clone().unwrap_or_default();
-    let prepared = keyspace.prepared.clone().unwrap_or_default();
-    json!({
-        "name": keyspace.name,
-        "n": settings.n,
-        "r": settings.r,
-        "w": settings.w,
-        "policy": settings.policy,
-        "plugin_config": crate::output::bytes_json(&settings.plugin_config),
-        "plugin_budget": settings.plugin_budget,
-        "delete": delete_name(settings.delete_semantics()),
-        "durability": durability_name(settings.durability()),
-        "siblings_max": settings.siblings_max,
-        "write_back_delay_ms": settings.write_back_delay_ms,
-        "write_back_never": settings.write_back_never,
-        "quorums": quorums_name(settings.quorums()),
-        "ttl_ms": settings.ttl_ms,
-        "key_rate_max": settings.key_rate_max,
-        "on_unvalidated": unvalidated_name(settings.on_unvalidated()),
-        "ancestors": settings.ancestors.unwrap_or(0),
-        "policy_epoch": keyspace.policy_epoch,
-        "plugin_hash": hex(&keyspace.plugin_hash),
-        "revision": keyspace.revision,
-        "thin": keyspace.thin,
-        "warnings": keyspace.warnings,
-        "ready": prepared.ready,
-        "waiting": prepared.waiting,
-        "restorable_until_ms": keyspace.restorable_until_ms,
-    })
 }
