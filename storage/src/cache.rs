@@ -1,9 +1,10 @@
-//! The block cache, which holds decoded data blocks and large values within one memory budget.
+//! The block cache, which holds data blocks, large values, indexes and filters within one memory budget.
 //!
-//! Entries are keyed by table number and offset. Callers decide what to insert: point lookups fill the cache,
+//! Entries are keyed by file number and offset. Callers decide what to insert: point lookups fill the cache,
 //! and scans do so only for pages that are read repeatedly (see `reread`).
 
 use std::hash::{BuildHasher, Hasher};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quick_cache::sync::{Cache as QuickCache, DefaultLifecycle};
@@ -11,19 +12,23 @@ use quick_cache::{OptionsBuilder, Weighter};
 
 use crate::metrics::Metrics;
 use crate::table::block::Block;
+use crate::table::filter::Filter;
+use crate::table::index::Index;
 
-/// A table number and an offset in that table.
+/// A file number and an offset in that file.
 type CacheKey = (u64, u64);
 
 #[derive(Clone)]
 pub(crate) enum Cached {
     Block(Block),
     Body(Bytes),
+    Index(Arc<Index>),
+    Filter(Arc<Filter>),
 }
 
 /// Memory overhead of a cache entry.
 const ENTRY_OVERHEAD_BYTES: u64 = 96;
-/// Data always keeps `1 / DATA_SHARE` of the budget, however large indexes and filters grow.
+/// The cache always keeps `1 / DATA_SHARE` of the budget, however much memory the tables hold.
 const DATA_SHARE: u64 = 4;
 
 #[derive(Clone)]
@@ -32,18 +37,20 @@ struct ByBytes;
 impl Weighter<CacheKey, Cached> for ByBytes {
     fn weight(&self, _place: &CacheKey, cached: &Cached) -> u64 {
         let bytes = match cached {
-            Cached::Block(block) => block.len(),
-            Cached::Body(body) => body.len(),
+            Cached::Block(block) => block.len() as u64,
+            Cached::Body(body) => body.len() as u64,
+            Cached::Index(index) => index.resident_bytes(),
+            Cached::Filter(filter) => filter.resident_bytes(),
         };
-        bytes as u64 + ENTRY_OVERHEAD_BYTES
+        bytes + ENTRY_OVERHEAD_BYTES
     }
 }
 
 /// An unseeded hasher, so that evictions and cache hits are the same in every run of a simulation.
 #[derive(Clone, Default)]
-struct FixedHash;
+pub(crate) struct FixedHash;
 
-struct CacheKeyHasher(u64);
+pub(crate) struct CacheKeyHasher(u64);
 
 impl BuildHasher for FixedHash {
     type Hasher = CacheKeyHasher;
@@ -88,28 +95,18 @@ impl Cache {
         Cache { entries, budget_bytes }
     }
 
-    /// Charges the indexes and filters of open tables to the cache's budget.
+    /// Charges the memory that tables hold outside the cache to the cache's budget.
     pub(crate) fn reserve(&self, resident_bytes: u64) {
         let left = self.budget_bytes.saturating_sub(resident_bytes);
         self.entries.set_capacity(left.max(self.budget_bytes / DATA_SHARE));
     }
 
-    pub(crate) fn block(&self, table: u64, offset: u64) -> Option<Block> {
-        match self.entries.get(&(table, offset))? {
-            Cached::Block(block) => Some(block),
-            Cached::Body(_) => None,
-        }
+    pub(crate) fn get(&self, file: u64, offset: u64) -> Option<Cached> {
+        self.entries.get(&(file, offset))
     }
 
-    pub(crate) fn body(&self, table: u64, offset: u64) -> Option<Bytes> {
-        match self.entries.get(&(table, offset))? {
-            Cached::Body(body) => Some(body),
-            Cached::Block(_) => None,
-        }
-    }
-
-    pub(crate) fn insert(&self, table: u64, offset: u64, cached: Cached) {
-        self.entries.insert((table, offset), cached);
+    pub(crate) fn insert(&self, file: u64, offset: u64, cached: Cached) {
+        self.entries.insert((file, offset), cached);
     }
 
     pub(crate) fn report(&self, metrics: &mut Metrics) {
@@ -134,6 +131,6 @@ mod tests {
         fill();
         cache.report(&mut metrics);
         assert!(metrics.cache_bytes <= 16 << 10, "{metrics:?}");
-        assert_eq!(cache.body(2, 0), None);
+        assert!(cache.get(2, 0).is_none());
     }
 }

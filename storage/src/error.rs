@@ -61,8 +61,9 @@ pub enum Error {
         /// How many more bytes must be freed, if known.
         needed_bytes: Option<u64>,
     },
-    /// The write queue exceeds [`Options::queue_bytes_max`](crate::Options). Back off and retry.
-    #[error("too many bytes are waiting to be written")]
+    /// The write queue exceeds [`Options::queue_bytes_max`](crate::Options), or a read found no free file
+    /// descriptor. Back off and retry.
+    #[error("too many bytes are waiting to be written, or too many files are open")]
     Overloaded,
     /// The file was written by a newer program.
     #[error("{file} has format version {found}; this program reads up to {supported}")]
@@ -117,6 +118,11 @@ impl Error {
             Error::Fold { key, .. } => Some(KeySpan::of_key(key)),
             _ => None,
         }
+    }
+
+    /// Returns whether the stored bytes are wrong or unreadable. A file that fails to open is not damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Error::Corruption { .. } | Error::Io { op: "read", .. })
     }
 
     /// Sets the keys that this error makes unreadable.

@@ -6,6 +6,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::limits::KEY_BYTES_MAX;
+
 /// The keys from `from` (included) to `to` (excluded).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeySpan {
@@ -16,6 +18,15 @@ pub struct KeySpan {
 }
 
 impl KeySpan {
+    /// Returns the span of all possible keys.
+    pub(crate) fn all() -> KeySpan {
+        KeySpan { from: Bytes::new(), to: Bytes::from_static(&[0xff; KEY_BYTES_MAX + 1]) }
+    }
+
+    pub(crate) fn overlaps(&self, other: &KeySpan) -> bool {
+        self.from < other.to && other.from < self.to
+    }
+
     /// Returns the span that contains only `key`.
     pub fn of_key(key: &[u8]) -> KeySpan {
         KeySpan { from: Bytes::copy_from_slice(key), to: successor(key) }

@@ -1,5 +1,5 @@
-//! Merganser's storage engine: a log-structured merge tree (LSM) with size-tiered compaction. Start with
-//! [`Db`].
+//! Merganser's storage engine: a log-structured merge tree (LSM) with value separation, and size-tiered or
+//! leveled compaction. Start with [`Db`].
 //!
 //! It maps byte keys to records. A [`Record`] has a *head* (causal metadata) and a *body* (the value). Both
 //! are opaque, so the engine knows nothing about rings, clocks or siblings. A key can be written in several

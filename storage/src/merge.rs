@@ -58,13 +58,13 @@ pub(crate) trait Source: Send {
     }
 
     /// Returns whether this source's data for a key was excised, which also shadows all older data.
-    fn is_excised(&self, _key: &[u8]) -> bool {
-        false
+    fn is_excised(&self, _key: &[u8]) -> Result<bool, Error> {
+        Ok(false)
     }
 
     /// Returns whether the source may hold a key that lies in one of its gaps.
-    fn may_hold(&self, _key: &[u8]) -> bool {
-        true
+    fn may_hold(&self, _key: &[u8]) -> Result<bool, Error> {
+        Ok(true)
     }
 }
 
@@ -162,14 +162,15 @@ impl MergingIterator {
                 continue;
             }
             let is_in_gap = input.gap.as_ref().is_some_and(|gap| gap.contains(key));
-            if input.source.is_excised(key) || (is_in_gap && self.above_damage && input.source.may_hold(key))
+            if (!self.is_intact && input.source.is_excised(key)?)
+                || (is_in_gap && self.above_damage && input.source.may_hold(key)?)
             {
                 if at <= first {
                     fragments.clear();
                 }
                 fragments.push(Fragment::remove());
             } else if is_in_gap {
-                is_known = !input.source.may_hold(key);
+                is_known = !input.source.may_hold(key)?;
                 continue;
             } else if let Some(SourceItem::Group((_, older))) = older {
                 fragments.extend(older);
@@ -294,8 +295,8 @@ mod tests {
             Ok(self.0.pop_front())
         }
 
-        fn may_hold(&self, key: &[u8]) -> bool {
-            !key.ends_with(b"x")
+        fn may_hold(&self, key: &[u8]) -> Result<bool, Error> {
+            Ok(!key.ends_with(b"x"))
         }
     }
 

@@ -40,19 +40,31 @@ macro_rules! counters {
             pub memtable_bytes: u64,
             /// Frozen (immutable) memtables that are waiting to be flushed.
             pub memtables_frozen: u64,
-            /// Sorted runs. A lookup may have to check one table in each.
+            /// Sorted runs in the key span that has the most. A lookup may have to check one table in each.
             pub runs: u64,
             /// Live tables.
             pub tables: u64,
-            /// Total size of the live tables.
+            /// Total size of the live tables and value files.
             pub table_bytes: u64,
+            /// Live value files.
+            pub value_files: u64,
+            /// Total size of the live value files.
+            pub value_file_bytes: u64,
+            /// Bytes in value files to which no table points any more.
+            pub value_dead_bytes: u64,
+            /// Estimated bytes that the compactions in progress have yet to write.
+            pub compaction_debt_bytes: u64,
+            /// Tables and value files that are open for reading.
+            pub open_files: u64,
+            /// Memory that tables hold outside the cache. It is deducted from the cache's budget.
+            pub resident_bytes: u64,
             /// Keys in all tables. A key counts once for each run that holds it.
             pub table_keys: u64,
             /// 1 while the disk is full and writes with values are rejected, otherwise 0.
             pub full: u64,
             /// Bytes in the write queue.
             pub queue_bytes: u64,
-            /// Bytes held by the block and value cache.
+            /// Bytes held by the cache of blocks, values, indexes and filters.
             pub cache_bytes: u64,
             /// Damaged spans (blocks and values) that have been neither excised nor rewritten.
             pub damaged_pieces: u64,
@@ -85,6 +97,10 @@ counters! {
     log_bytes,
     /// Syncs of the log.
     log_syncs,
+    /// Switches to a new log and memtable.
+    log_rotations,
+    /// Microseconds for which commits were delayed because flushes or compactions were behind.
+    throttled_micros,
     /// Writes rejected because the write queue was full.
     overloaded,
     /// Flushes of a memtable.
@@ -95,6 +111,8 @@ counters! {
     compactions,
     /// Bytes that compactions wrote.
     compacted_bytes,
+    /// The part of `compacted_bytes` that was copied from one value file to another.
+    relocated_bytes,
     /// Keys that flushes and compactions have processed, including running ones.
     merged_keys,
     /// Keys whose fragments failed to fold during a flush or compaction.

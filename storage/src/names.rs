@@ -10,7 +10,7 @@ pub(crate) const CURRENT_TEMPORARY: &str = "CURRENT.tmp";
 const BALLAST: &str = "BALLAST";
 
 /// A file's type and number, parsed from its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     /// A write-ahead log.
     Log(u64),
@@ -18,6 +18,8 @@ pub(crate) enum FileKind {
     LogTemporary(u64),
     /// A sorted table.
     Table(u64),
+    /// A value file.
+    Values(u64),
     /// A manifest.
     Manifest(u64),
     /// The `CURRENT` file, which names the manifest in use.
@@ -28,7 +30,11 @@ impl FileKind {
     /// Returns the file number, or 0 for `CURRENT`.
     pub(crate) fn number(&self) -> u64 {
         match self {
-            FileKind::Log(n) | FileKind::LogTemporary(n) | FileKind::Table(n) | FileKind::Manifest(n) => *n,
+            FileKind::Log(n)
+            | FileKind::LogTemporary(n)
+            | FileKind::Table(n)
+            | FileKind::Values(n)
+            | FileKind::Manifest(n) => *n,
             FileKind::Current => 0,
         }
     }
@@ -49,6 +55,8 @@ pub(crate) fn file_kind(name: &str) -> Option<FileKind> {
         (stem, FileKind::LogTemporary)
     } else if let Some(stem) = name.strip_suffix(".sst") {
         (stem, FileKind::Table)
+    } else if let Some(stem) = name.strip_suffix(".val") {
+        (stem, FileKind::Values)
     } else if let Some(stem) = name.strip_prefix("MANIFEST-") {
         (stem, FileKind::Manifest)
     } else {
@@ -79,6 +87,10 @@ pub(crate) fn table(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:08}.sst"))
 }
 
+pub(crate) fn values(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number:08}.val"))
+}
+
 pub(crate) fn manifest_name(number: u64) -> String {
     format!("MANIFEST-{number:08}")
 }
@@ -92,6 +104,7 @@ mod tests {
         for (name, expected) in [
             ("00000007.wal", Some(FileKind::Log(7))),
             ("123456789.sst", Some(FileKind::Table(123_456_789))),
+            ("00000008.val", Some(FileKind::Values(8))),
             ("MANIFEST-00000002", Some(FileKind::Manifest(2))),
             ("00000007.wal.tmp", Some(FileKind::LogTemporary(7))),
             ("CURRENT", Some(FileKind::Current)),

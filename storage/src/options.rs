@@ -1,7 +1,7 @@
 //! The options for opening a database.
 //!
-//! `Options::default` suits a server. There are no per-keyspace options: each write specifies its own
-//! durability.
+//! `Options::default` suits a server. Each write specifies its own durability, and `Db::set_leveled` chooses
+//! the compaction strategy of key spans.
 
 use std::time::Duration;
 
@@ -50,8 +50,14 @@ pub struct Options {
     pub queue_bytes_max: usize,
     /// Approximate maximum size of a group commit.
     pub group_bytes_max: usize,
-    /// Size of the cache for blocks and values. Indexes and filters are charged to it too.
+    /// Size of the cache for blocks, values, indexes and filters. The tables' metadata is charged to it too.
     pub cache_bytes: u64,
+    /// Maximum number of tables and value files that are kept open.
+    pub open_files_max: usize,
+    /// Whether to start as if [`Db::enable_value_files`](crate::Db::enable_value_files) had been called.
+    pub value_files: bool,
+    /// Number of data blocks that share one partition of a table's index and filter.
+    pub partition_blocks: u64,
     /// Target size of an uncompressed data block.
     pub block_bytes: usize,
     /// Bodies of at least this size are compressed once and stored outside the data blocks.
@@ -70,8 +76,14 @@ pub struct Options {
     /// Maximum number of keys per table. Larger compactions write several tables. Building a table takes
     /// eight bytes of memory per key.
     pub table_keys_max: u64,
-    /// Approximate maximum size of a table.
+    /// Approximate maximum size of a table or a value file.
     pub table_bytes_max: u64,
+    /// If a table points into more value files, the next compaction copies values to reduce their number.
+    pub table_value_files_max: usize,
+    /// Approximate maximum input of one compaction job. A larger compaction runs as a series of jobs.
+    pub compaction_bytes_max: u64,
+    /// Bytes per second that a flush or compaction writes when it has no debt. Unused in stepped mode.
+    pub background_bytes_per_s: u64,
     /// Bytes between syncs while a table is written, which bounds the data that a WAL sync can queue behind.
     pub table_sync_bytes: u64,
     /// Number of runs of similar size that size-tiered compaction merges into one.
@@ -79,7 +91,9 @@ pub struct Options {
     /// Percentage of table data that must be overwritten or removed to trigger a compaction that reclaims
     /// space.
     pub garbage_percent: u64,
-    /// Replaces `garbage_percent` while the database is idle, when compactions do not compete with writes.
+    /// Replaces `garbage_percent` for leveled keys.
+    pub garbage_percent_leveled: u64,
+    /// Replaces both while the database is idle or the disk is nearly full.
     pub garbage_percent_idle: u64,
     /// Number of consecutive background polls (about one per second) with no work and few writes, after which
     /// the database is idle.
@@ -107,6 +121,9 @@ impl Default for Options {
             queue_bytes_max: 64 << 20,
             group_bytes_max: 8 << 20,
             cache_bytes: 128 << 20,
+            open_files_max: 512,
+            value_files: false,
+            partition_blocks: 256,
             block_bytes: 4 << 10,
             large_value_bytes: LARGE_VALUE_BYTES,
             value_zstd_level: VALUE_ZSTD_LEVEL,
@@ -115,12 +132,16 @@ impl Default for Options {
             bloom_bits: 10,
             hash_seed: 0x6d65_7267_616e_7365,
             table_keys_max: 4 << 20,
-            table_bytes_max: 2 << 30,
-            table_sync_bytes: 16 << 20,
+            table_bytes_max: 64 << 20,
+            table_value_files_max: 512,
+            compaction_bytes_max: 1 << 30,
+            background_bytes_per_s: 16 << 20,
+            table_sync_bytes: 1 << 20,
             tier_fanout: 4,
             runs_max: 32,
             format_check: None,
             garbage_percent: 60,
+            garbage_percent_leveled: 30,
             garbage_percent_idle: 20,
             idle_polls: 30,
             manifest_bytes_max: 4 << 20,

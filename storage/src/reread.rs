@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cache::{Cache, Cached};
+use crate::cache::Cached;
 use crate::error::Error;
 use crate::metrics::Counters;
 use crate::table::block::Block;
@@ -38,8 +38,6 @@ struct Visit {
 
 /// Tracks recently read pages.
 pub(crate) struct Rereads {
-    cache: Arc<Cache>,
-    counters: Arc<Counters>,
     visits: Mutex<Vec<[Visit; WAYS]>>,
     /// Total uncompressed table bytes that pages have read, from the disk or the cache.
     read_bytes: AtomicU64,
@@ -47,11 +45,11 @@ pub(crate) struct Rereads {
 }
 
 impl Rereads {
-    pub(crate) fn new(cache: Arc<Cache>, counters: Arc<Counters>, budget_bytes: u64) -> Rereads {
+    pub(crate) fn new(budget_bytes: u64) -> Rereads {
         let distance_bytes_max = budget_bytes / BUDGET_SHARE;
         let sets = (distance_bytes_max / PAGE_BYTES / WAYS as u64).clamp(SETS_MIN, SETS_MAX);
         let visits = Mutex::new(vec![Default::default(); sets as usize]);
-        Rereads { cache, counters, visits, read_bytes: AtomicU64::new(0), distance_bytes_max }
+        Rereads { visits, read_bytes: AtomicU64::new(0), distance_bytes_max }
     }
 
     /// Records a page that begins at `key`, and decides whether it uses the cache.
@@ -78,10 +76,10 @@ impl PageReads {
     pub(crate) fn block(
         &self,
         table: &Table,
-        at: usize,
+        offset: u64,
         read: impl FnOnce() -> Result<Block, Error>,
     ) -> Result<Block, Error> {
-        let block = if self.is_hot { self.cached_block(table, at, read) } else { read() }?;
+        let block = if self.is_hot { self.cached_block(table, offset, read) } else { read() }?;
         self.all.read_bytes.fetch_add(block.len() as u64, Relaxed);
         Ok(block)
     }
@@ -89,19 +87,19 @@ impl PageReads {
     fn cached_block(
         &self,
         table: &Table,
-        at: usize,
+        offset: u64,
         read: impl FnOnce() -> Result<Block, Error>,
     ) -> Result<Block, Error> {
-        let (number, offset) = (table.meta().number, table.index().handle(at).offset);
-        if let Some(block) = self.all.cache.block(number, offset) {
-            Counters::add(&self.all.counters.cache_hits, 1);
+        let number = table.meta().number;
+        if let Some(Cached::Block(block)) = table.files.cache.get(number, offset) {
+            Counters::add(&table.files.counters.cache_hits, 1);
             block.prefetch();
             return Ok(block);
         }
         // Copy the block, because a slice of the readahead buffer would keep its neighbours in memory beyond
         // the budget.
         let block = read()?.copied();
-        self.all.cache.insert(number, offset, Cached::Block(block.clone()));
+        table.files.cache.insert(number, offset, Cached::Block(block.clone()));
         Ok(block)
     }
 
@@ -117,6 +115,6 @@ impl PageReads {
         if !self.is_hot {
             return Ok(None);
         }
-        table.cached_value(key, frame, &self.all.cache, &self.all.counters, ReadMode::Blocking)
+        table.cached_value(key, frame, ReadMode::Blocking)
     }
 }

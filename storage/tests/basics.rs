@@ -234,9 +234,11 @@ fn a_scan_goes_on_over_what_it_began_with_while_tables_come_and_go() {
     }
     db.compact_all().unwrap();
     assert_eq!(contents(&db).unwrap(), Model::default());
-    assert_eq!(files_named(&fs, ".sst").len(), 0);
+    assert_eq!(db.metrics().tables, 0);
     // The scan may or may not see the later removes, but every record that it yields is one that was written.
     assert!(scan.map(|item| item.unwrap()).all(|(_, record)| record.body == "old"));
+    run_until_idle(&db);
+    assert_eq!(files_named(&fs, ".sst").len(), 0);
 }
 
 #[test]

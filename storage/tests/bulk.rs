@@ -28,6 +28,7 @@ fn some_spans(history: &mut History) -> Vec<KeySpan> {
 /// Runs more actions of a history, without closing the database or injecting faults.
 fn run_history(db: &Db, model: &mut Model, history: &mut History, actions: usize) {
     for _ in 0..actions {
+        history.reconfigure(db);
         match history.next_action() {
             Action::Write(ops, durability) => {
                 model.apply(&ops);
@@ -123,6 +124,7 @@ fn invalid_pieces_are_rejected_and_a_dropped_table_leaves_no_file() {
     table.add(&piece, |_, _| true).unwrap();
     assert!(matches!(table.add(&piece, |_, _| true), Err(Error::Corruption { .. })), "the same keys again");
     drop(table);
+    check_no_stray_files(&fs, &to);
     assert_eq!((files_named(&fs, ".sst"), contents(&to).unwrap()), (Vec::new(), Model::default()));
 }
 
@@ -148,6 +150,44 @@ fn removed_spans_stay_away_and_what_is_written_there_later_stays() {
     }
 }
 
+#[test]
+fn ingestions_removals_and_compactions_on_many_threads_keep_every_key() {
+    let (from, _) = open(&SimFs::new()).unwrap();
+    let copied: Vec<Op> = (0..60).map(|n| put(&format!("new-{n:02}"), &"v".repeat(n * 20))).collect();
+    from.write(copied.clone(), Durability::Sync).unwrap();
+    for seed in 0..std::env::var("MERGANSER_THREAD_HISTORIES").map_or(4, |text| text.parse().unwrap()) {
+        let (fs, mut history, mut model) = (SimFs::new(), History::new(seed, 100), Model::default());
+        let options = Options { background: Background::Threads { compaction: 3 }, ..tiny_options() };
+        let (db, _) = open_with(&fs, options).unwrap();
+        std::thread::scope(|scope| {
+            for round in 0..6 {
+                let chunk =
+                    KeySpan { from: format!("new-{round}").into(), to: format!("new-{}", round + 1).into() };
+                scope.spawn(|| copy(&from, &db, vec![chunk], 2));
+                if round % 2 == 1 {
+                    scope.spawn(|| db.compact_all().unwrap());
+                }
+                for _ in 0..100 {
+                    history.reconfigure(&db);
+                    if let Action::Write(ops, _) = history.next_action() {
+                        model.apply(&ops);
+                        db.write(ops, Durability::None).unwrap();
+                    }
+                    let key = history.key();
+                    assert_eq!(db.get(&key).unwrap().as_ref(), model.0.get(&key), "{seed}");
+                }
+                let spans = some_spans(&mut history);
+                db.remove_spans(&spans).unwrap();
+                model.0.retain(|key, _| !is_within(&spans, key));
+            }
+        });
+        model.apply(&copied);
+        assert_eq!((db.metrics().background_error, db.damaged()), (String::new(), vec![]));
+        db.close().unwrap();
+        assert!(contents(&open(&fs).unwrap().0).unwrap() == model, "{seed}");
+    }
+}
+
 fn manifest_version(fs: &SimFs) -> u8 {
     let (path, mut head) = (inspect::current_manifest(fs, DIR.as_ref()).unwrap().unwrap(), [0; 9]);
     fs::Fs::open_read(fs, &path).unwrap().read_at(&mut head, 0).unwrap();
@@ -155,18 +195,33 @@ fn manifest_version(fs: &SimFs) -> u8 {
 }
 
 #[test]
+fn the_manifest_version_rises_only_with_data_that_an_earlier_release_must_reject() {
+    let fs = SimFs::new();
+    let (db, _) = open_with(&fs, Options { value_files: false, ..tiny_options() }).unwrap();
+    db.set_leveled(vec![span(0, 30)]);
+    (0..60).for_each(|n| {
+        db.write(vec![put(&format!("key-{n:03}"), &"x".repeat(600))], Durability::Sync).unwrap()
+    });
+    db.compact_all().unwrap();
+    assert_eq!((manifest_version(&fs), files_named(&fs, ".val").len()), (3, 0));
+    db.remove_spans(&[span(10, 20)]).unwrap();
+    db.enable_value_files();
+    assert_eq!(manifest_version(&fs), 4);
+    db.compact_all().unwrap();
+    assert_eq!(manifest_version(&fs), 5);
+    assert!(
+        files_named(&fs, ".sst").iter().all(|path| inspect::table(&fs, path, false).unwrap().version == 2)
+    );
+}
+
+#[test]
 fn the_space_of_removed_spans_is_reclaimed_automatically() {
     let fs = SimFs::new();
     let (db, _) = filled(&fs, 1);
     db.compact_all().unwrap();
-    let (before, version_before) = (db.metrics(), manifest_version(&fs));
+    let before = db.metrics();
     db.remove_spans(&[span(10, 40), span(60, 90)]).unwrap();
     assert_eq!(db.metrics().log_bytes, before.log_bytes);
-    assert_eq!(
-        (version_before, manifest_version(&fs)),
-        (3, 4),
-        "the version rises, so that an earlier release rejects the manifest"
-    );
     run_until_idle(&db);
     assert!(db.metrics().table_bytes < before.table_bytes * 2 / 3, "{before:?} {:?}", db.metrics());
     db.remove_spans(&[span(0, 100)]).unwrap();

@@ -80,20 +80,24 @@ fn a_scan_that_goes_round_a_long_range_leaves_the_cache_as_it_was() {
 }
 
 #[test]
-fn no_page_of_repair_pushes_anything_into_the_cache() {
+fn no_page_of_repair_pushes_data_into_the_cache() {
     let db = open_with(&SimFs::new(), Options { cache_bytes: 1 << 20, ..unmerged() }).unwrap().0;
     db.write(vec![put("large", &"x".repeat(900)), put("small", "y")], Durability::Sync).unwrap();
     db.flush().unwrap();
+    // Any scan caches the index, which is smaller than any block.
+    assert_eq!(db.scan_heads(everything()).count(), 2);
+    let index_bytes = db.metrics().cache_bytes;
+    assert!(index_bytes < 128, "{index_bytes}");
     for (backwards, heads_only) in [(false, false), (false, true), (true, false), (true, true)] {
         let (from, to, records_max, bytes_max) = ("a".into(), "z".into(), 9, 9_000);
         let request =
             PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage: false };
         assert_eq!(
             (db.page(&request).unwrap().entries.len(), db.metrics().cache_bytes),
-            (2, 0),
+            (2, index_bytes),
             "{request:?}"
         );
     }
     db.get(b"small").unwrap();
-    assert!(db.metrics().cache_bytes > 0, "a get fills the cache");
+    assert!(db.metrics().cache_bytes > index_bytes, "a get fills the cache");
 }

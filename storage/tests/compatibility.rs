@@ -59,7 +59,12 @@ fn fixture_history() -> Vec<Vec<Op>> {
 
 fn write_fixture(dir: &Path) {
     let fs = SimFs::new();
-    let options = Options { memtable_bytes: 1 << 20, table_keys_max: 1 << 20, ..tiny_options() };
+    let options = Options {
+        memtable_bytes: 1 << 20,
+        table_keys_max: 1 << 20,
+        table_bytes_max: 1 << 20,
+        ..tiny_options()
+    };
     let (db, _) = open_with(&fs, options).unwrap();
     let writes = fixture_history();
     for (at, ops) in writes.iter().enumerate() {

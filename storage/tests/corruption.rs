@@ -161,11 +161,10 @@ fn missing_files_are_noticed() {
 #[test]
 fn a_file_from_the_future_is_named_as_such() {
     let (fs, _) = settled(true);
-    let manifest =
-        fs.files().into_iter().find(|(path, _)| path.to_string_lossy().contains("MANIFEST")).unwrap().0;
-    fs.flip_bit(&manifest, 8, 2).unwrap();
+    let manifest = inspect::current_manifest(&fs, DIR.as_ref()).unwrap().unwrap();
+    fs.flip_bit(&manifest, 8, 1).unwrap();
     let error = open(&fs).err().unwrap();
-    assert!(matches!(error, Error::UnsupportedVersion { found: 7, supported: 4, .. }), "{error}");
+    assert!(matches!(error, Error::UnsupportedVersion { found: 7, supported: 5, .. }), "{error}");
 }
 
 #[test]

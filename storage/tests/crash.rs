@@ -37,9 +37,11 @@ fn run(fs: &SimFs, seed: u64, actions: usize) -> Oracle {
     fs.set_padded_appends(seed % 2 == 1);
     let mut history = History::new(seed, 12);
     let mut oracle = Oracle { after: vec![Model::default()], durable: 0 };
+    let open = |fs| open_with(fs, Options { value_files: !seed.is_multiple_of(3), ..tiny_options() });
     let mut opened = open(fs);
     for _ in 0..actions {
         let Ok((db, _)) = &opened else { return oracle };
+        history.reconfigure(db);
         match history.next_action() {
             Action::Write(ops, durability) => {
                 let mut model = oracle.after.last().expect("never empty").clone();

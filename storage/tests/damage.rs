@@ -1,6 +1,6 @@
 //! Tests damaged tables: undamaged data stays readable, and damaged data can be repaired.
 //!
-//! After any bit flip in any table, the database must open. A scan must return every record that a point
+//! After any bit flip in any table or value file, the database must open. A scan must return every record that a point
 //! lookup returns, report spans that cover the others, and continue past them. No existing key may be
 //! reported as missing.
 //!
@@ -14,10 +14,11 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-/// Returns a disk with several tables, each with puts, merges and removes, and its model.
+/// Returns a disk with several tables, each with puts, merges and removes, and its model. The first
+/// tables have format version 1, and the others have value files.
 fn several_tables(seed: u64) -> (SimFs, Model) {
     let fs = SimFs::new();
-    let options = unmerged();
+    let options = Options { value_files: false, ..unmerged() };
     let (db, _) = open_with(&fs, options).unwrap();
     let (mut history, mut model) = (History::new(seed, 60), Model::default());
     for n in 0..160 {
@@ -27,6 +28,7 @@ fn several_tables(seed: u64) -> (SimFs, Model) {
         }
         if n % 40 == 39 {
             db.flush().unwrap();
+            db.enable_value_files();
         }
     }
     assert!(db.metrics().tables >= 4);
@@ -109,7 +111,7 @@ fn repair(db: &Db, model: &Model) -> usize {
 }
 
 fn flips(fs: &SimFs, stride: usize) -> impl Iterator<Item = (SimFs, String)> {
-    let tables: Vec<_> = files_named(fs, ".sst");
+    let tables = [files_named(fs, ".sst"), files_named(fs, ".val")].concat();
     let lens: BTreeMap<_, _> = fs.files().into_iter().collect();
     let places = tables.into_iter().flat_map(move |path| {
         let len = lens[&path];
@@ -202,6 +204,58 @@ fn a_removed_key_does_not_come_back_when_the_remove_is_lost() {
     db.compact_all().unwrap();
     assert_eq!(contents(&db).unwrap(), Model::default());
     assert_eq!(db.metrics().tables, 0);
+}
+
+/// The excised table is rewritten on its own here, so it must go on hiding the older data.
+#[test]
+fn automatic_compactions_after_a_repair_bring_nothing_back() {
+    let (fs, model) = several_tables(3);
+    for (image, context) in flips(&fs, 97) {
+        let db = open_without_compaction(&image);
+        verify(&db);
+        let excised = repair(&db, &model);
+        run_until_idle(&db);
+        assert!(db.metrics().runs > 1 && (excised == 0 || db.metrics().compactions > 0), "{context}");
+        let db = open_without_compaction(&image.crash_image(1));
+        assert_eq!((contents(&db).unwrap(), verify(&db).0.damage), (model.clone(), vec![]), "{context}");
+    }
+}
+
+#[test]
+fn a_missing_value_file_damages_only_its_own_bodies_until_they_are_repaired() {
+    let (whole, model) = several_tables(8);
+    let value_files = files_named(&whole, ".val");
+    assert!(value_files.len() > 3);
+    for path in value_files {
+        let fs = whole.crash_image(0);
+        let bodies = inspect::value_file(&fs, &path).unwrap().entries.len();
+        fs::Fs::unlink(&fs, &path).unwrap();
+        let db = open_without_compaction(&fs);
+        assert!(check_readable(&db, &model, "a missing value file") <= bodies);
+        verify(&db);
+        assert!(db.damaged().iter().all(|damage| damage.what.starts_with("value file")));
+        assert_eq!(repair(&db, &model), bodies);
+        run_until_idle(&db);
+        assert_eq!(contents(&db).unwrap(), model);
+        check_no_stray_files(&fs, &db);
+    }
+}
+
+#[test]
+fn a_file_that_fails_to_open_is_not_damaged() {
+    let (fs, model) = several_tables(1);
+    let db = open_without_compaction(&fs);
+    fs.inject(Fault {
+        kind: OpKind::Open,
+        path_contains: None,
+        skip: 0,
+        times: 1_000_000,
+        effect: FaultEffect::Io,
+    });
+    assert_eq!(contents(&db).unwrap_err().unreadable_keys(), None);
+    assert!(model.0.keys().all(|key| !matches!(db.get(key), Ok(None))));
+    fs.heal();
+    assert_eq!((db.damaged(), contents(&db).unwrap()), (vec![], model));
 }
 
 #[test]

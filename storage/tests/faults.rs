@@ -148,7 +148,8 @@ fn an_unreadable_sector_is_an_error_and_not_a_missing_key() {
         kind: OpKind::Read,
         path_contains: Some(".sst".into()),
         skip: 0,
-        times: 3,
+        // The filter and the index are tried twice each.
+        times: 5,
         effect: FaultEffect::Io,
     });
     assert!(matches!(db.get(b"a"), Err(Error::Io { op: "read", .. })));

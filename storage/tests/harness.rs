@@ -105,7 +105,8 @@ pub(crate) fn check_loans(db: &Db, from: &str, to: &str) {
     }
 }
 
-/// Returns options with small sizes, so that short histories flush, compact and recycle logs.
+/// Returns options with small sizes, so that short histories flush, compact in several jobs, collect value
+/// files and recycle logs.
 pub(crate) fn tiny_options() -> Options {
     Options {
         memtable_bytes: 8 << 10,
@@ -115,6 +116,12 @@ pub(crate) fn tiny_options() -> Options {
         large_value_bytes: 512,
         cache_bytes: 16 << 10,
         table_keys_max: 24,
+        value_files: true,
+        partition_blocks: 2,
+        table_bytes_max: 4 << 10,
+        table_value_files_max: 4,
+        compaction_bytes_max: 2 << 10,
+        open_files_max: 4,
         tier_fanout: 2,
         idle_polls: 3,
         manifest_bytes_max: 1 << 10,
@@ -191,6 +198,17 @@ impl History {
         }
     }
 
+    /// Now and then, changes which keys are leveled, or enables value files.
+    pub(crate) fn reconfigure(&mut self, db: &Db) {
+        match self.below(200) {
+            0 => db.enable_value_files(),
+            1..=12 => db.set_leveled(
+                (0..self.below(4)).map(|_| KeySpan { from: self.key(), to: self.key() }).collect(),
+            ),
+            _ => {}
+        }
+    }
+
     pub(crate) fn key(&mut self) -> Bytes {
         Bytes::from(format!("key-{:03}", self.below(self.keys)))
     }
@@ -219,4 +237,13 @@ impl History {
         };
         Record { head, body: body.into() }
     }
+}
+
+/// Checks that the tables and value files on the disk are exactly the live ones.
+pub(crate) fn check_no_stray_files(fs: &SimFs, db: &Db) {
+    let metrics = db.metrics();
+    assert_eq!(
+        (files_named(fs, ".sst").len() as u64, files_named(fs, ".val").len() as u64),
+        (metrics.tables, metrics.value_files)
+    );
 }

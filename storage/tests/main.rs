@@ -3,6 +3,7 @@
 mod basics;
 mod bulk;
 mod cache;
+mod compaction;
 mod compatibility;
 mod corruption;
 mod crash;

@@ -1,5 +1,5 @@
-//! Compares the engine with a `BTreeMap`, over random histories with flushes, compactions, reopens and page
-//! cache misses.
+//! Compares the engine with a `BTreeMap`, over random histories with flushes, compactions, reopens, page
+//! cache misses, and changes of strategy and format.
 //!
 //! Whatever background work has run, every way of reading must return the model's state.
 
@@ -96,6 +96,7 @@ fn run(seed: u64, actions: usize, options: Options) {
     let mut model = Model::default();
     let (mut db, _) = open_with(&fs, options.clone()).unwrap();
     for _ in 0..actions {
+        history.reconfigure(&db);
         match history.next_action() {
             Action::Write(ops, durability) => {
                 db.write(ops.clone(), durability).unwrap();
@@ -111,6 +112,7 @@ fn run(seed: u64, actions: usize, options: Options) {
             }
             Action::Reopen => {
                 run_until_idle(&db);
+                check_no_stray_files(&fs, &db);
                 db.close().unwrap();
                 db = open_with(&fs, options.clone()).unwrap().0;
                 check_all(&db, &model);
@@ -129,7 +131,7 @@ fn run(seed: u64, actions: usize, options: Options) {
 #[test]
 fn random_histories_read_as_the_model_does() {
     for seed in 0..60 {
-        run(seed, 400, tiny_options());
+        run(seed, 400, Options { value_files: seed % 3 > 0, ..tiny_options() });
     }
 }
 
@@ -186,6 +188,7 @@ fn threads_read_as_the_model_does_while_they_flush_and_compact() {
     let mut history = History::new(7, 200);
     for round in 0..3 {
         for _ in 0..400 {
+            history.reconfigure(&db);
             if let Action::Write(ops, _) = history.next_action() {
                 db.write(ops.clone(), Durability::None).unwrap();
                 model.apply(&ops);
@@ -238,9 +241,9 @@ fn heads_are_read_without_touching_separate_bodies() {
     let record = Record { head: "clock".into(), body: vec![7; 100_000].into() };
     db.write(vec![Op::Put { key: "k".into(), record }], Durability::Sync).unwrap();
     db.flush().unwrap();
-    let table = files_named(&fs, ".sst").remove(0);
-    // The value frame comes right after the file's header.
-    fs.flip_bit(&table, 20, 1).unwrap();
+    let values = files_named(&fs, ".val").remove(0);
+    // The body comes right after the file's header.
+    fs.flip_bit(&values, 20, 1).unwrap();
     assert_eq!(db.get_head(b"k").unwrap().unwrap(), "clock");
     assert_eq!(db.scan_heads(everything()).count(), 1);
     assert!(matches!(db.get(b"k"), Err(Error::Corruption { .. })));

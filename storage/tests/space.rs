@@ -60,7 +60,12 @@ fn a_merge_of_any_size_writes_tables_of_bounded_size() {
 fn a_table_is_synced_in_pieces() {
     let syncs = [256 << 10, 8 << 20].map(|sync_bytes| {
         let fs = SimFs::new();
-        let large = Options { memtable_bytes: 4 << 20, log_file_bytes: 4 << 20, ..unmerged() };
+        let large = Options {
+            memtable_bytes: 4 << 20,
+            log_file_bytes: 4 << 20,
+            table_bytes_max: 4 << 20,
+            ..unmerged()
+        };
         let options = Options { table_keys_max: 1 << 20, table_sync_bytes: sync_bytes, ..large };
         let (db, _) = open_with(&fs, options).unwrap();
         for n in 0..100 {

@@ -1,4 +1,4 @@
-//! `inspect files | wal | sstable | manifest | key`: prints the contents of a node's files, offline.
+//! `inspect files | wal | sstable | values | manifest | key`: prints the contents of a node's files, offline.
 //!
 //! The commands continue past damage, report it, and then exit with code 1. They never change or repair a
 //! file, so they can be used on a running node, although the output may then be slightly out of date.
@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 use merganser_storage::{
     Error,
     fs::os::OsFs,
-    inspect::{self, Damage, Entry, KeyReport, LogReport, ManifestReport, TableReport},
+    inspect::{self, Damage, Entry, KeyReport, LogReport, ManifestReport, TableReport, ValueFileReport},
 };
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -46,6 +46,13 @@ enum What {
         #[arg(long)]
         entries: bool,
     },
+    /// Verify a value file in a data directory, and show how much of it is live.
+    Values {
+        file: PathBuf,
+        /// Also list each live value.
+        #[arg(long)]
+        entries: bool,
+    },
     /// Show a manifest file, or the current manifest of a data directory.
     Manifest { path: PathBuf },
     /// Show every stored record of a key, with its dots.
@@ -69,6 +76,9 @@ pub(crate) fn run(args: InspectArgs, output: Output) -> Result<Exit> {
         What::Files { dir } => files(dir),
         What::Wal { file, entries } => inspect::log(&OsFs, file).map(|report| log(&report, *entries)),
         What::Sstable { file, entries } => inspect::table(&OsFs, file, *entries).map(sstable),
+        What::Values { file, entries } => {
+            inspect::value_file(&OsFs, file).map(|report| values(report, *entries))
+        }
         What::Manifest { path } => return manifest(path, output),
         What::Key { dir, at } => {
             let stored = state::storage_key(&at.keyspace, &at.key()?);
@@ -180,6 +190,9 @@ fn log(report: &LogReport, with_entries: bool) -> Report {
 
 fn sstable(report: TableReport) -> Report {
     let (first, last) = (state::name(&report.first_key), state::name(&report.last_key));
+    let referenced = size(report.value_files.iter().map(|(_, bytes)| bytes).sum());
+    let value_files =
+        report.value_files.iter().map(|(number, bytes)| json!({ "number": number, "bytes": bytes }));
     let rows = [
         ("size", size(report.file_bytes)),
         ("digest", report.digest.clone()),
@@ -189,6 +202,7 @@ fn sstable(report: TableReport) -> Report {
         ("last", last.clone()),
         ("sequences", format!("{} to {}", report.sequence_first, report.sequence_last)),
         ("value area", size(report.value_bytes)),
+        ("value files", format!("{} ({referenced} of values)", report.value_files.len())),
         ("data blocks", report.data_blocks.to_string()),
         ("in memory", size(report.resident_bytes)),
     ];
@@ -206,11 +220,32 @@ fn sstable(report: TableReport) -> Report {
         "sequence_first": report.sequence_first,
         "sequence_last": report.sequence_last,
         "value_bytes": report.value_bytes,
+        "value_files": value_files.collect::<Vec<_>>(),
         "data_blocks": report.data_blocks,
         "resident_bytes": report.resident_bytes,
         "entries": report.entries.iter().map(|entry| entry_json(entry, None)).collect::<Vec<_>>(),
     });
     Report { text: lines.join("\n"), json, damage: report.damage }
+}
+
+fn values(report: ValueFileReport, with_entries: bool) -> Report {
+    let ValueFileReport { file_bytes, live_bytes, tables, entries, damage } = report;
+    let listed = if with_entries { &entries[..] } else { &[] };
+    let rows = [
+        ("size", size(file_bytes)),
+        ("live", size(live_bytes)),
+        ("live values", entries.len().to_string()),
+        ("in tables", tables.iter().map(u64::to_string).collect::<Vec<_>>().join(" ")),
+    ];
+    let lines = rows.iter().map(|(name, value)| format!("{name:<14}{value}")).chain(listed.iter().map(line));
+    let json = json!({
+        "file_bytes": file_bytes,
+        "live_bytes": live_bytes,
+        "live_values": entries.len(),
+        "tables": tables,
+        "entries": listed.iter().map(|entry| entry_json(entry, None)).collect::<Vec<_>>(),
+    });
+    Report { text: lines.collect::<Vec<_>>().join("\n"), json, damage }
 }
 
 fn manifest_report(report: &ManifestReport) -> Report {
@@ -255,7 +290,8 @@ fn sightings(report: &KeyReport) -> Report {
 
 fn line(entry: &Entry) -> String {
     let name = state::name(&entry.key);
-    let separate = entry.body_offset.map(|at| format!(" separately at {at}")).unwrap_or_default();
+    let place = entry.value_file.map_or("separately".to_owned(), |number| format!("in value file {number}"));
+    let separate = entry.body_offset.map(|at| format!(" {place} at {at}")).unwrap_or_default();
     let (body, stored) = (size(entry.body_bytes), size(entry.stored_bytes));
     format!("{}  {name}  head {} B, body {body} ({stored} stored{separate})", entry.kind, entry.head.len())
 }
@@ -270,6 +306,7 @@ fn entry_json(entry: &Entry, sequence: Option<u64>) -> Value {
         "head_bytes": entry.head.len(),
         "body_bytes": entry.body_bytes,
         "stored_bytes": entry.stored_bytes,
+        "value_file": entry.value_file,
     })
 }
 

@@ -204,6 +204,7 @@ mod tests {
             body_bytes: record.body.len() as u64,
             stored_bytes: record.body.len() as u64,
             body_offset: None,
+            value_file: None,
         }
     }
 

@@ -1,24 +1,35 @@
 //! The compaction picker. These are pure functions from a list of sorted runs, newest first, to the range of
 //! runs to compact.
 //!
-//! The main strategy is size-tiered: `fanout` adjacent runs of similar size are merged into one. Two
-//! invariants restrict every choice:
+//! There is one strategy: runs are grouped into tiers by size, and a full tier is merged into one run.
+//! Size-tiered and leveled compaction are two settings of it (see [`Tiers`]).
 //!
-//! - Only runs that are adjacent in age are merged. Each run therefore covers a contiguous range of sequence
-//!   numbers, and newer data shadows older data without per-key sequence numbers.
-//! - An excised span (see `Db::excise`) shadows all older data, so a run that has one is only compacted
-//!   together with all older runs.
+//! Only runs that are adjacent in age are merged, so newer data shadows older data without per-key sequence
+//! numbers.
 
 use std::ops::Range;
+
+use super::victims::Collection;
+
+/// The size ratio between the levels of leveled compaction.
+const LEVEL_RATIO: u64 = 10;
+/// A collection rewrites tables, so it reclaims at least this many times their size beyond the threshold.
+const RECLAIMED_PER_TABLE_BYTE: u64 = 4;
+/// If the shadowed data is this many times the size of the tables, they are merged before victims are chosen.
+/// That is cheap, and shows which value files hold the garbage.
+const SHADOWED_PER_TABLE_BYTE: u64 = 16;
 
 /// The properties of a sorted run that the picker needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Run {
+    /// The size of the tables and of their bodies in value files.
     pub(crate) bytes: u64,
+    /// The size of the tables alone.
+    pub(crate) table_bytes: u64,
+    /// The run's part of the dead bytes in value files, which `bytes` does not include.
+    pub(crate) dead_bytes: u64,
     /// Whether the run is excluded from compaction, because it is already being compacted or is damaged.
     pub(crate) excluded: bool,
-    /// Whether the run has an excised span.
-    pub(crate) excised: bool,
     /// Estimated bytes in older runs that this run shadows.
     pub(crate) hidden_bytes: u64,
     /// Bytes in this run that have expired.
@@ -27,7 +38,21 @@ pub(crate) struct Run {
     pub(crate) removed_bytes: u64,
 }
 
-/// The amount of garbage (shadowed, expired or removed bytes) that justifies a compaction.
+impl Run {
+    /// Adds the sizes of the next newer run.
+    fn with_newer(self, newer: &Run) -> Run {
+        Run {
+            bytes: self.bytes + newer.bytes,
+            table_bytes: self.table_bytes + newer.table_bytes,
+            dead_bytes: self.dead_bytes + newer.dead_bytes,
+            // A run cannot shadow more bytes than the older runs hold.
+            hidden_bytes: (self.hidden_bytes + newer.hidden_bytes).min(self.bytes),
+            ..self
+        }
+    }
+}
+
+/// The amount of garbage (shadowed, dead, expired or removed bytes) that justifies a compaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GarbageThreshold {
     /// Minimum garbage as a percentage of the input.
@@ -36,21 +61,41 @@ pub(crate) struct GarbageThreshold {
     pub(crate) bytes_min: u64,
 }
 
+impl GarbageThreshold {
+    fn is_reached(&self, waste_bytes: u64, of: &Run) -> bool {
+        waste_bytes >= self.bytes_min.max(1) && waste_bytes * 100 >= (of.bytes + of.dead_bytes) * self.percent
+    }
+}
+
 /// The size tiers into which runs are grouped.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tiers {
     /// Maximum size of a run in the lowest tier.
-    pub(crate) base_bytes: u64,
-    /// The size ratio between tiers, and the number of runs that fill a tier.
-    pub(crate) fanout: usize,
+    base_bytes: u64,
+    /// The size ratio between tiers.
+    ratio: u64,
+    /// The number of runs that fill the lowest tier, which receives the flushes.
+    lowest_runs: usize,
+    /// The number of runs that fill any other tier.
+    higher_runs: usize,
 }
 
 impl Tiers {
+    /// Each tier collects `fanout` runs, so data is rewritten once per tier.
+    pub(crate) fn size_tiered(base_bytes: u64, fanout: usize) -> Tiers {
+        Tiers { base_bytes, ratio: fanout as u64, lowest_runs: fanout, higher_runs: fanout }
+    }
+
+    /// Each tier above the lowest holds one run, into which an arriving run is merged at once.
+    pub(crate) fn leveled(base_bytes: u64, fanout: usize) -> Tiers {
+        Tiers { base_bytes, ratio: LEVEL_RATIO, lowest_runs: fanout, higher_runs: 2 }
+    }
+
     fn of(&self, bytes: u64) -> u32 {
         let mut tier = 0;
         let mut limit = self.base_bytes.max(1);
         while bytes > limit {
-            limit = limit.saturating_mul(self.fanout as u64);
+            limit = limit.saturating_mul(self.ratio);
             tier += 1;
         }
         tier
@@ -59,40 +104,43 @@ impl Tiers {
 
 /// Picks adjacent runs from the lowest full tier.
 pub(crate) fn pick(runs: &[Run], tiers: Tiers) -> Option<Range<usize>> {
-    assert!(tiers.fanout >= 2, "merging fewer than two runs makes no progress");
-    let (eligible, tail_start) = eligible(runs);
-    // The excised run and all older runs count as one.
-    let mut tier_of: Vec<Option<u32>> = runs[..tail_start]
-        .iter()
-        .zip(&eligible)
-        .map(|(run, eligible)| eligible.then(|| tiers.of(run.bytes)))
-        .collect();
-    if tail_start < runs.len() {
-        tier_of.push(Some(tiers.of(runs[tail_start..].iter().map(|run| run.bytes).sum())));
-    }
+    assert!(tiers.lowest_runs >= 2, "merging fewer than two runs makes no progress");
+    let tier_of: Vec<_> = runs.iter().map(|run| (!run.excluded).then(|| tiers.of(run.bytes))).collect();
     let highest = tier_of.iter().flatten().max().copied()?;
-    let range = (0..=highest).find_map(|tier| window(&tier_of, tier, tiers.fanout))?;
-    Some(if range.end > tail_start { range.start..runs.len() } else { range })
+    (0..=highest).find_map(|tier| {
+        window(&tier_of, tier, if tier == 0 { tiers.lowest_runs } else { tiers.higher_runs })
+    })
 }
 
-/// Picks the runs that shadow the most data, together with all older runs, if that reaches the threshold.
-/// Overwritten and removed data is dropped only when it is compacted with the run that shadows it.
+/// Picks the oldest runs with the most shadowed and dead data, if that reaches the threshold. Overwritten and
+/// removed data is dropped only when it is compacted with the run that shadows it.
 pub(crate) fn pick_shadowing(runs: &[Run], garbage: GarbageThreshold) -> Option<Range<usize>> {
-    let (eligible, _) = eligible(runs);
-    let (mut bytes, mut hidden, mut best) = (0u64, 0u64, None);
-    for at in (0..runs.len()).rev() {
-        if !eligible[at] {
-            break;
-        }
-        // A run cannot shadow more bytes than the older runs hold.
-        hidden = (hidden + runs[at].hidden_bytes).min(bytes);
-        bytes += runs[at].bytes;
-        let reaches_threshold = hidden >= garbage.bytes_min.max(1) && hidden * 100 >= bytes * garbage.percent;
-        if reaches_threshold && best.as_ref().is_none_or(|(most, _)| hidden > *most) {
-            best = Some((hidden, at..runs.len()));
+    let (mut sum, mut best) = (Run::default(), None);
+    for (at, run) in runs.iter().enumerate().rev().take_while(|(_, run)| !run.excluded) {
+        sum = sum.with_newer(run);
+        let waste = sum.hidden_bytes + sum.dead_bytes;
+        if garbage.is_reached(waste, &sum) && best.as_ref().is_none_or(|(most, _)| waste > *most) {
+            best = Some((waste, at..runs.len()));
         }
     }
     best.map(|(_, range)| range)
+}
+
+/// Returns what a compaction of `runs` must reclaim from value files to end well below the threshold.
+pub(crate) fn collection(runs: &[Run], garbage: GarbageThreshold) -> Collection {
+    let sum = runs.iter().rev().fold(Run::default(), Run::with_newer);
+    if sum.hidden_bytes >= sum.table_bytes * SHADOWED_PER_TABLE_BYTE {
+        return Collection::default();
+    }
+    let tolerated = (sum.bytes - sum.hidden_bytes) * garbage.percent / (100 - garbage.percent.min(99));
+    let excess = (sum.hidden_bytes + sum.dead_bytes).saturating_sub(tolerated);
+    let margin = (sum.table_bytes * RECLAIMED_PER_TABLE_BYTE).max(tolerated / 8);
+    Collection { dead_percent_min: garbage.percent, bytes: excess + margin }
+}
+
+/// Picks the run with the most dead bytes, if they reach the threshold.
+pub(crate) fn pick_dead(runs: &[Run], garbage: GarbageThreshold) -> Option<Range<usize>> {
+    most_wasteful(runs, garbage, |run| run.dead_bytes)
 }
 
 /// Picks the run with the most expired bytes, if they reach the threshold.
@@ -110,46 +158,9 @@ fn most_wasteful(
     garbage: GarbageThreshold,
     waste_bytes: fn(&Run) -> u64,
 ) -> Option<Range<usize>> {
-    let reaches_threshold = |at: &usize| {
-        let waste = waste_bytes(&runs[*at]);
-        waste >= garbage.bytes_min.max(1) && waste * 100 >= runs[*at].bytes * garbage.percent
-    };
-    let mut candidates: Vec<usize> = (0..runs.len()).filter(reaches_threshold).collect();
-    candidates.sort_by_key(|at| std::cmp::Reverse(waste_bytes(&runs[*at])));
-    candidates.into_iter().find_map(|at| pick_single(runs, at))
-}
-
-/// Picks the run at `at` for a rewrite, together with any runs that must be compacted with it. Returns `None`
-/// if it cannot be compacted yet.
-pub(crate) fn pick_single(runs: &[Run], at: usize) -> Option<Range<usize>> {
-    let (eligible, tail_start) = eligible(runs);
-    eligible[at].then(|| if at >= tail_start { tail_start..runs.len() } else { at..at + 1 })
-}
-
-/// Picks the newest range of eligible runs that is not fully compacted, for a manual compaction.
-/// `has_removes` returns whether the run at an index contains removes.
-pub(crate) fn pick_manual(runs: &[Run], has_removes: impl Fn(usize) -> bool) -> Option<Range<usize>> {
-    let (eligible, _) = eligible(runs);
-    let mut start = 0;
-    while start < runs.len() {
-        let len = eligible[start..].iter().take_while(|eligible| **eligible).count();
-        let range = start..start + len;
-        let is_bottom = range.end == runs.len();
-        if len > 1 || (len == 1 && is_bottom && (has_removes(start) || runs[start].excised)) {
-            return Some(range);
-        }
-        start = range.end.max(start + 1);
-    }
-    None
-}
-
-/// Returns which runs are eligible for compaction, and the index from which the remaining runs can only be
-/// compacted together.
-fn eligible(runs: &[Run]) -> (Vec<bool>, usize) {
-    let bottom = runs.iter().rposition(|run| run.excluded).map_or(0, |at| at + 1);
-    let tail_start = (bottom..runs.len()).find(|at| runs[*at].excised).unwrap_or(runs.len());
-    let may = |(at, run): (usize, &Run)| !run.excluded && (!run.excised || at >= bottom);
-    (runs.iter().enumerate().map(may).collect(), tail_start)
+    let due =
+        runs.iter().enumerate().filter(|(_, run)| !run.excluded && garbage.is_reached(waste_bytes(run), run));
+    due.max_by_key(|(_, run)| waste_bytes(run)).map(|(at, _)| at..at + 1)
 }
 
 /// Returns the oldest range of eligible runs, none above `tier`, that begins and ends with a run of that tier
@@ -172,13 +183,11 @@ fn window(tier_of: &[Option<u32>], tier: u32, fanout: usize) -> Option<Range<usi
 mod tests {
     use super::*;
 
-    /// Parses run sizes, newest first. The suffix `x` marks an excluded run, and `e` a run with an excised
-    /// span.
+    /// Parses run sizes, newest first. The suffix `x` marks an excluded run.
     fn parse(runs: &str) -> Vec<Run> {
         let parse = |word: &str| Run {
-            bytes: word.trim_end_matches(['x', 'e']).parse().expect("a size"),
+            bytes: word.trim_end_matches('x').parse().expect("a size"),
             excluded: word.contains('x'),
-            excised: word.contains('e'),
             ..Run::default()
         };
         runs.split_whitespace().map(parse).collect()
@@ -187,7 +196,7 @@ mod tests {
     /// The base is 1, the fanout 4.
     fn check(runs: &str, expected: Option<Range<usize>>) {
         let runs = parse(runs);
-        assert_eq!(pick(&runs, Tiers { base_bytes: 1, fanout: 4 }), expected, "{runs:?}");
+        assert_eq!(pick(&runs, Tiers::size_tiered(1, 4)), expected, "{runs:?}");
     }
 
     #[test]
@@ -219,59 +228,26 @@ mod tests {
     }
 
     #[test]
-    fn an_excised_run_is_compacted_only_with_all_older_runs() {
-        for (runs, expected) in [
-            // The excised run and all older runs count as one run of their total size.
-            ("1 1 1 1e", Some(0..4)),
-            ("4 4 4 1e 1 1 1", Some(0..7)),
-            ("1 1 1 1e 1 1 1", None),
-            ("1 1 1 1 1e 16", Some(0..4)),
-            // An excised run is not eligible while an older run is excluded.
-            ("1 1 1 1e 1x", None),
-            ("1 1 1 1 1e 1x 1 1 1 1", Some(6..10)),
-            ("1e 1x 1 1 1e 1", None),
-        ] {
-            check(runs, expected);
-        }
-        assert_eq!(pick_single(&parse("1 1 1"), 1), Some(1..2));
-        assert_eq!(pick_single(&parse("1 1e 1"), 1), Some(1..3));
-        assert_eq!(pick_single(&parse("1 1e 1x"), 1), None);
-    }
-
-    #[test]
-    fn manual_compaction_leaves_as_few_runs_as_excluded_runs_allow() {
-        for (runs, expected) in [
-            ("", None),
-            ("1", None),
-            ("1e", Some(0..1)),
-            ("1 1e 1", Some(0..3)),
-            ("1 1 1x 1 1", Some(0..2)),
-            ("1 1x 1 1", Some(2..4)),
-            ("1 1e 1 1x 1", None),
-            ("1 1x", None),
-        ] {
-            assert_eq!(pick_manual(&parse(runs), |_| false), expected, "{runs}");
-        }
-        assert_eq!(pick_manual(&parse("1x 1"), |_| true), Some(1..2));
-        assert_eq!(pick_manual(&parse("1 1x"), |_| true), None, "removes still hide what is older");
-    }
-
-    #[test]
     fn a_thousand_flushes_leave_few_runs_and_rewrite_each_byte_few_times() {
-        let mut runs: Vec<Run> = Vec::new();
-        let mut rewritten = 0;
-        for _ in 0..1000 {
-            runs.insert(0, Run { bytes: 1, ..Run::default() });
-            while let Some(range) = pick(&runs, Tiers { base_bytes: 1, fanout: 4 }) {
-                let bytes = runs[range.clone()].iter().map(|run| run.bytes).sum();
-                rewritten += bytes;
-                runs.splice(range, [Run { bytes, ..Run::default() }]);
+        for (tiers, runs_max, rewrites_max) in
+            [(Tiers::size_tiered(1, 4), 3 * 6, 5), (Tiers::leveled(1, 4), 3 + 3, 14)]
+        {
+            let mut runs: Vec<Run> = Vec::new();
+            let mut rewritten = 0;
+            for _ in 0..1000 {
+                runs.insert(0, Run { bytes: 1, ..Run::default() });
+                while let Some(range) = pick(&runs, tiers) {
+                    let bytes = runs[range.clone()].iter().map(|run| run.bytes).sum();
+                    rewritten += bytes;
+                    runs.splice(range, [Run { bytes, ..Run::default() }]);
+                }
+                assert!(runs.len() <= runs_max, "{runs:?}");
             }
-            assert!(runs.len() <= 3 * 6, "{runs:?}");
+            assert_eq!(runs.iter().map(|run| run.bytes).sum::<u64>(), 1000);
+            assert!(rewritten <= 1000 * rewrites_max, "{rewritten}");
         }
-        assert_eq!(runs.iter().map(|run| run.bytes).sum::<u64>(), 1000);
-        assert!(rewritten <= 1000 * 5, "{rewritten}");
     }
+
     /// Checks `pick_shadowing`. Runs are written as `bytes:shadowed bytes`, newest first, with the suffixes
     /// of `parse`.
     fn check_shadowing(runs: &str, expected: Option<Range<usize>>) {
@@ -307,7 +283,6 @@ mod tests {
             ("1:90 100x", None),
             ("1x 1:90 100", Some(1..3)),
             ("1:90 1x 100", None),
-            ("1e:90 100", Some(0..2)),
         ] {
             check_shadowing(runs, expected);
         }
@@ -320,10 +295,9 @@ mod tests {
             ("100 100:49", None),
             ("100 100:50 100", Some(1..2)),
             ("100:60 200:190 100", Some(1..2)),
-            // Below the threshold; excluded; and excised, which pulls in all older runs.
+            // Below the threshold, and excluded.
             ("9:9 100", None),
             ("100:60 200x:190", Some(0..1)),
-            ("100 200e:190 100", Some(1..3)),
         ] {
             let parse = |word: &str| {
                 let (run, expired) = word.split_once(':').unwrap_or((word, "0"));
@@ -350,7 +324,6 @@ mod tests {
                 .map(|_| Run {
                     bytes: 1 + below(1_000),
                     excluded: below(8) == 0,
-                    excised: below(8) == 0,
                     hidden_bytes: below(1_500),
                     ..Run::default()
                 })

@@ -1,106 +1,113 @@
-//! Executes a compaction: merges sorted sources, given newest first, into one sorted run. A flush is the same
-//! operation with one memtable as its source.
+//! Merges sorted sources, given newest first, into tables of one sorted run. A flush is the same operation as
+//! a compaction, with one memtable as its source.
 //!
-//! The output is zero or more synced tables of bounded size with disjoint key ranges, so a compaction of any
-//! size needs memory for only one table. On failure, the output files are deleted. The caller updates the
+//! The output is zero or more synced tables of bounded size with disjoint key ranges. The caller updates the
 //! manifest.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use super::zones::Zone;
 use crate::error::Error;
 use crate::fragment::{Body, reduce};
-use crate::fs::Fs;
 use crate::merge::{MergingIterator, Source, SourceItem};
+use crate::metrics::Counters;
 use crate::record::Fold;
-use crate::table::TableMeta;
 use crate::table::builder::{TableBuilder, TableOptions};
+use crate::table::files::Files;
+use crate::table::{ReadMode, SortedRun, TableMeta};
 
-/// Shadowed bytes are estimated for each of the first `EXACT_KEYS` keys, and then for one key in
-/// `SAMPLED_ONE_IN`.
-const EXACT_KEYS: u64 = 4096;
-const SAMPLED_ONE_IN: u64 = 8;
+/// Shadowed bytes are estimated for each of a table's first keys, which may be a few removes of large values.
+/// After every this many keys, the distance between samples grows by one.
+const SAMPLING_STEP_KEYS: u64 = 1024;
 
-/// The parameters of one flush or compaction.
-pub(crate) struct Job<'a> {
-    pub(crate) fs: &'a dyn Fs,
-    pub(crate) fold: &'a dyn Fold,
-    /// Allocates the file number and path of an output table.
-    pub(crate) new_file: &'a dyn Fn() -> (u64, PathBuf),
-    pub(crate) table: TableOptions,
-    /// Whether the output is bottommost, so that no older data exists.
-    pub(crate) bottom: bool,
-    /// Estimates a key's size in older tables, without reading them.
-    pub(crate) older_bytes: &'a dyn Fn(&[u8]) -> u64,
-    /// The range of sequence numbers that the sources cover.
+/// The place of a merge's output among the runs.
+pub(crate) struct Target<'a> {
+    /// The sequence range of the run that receives the output.
     pub(crate) sequences: (u64, u64),
+    /// The runs below it, newest first.
+    pub(crate) older: &'a [SortedRun],
+    /// Whether the output is bottommost, so that no older data of its keys exists.
+    pub(crate) bottom: bool,
+    /// The value files that the output must not point into.
+    pub(crate) victims: &'a BTreeSet<u64>,
+    pub(crate) table: TableOptions,
+}
+
+impl Target<'_> {
+    /// Estimates a key's size in older tables from their filters.
+    fn older_bytes(&self, key: &[u8]) -> u64 {
+        let mut tables = self.older.iter().filter_map(|run| run.table_for(key));
+        let holder = tables.find(|table| matches!(table.may_hold(key, ReadMode::Blocking), Ok(Some(true))));
+        holder.map_or(0, |table| table.meta().bytes_per_key())
+    }
+}
+
+/// Writes the tables of one flush or compaction job.
+pub(crate) struct Merger<'a> {
+    pub(crate) files: &'a Arc<Files>,
+    pub(crate) fold: &'a dyn Fold,
+    pub(crate) zones: &'a [Zone],
     /// The current time on the caller's clock, for expiry.
     pub(crate) now_ms: u64,
     /// Converts a folded body to its stored, possibly compressed form.
     pub(crate) pack: &'a dyn Fn(bytes::Bytes) -> Body,
-    /// Called for every key. Returns false to cancel the job, when the database is closing.
-    pub(crate) next_key: &'a dyn Fn() -> bool,
+    /// Called for every key, with the bytes written since the last call. An error cancels the merge.
+    pub(crate) progress: &'a mut dyn FnMut(u64) -> Result<(), Error>,
+    /// The finished tables, which the caller must delete after a failure.
+    pub(crate) tables: Vec<TableMeta>,
 }
 
-/// The result of a flush or compaction.
-pub(crate) struct Outcome {
-    /// The output tables, in key order.
-    pub(crate) tables: Vec<(PathBuf, TableMeta)>,
-    pub(crate) folds_refused: u64,
-}
-
-pub(crate) fn run(job: &Job<'_>, sources: Vec<Box<dyn Source>>) -> Result<Outcome, Error> {
-    let mut begun = Vec::new();
-    merge(job, MergingIterator::new(sources), &mut begun).inspect_err(|_| {
-        for path in &begun {
-            // A file that cannot be deleted now is an orphan, which the next open deletes.
-            let _ = job.fs.unlink(path);
-        }
-    })
-}
-
-/// Merges the input into tables. Adds each table's path to `begun` before writing to it.
-fn merge(job: &Job<'_>, mut merged: MergingIterator, begun: &mut Vec<PathBuf>) -> Result<Outcome, Error> {
-    let mut outcome = Outcome { tables: Vec::new(), folds_refused: 0 };
-    let mut builder: Option<TableBuilder> = None;
-    let mut keys = 0u64;
-    while let Some(found) = merged.next()? {
-        let (key, fragments) = match found {
-            SourceItem::Group(group) => group,
-            // Fail, because unreadable data must not be treated as absent.
-            SourceItem::Gap(gap) => return Err(gap.error),
-        };
-        if !(job.next_key)() {
-            return Err(Error::NotOpen);
-        }
-        let reduced = reduce(&key, fragments, job.bottom, job.fold, &mut |body| (job.pack)(body))?;
-        outcome.folds_refused += u64::from(reduced.fold_failed);
-        if reduced.fragments.is_empty() {
-            continue;
-        }
-        if let Some(full) = builder.take_if(|builder| builder.is_full()) {
-            outcome.tables.push(full.finish(job.sequences)?);
-        }
-        let builder = match &mut builder {
-            Some(builder) => builder,
-            none => {
-                let (number, path) = (job.new_file)();
-                begun.push(path.clone());
-                none.insert(TableBuilder::create(job.fs, path, number, job.table)?)
+impl Merger<'_> {
+    pub(crate) fn merge(&mut self, sources: Vec<Box<dyn Source>>, target: &Target) -> Result<(), Error> {
+        let mut merged = MergingIterator::new(sources);
+        let mut builder: Option<TableBuilder> = None;
+        let (mut zone, mut keys, mut next_sample, mut written_bytes) = (0, 0, 0, 0);
+        while let Some(found) = merged.next()? {
+            let (key, fragments) = match found {
+                SourceItem::Group(group) => group,
+                // Fail, because unreadable data must not be treated as absent.
+                SourceItem::Gap(gap) => return Err(gap.error),
+            };
+            (self.progress)(std::mem::take(&mut written_bytes))?;
+            let mut reduced =
+                reduce(&key, fragments, target.bottom, self.fold, &mut |body| (self.pack)(body))?;
+            if reduced.fold_failed {
+                Counters::add(&self.files.counters.folds_refused, 1);
             }
-        };
-        // Check every key of a small run, which may be a few removes of large values, and sample a large one.
-        let sampled = keys < EXACT_KEYS || keys.is_multiple_of(SAMPLED_ONE_IN);
-        if !job.bottom && sampled {
-            let weight = if keys < EXACT_KEYS { 1 } else { SAMPLED_ONE_IN };
-            builder.add_shadowed_bytes(weight * (job.older_bytes)(&key));
+            if reduced.fragments.is_empty() {
+                continue;
+            }
+            if let Some(full) =
+                builder.take_if(|builder| builder.is_full() || key >= self.zones[zone].keys.to)
+            {
+                self.tables.push(full.finish(target.sequences)?);
+            }
+            let builder = match &mut builder {
+                Some(builder) => builder,
+                none => {
+                    (zone, keys, next_sample) =
+                        (self.zones.partition_point(|zone| zone.keys.to <= key), 0, 0);
+                    none.insert(TableBuilder::create(self.files, target.table)?)
+                }
+            };
+            if !target.bottom && keys == next_sample {
+                let distance = 1 + keys / SAMPLING_STEP_KEYS;
+                builder.add_shadowed_bytes(distance * target.older_bytes(&key));
+                next_sample += distance;
+            }
+            keys += 1;
+            reduced
+                .fragments
+                .iter_mut()
+                .for_each(|part| builder.apply_expiry(self.fold, &key, part, self.now_ms));
+            let before = builder.written_bytes();
+            builder.add(&key, &reduced.fragments, target.victims)?;
+            written_bytes = builder.written_bytes() - before;
         }
-        keys += 1;
-        let mut fragments = reduced.fragments;
-        fragments.iter_mut().for_each(|part| builder.apply_expiry(job.fold, &key, part, job.now_ms));
-        builder.add(&key, &fragments)?;
+        if let Some(last) = builder {
+            self.tables.push(last.finish(target.sequences)?);
+        }
+        Ok(())
     }
-    if let Some(last) = builder {
-        outcome.tables.push(last.finish(job.sequences)?);
-    }
-    Ok(outcome)
 }

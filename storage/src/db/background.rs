@@ -1,12 +1,11 @@
 //! The background threads: starting them, waking them and handling their errors. The work itself is in
-//! `install`.
+//! `install` and `compact`.
 //!
 //! The flush and compaction threads wake up when a memtable is frozen or a table is installed. A failed sync
 //! poisons the database. Any other error leaves the state unchanged and is recorded and retried, while the
 //! growing debt throttles writers. If a compaction finds a damaged table, that table is excluded and the
 //! others can still be compacted.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -28,12 +27,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The progress and errors of background work.
 #[derive(Default)]
-pub(super) struct Work {
-    /// Numbers of the tables that are being compacted.
-    pub(super) busy: BTreeSet<u64>,
-    /// For each run that ingestion has created since the open, keyed by sequence number: when its last table
-    /// was added.
-    pub(super) ingested: BTreeMap<u64, u64>,
+struct Work {
     /// Set after an error until the state changes, so that `step` becomes idle instead of retrying forever.
     stalled: bool,
     last_error: String,
@@ -48,10 +42,12 @@ pub(super) struct Work {
 
 #[derive(Default)]
 pub(super) struct BackgroundState {
-    pub(super) work: Mutex<Work>,
-    pub(super) changed: Condvar,
+    work: Mutex<Work>,
+    changed: Condvar,
     /// Serializes flushes, so that memtables are flushed oldest first.
     pub(super) flushing: Mutex<()>,
+    /// Serializes manual compactions.
+    pub(super) compacting_all: Mutex<()>,
 }
 
 impl BackgroundState {
@@ -60,12 +56,12 @@ impl BackgroundState {
         self.changed.notify_all();
     }
 
-    fn changes(&self) -> u64 {
+    pub(super) fn changes(&self) -> u64 {
         self.work.lock().changes
     }
 
     /// Waits unless something has changed since `changes` was read. Returns true if the wait timed out.
-    fn wait_since(&self, changes: u64, at_most: Duration) -> bool {
+    pub(super) fn wait_since(&self, changes: u64, at_most: Duration) -> bool {
         let mut work = self.work.lock();
         work.changes == changes && self.changed.wait_for(&mut work, at_most).timed_out()
     }
@@ -85,6 +81,11 @@ impl BackgroundState {
 
     pub(super) fn set_flush_failure(&self, failure: Option<Error>) {
         self.work.lock().flush_failure = failure;
+    }
+
+    /// Ends an idle period. Under steady writes, the threads may never time out and poll.
+    pub(super) fn end_idle(&self) {
+        self.work.lock().idle_polls = 0;
     }
 
     pub(super) fn last_error(&self) -> String {
@@ -154,6 +155,7 @@ impl Inner {
     /// shadow much data, so that its removes and overwrites reach the tables and the compaction picker sees
     /// them. Returns true if it froze a memtable.
     pub(super) fn on_idle(&self) -> bool {
+        self.charge_cache();
         self.restore_ballast();
         let ingested = self.counters.ingested_bytes.load(Ordering::Relaxed);
         let mut work = self.background.work.lock();
@@ -172,14 +174,14 @@ impl Inner {
     /// Returns whether the active memtable may shadow enough table data to justify an early flush.
     fn shadows_much_data(&self, read_state: &ReadState) -> bool {
         let keys: u64 = read_state.tables().map(|table| table.meta().properties.keys).sum();
-        let bytes_per_key = read_state.table_bytes() / keys.max(1);
+        let bytes_per_key = read_state.data_bytes() / keys.max(1);
         let hidden = read_state.active.keys() as u64 * bytes_per_key;
         hidden >= self.options.memtable_bytes as u64 / 4
-            && hidden * 100 >= read_state.table_bytes() * self.options.garbage_percent_idle
+            && hidden * 100 >= read_state.data_bytes() * self.options.garbage_percent_idle
     }
 
-    pub(super) fn is_idle(&self, work: &Work) -> bool {
-        work.idle_polls >= self.options.idle_polls
+    pub(super) fn is_idle(&self) -> bool {
+        self.background.work.lock().idle_polls >= self.options.idle_polls
     }
 
     /// Records a background error. A failed sync poisons the database.
@@ -205,9 +207,9 @@ impl Inner {
     /// Runs one compaction if one is due. Also returns true if it found new damage, because excluding that
     /// table may make another compaction due.
     pub(super) fn compact_one(&self) -> bool {
-        let seen = self.damage_numbers.last();
+        let seen = self.files.damage_numbers.last();
         let compacted = self.run_unless_stalled(Inner::try_compact_one);
-        let found = self.damage_numbers.last() > seen;
+        let found = self.files.damage_numbers.last() > seen;
         if found {
             self.background.retry_failed_work();
         }

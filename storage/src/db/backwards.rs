@@ -9,7 +9,6 @@
 //! each run.
 
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -20,6 +19,7 @@ use crate::error::Error;
 use crate::key_span::KeySpan;
 use crate::reread::PageReads;
 use crate::table::Table;
+use crate::table::index::Index;
 
 /// The first window spans at most `WINDOW_KEYS_MIN` keys of a memtable and one block of a run. Windows then
 /// double, up to `WINDOW_BLOCKS_MAX` blocks.
@@ -78,22 +78,23 @@ impl ReadState {
         let in_runs = self.runs.iter().filter_map(|run| {
             let tables = run.tables();
             let behind = tables.partition_point(|table| table.meta().properties.first_key < *end);
-            Some(blocks_before(&tables[behind.checked_sub(1)?], end, blocks))
+            let table = &tables[behind.checked_sub(1)?];
+            // What is unreadable is one gap, which the scan of the window reports.
+            Some(
+                blocks_before(table, end, blocks)
+                    .unwrap_or_else(|error| error.unreadable_keys().unwrap_or_else(|| table.keys()).from),
+            )
         });
         in_memory.chain(in_runs).max().unwrap_or_default().max(from.clone())
     }
 }
 
-/// Returns the first key of the table's last `blocks` blocks that have keys before `end`.
-fn blocks_before(table: &Arc<Table>, end: &Bytes, blocks: usize) -> Bytes {
-    let index = table.index();
-    let mut last = index.block_for(end).unwrap_or(0);
-    if last > 0 && table.block_keys(last).from >= *end {
-        last -= 1;
-    }
-    match index.len() {
-        // The index is unreadable, so the whole table is one gap.
-        0 => table.keys().from,
-        _ => table.block_keys((last + 1).saturating_sub(blocks)).from,
-    }
+/// Returns the first key of the table's last `blocks` blocks that have keys before `end`, within one partition.
+fn blocks_before(table: &Table, end: &Bytes, blocks: usize) -> Result<Bytes, Error> {
+    let last_before = |index: &Index| {
+        let at = index.block_for(end).unwrap_or(0);
+        at.saturating_sub(usize::from(index.separator(at) == end))
+    };
+    let partition = table.partition(last_before(&table.outline()?.partitions))?;
+    Ok(table.block_keys(&partition, (last_before(&partition.index) + 1).saturating_sub(blocks)).from)
 }

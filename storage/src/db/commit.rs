@@ -6,7 +6,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 
@@ -25,11 +25,6 @@ use crate::record::{Durability, Op};
 use crate::wal::format::FrameBuilder;
 use crate::wal::writer::LogWriter;
 
-/// Writes are not throttled up to this debt.
-const THROTTLE_DEBT_MIN: f32 = 0.6;
-/// The write rate at full debt, in bytes per microsecond, regardless of the number of writes. It is about the
-/// throughput of compactions.
-const THROTTLED_BYTES_PER_US: f32 = 16.0;
 /// Raw bodies up to this size are copied into the log frame's buffer.
 const COPY_RAW_BYTES_MAX: usize = 16 << 10;
 /// Upper bound on the encoded size of an operation's kind and lengths.
@@ -63,22 +58,6 @@ impl Inner {
                 // An error poisons the database, which later commits report.
                 let _ = self.sync_log();
             }
-        }
-    }
-
-    /// Throttles commits with a delay that grows with the debt. Stalls only when the limit of frozen
-    /// memtables is reached, and not while flushes are failing, since waiting would not help.
-    fn throttle_writes(&self) {
-        let is_full = || self.read_state().frozen.len() >= self.options.memtables_frozen_max;
-        while is_full() && self.check_usable().is_ok() && self.background.flush_failure().is_none() {
-            self.background.wait_for_change(Duration::from_millis(50));
-        }
-        let debt = self.debt();
-        if debt > THROTTLE_DEBT_MIN {
-            let share = (debt - THROTTLE_DEBT_MIN).min(1.0 - THROTTLE_DEBT_MIN) / (1.0 - THROTTLE_DEBT_MIN);
-            let bytes = self.queue.bytes().min(self.options.group_bytes_max);
-            let delay = share * bytes as f32 / THROTTLED_BYTES_PER_US;
-            self.background.wait_for_change(Duration::from_micros(delay as u64));
         }
     }
 
@@ -236,6 +215,7 @@ impl Inner {
         if held < log.retry_at_bytes {
             return Ok(());
         }
+        self.background.end_idle();
         let held_max = 4 * self.options.memtable_bytes;
         match self.rotate(log) {
             Err(error) if self.check_poison().is_ok() && held < held_max => {
@@ -265,6 +245,7 @@ impl Inner {
         let mut read_state = self.read_state.write();
         *read_state = Arc::new(read_state.frozen_into(active));
         drop(read_state);
+        Counters::add(&self.counters.log_rotations, 1);
         self.background.wake();
         Ok(())
     }

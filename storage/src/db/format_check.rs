@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::replay::FoundLog;
-use crate::cache::Cache;
 use crate::error::Error;
 use crate::fragment::{Fragment, Kind};
-use crate::metrics::Counters;
 use crate::record::Record;
 use crate::table::{ReadMode, SortedRun};
 use crate::wal::reader::LogContents;
@@ -54,14 +51,15 @@ impl FormatCheck {
 /// Returns the key's newest fragment in the tables. Also returns `None` if the key is unreadable, which the
 /// first read after the open reports.
 fn newest_in_tables(runs: &[SortedRun], key: &[u8]) -> Option<Fragment> {
-    let (cache, counters) = (Cache::new(0), Counters::default());
-    let tables = runs.iter().filter_map(|run| run.table_for(key));
-    for table in tables.filter(|table| table.may_hold(key, xxh3_64_with_seed(key, 0), 0)) {
+    for table in runs.iter().filter_map(|run| run.table_for(key)) {
+        if !table.may_hold(key, ReadMode::Blocking).ok()?? {
+            continue;
+        }
         if table.health().is_excised(key) {
             return None;
         }
         if !table.health().is_removed(key) {
-            let found = table.get(key, &cache, &counters, ReadMode::Blocking).ok()??;
+            let found = table.get(key, ReadMode::Blocking).ok()??;
             if let Some(newest) = found.into_iter().next() {
                 return Some(newest);
             }

@@ -15,10 +15,12 @@ mod background;
 mod backwards;
 mod ballast;
 mod commit;
+mod compact;
 mod export;
 mod format_check;
 mod ingest;
 mod install;
+mod pace;
 mod page;
 mod queue;
 mod read;
@@ -28,6 +30,7 @@ mod remove;
 mod repair;
 mod replay;
 mod scan;
+mod schedule;
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -38,7 +41,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use crate::cache::Cache;
+use crate::compaction::zones::{Zone, zones};
 use crate::error::Error;
 use crate::fs::{Fs, Lock};
 use crate::key_span::KeySpan;
@@ -47,7 +50,8 @@ use crate::options::{Background, Options};
 use crate::packed::PackedBody;
 use crate::record::{CommitSink, Durability, Fold, Lookup, Op, Record, Write};
 use crate::reread::Rereads;
-use crate::table::health::{Damage, DamageNumbers};
+use crate::table::files::Files;
+use crate::table::health::Damage;
 
 pub use export::{Export, Exported};
 pub use format_check::FormatCheck;
@@ -61,8 +65,10 @@ use background::BackgroundState;
 use ballast::Ballast;
 use commit::LogState;
 use install::ManifestState;
+use pace::Pacing;
 use queue::Queue;
 use read_state::ReadState;
+use schedule::Schedule;
 
 /// A range of keys whose ends may be inclusive, exclusive or unbounded.
 pub type KeyRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
@@ -81,7 +87,7 @@ pub enum Step {
     Synced,
     /// One memtable was flushed.
     Flushed,
-    /// One compaction ran.
+    /// One compaction job ran.
     Compacted,
 }
 
@@ -125,11 +131,14 @@ struct Inner {
     /// Obsolete log files that are kept for reuse.
     recycled_logs: Mutex<Vec<PathBuf>>,
     ballast: Ballast,
-    cache: Arc<Cache>,
+    files: Arc<Files>,
+    schedule: Mutex<Schedule>,
+    zones: Mutex<Arc<[Zone]>>,
+    pacing: Pacing,
+    /// Whether new tables have format version 2.
+    value_files: AtomicBool,
     rereads: Arc<Rereads>,
-    damage_numbers: Arc<DamageNumbers>,
     hash_seed: u64,
-    next_file: AtomicU64,
     /// The time last passed to `set_clock`.
     now_ms: AtomicU64,
     counters: Arc<Counters>,
@@ -228,7 +237,7 @@ impl Db {
 
     /// Returns the number of the most recently found damage, or 0 if there was none.
     pub fn damage_seen(&self) -> u64 {
-        self.inner.damage_numbers.last()
+        self.inner.files.damage_numbers.last()
     }
 
     /// Durably excises (discards) the damaged spans within `keys` whose damage number is at most `seen`, so
@@ -261,13 +270,30 @@ impl Db {
         self.inner.now_ms.store(now_ms, Ordering::Relaxed);
     }
 
+    /// From now on, writes large bodies to value files, and tables with partitioned indexes and filters.
+    /// Releases without these formats then refuse the database. Existing tables are converted as they are
+    /// compacted. A database that has such a table opens with this enabled.
+    pub fn enable_value_files(&self) {
+        self.inner.value_files.store(true, Ordering::Relaxed);
+    }
+
+    /// Sets the key spans that use leveled compaction. All other keys use size-tiered compaction, as all keys do
+    /// after an open. This only changes which compactions are chosen next, and does not wait for the disk.
+    pub fn set_leveled(&self, spans: Vec<KeySpan>) {
+        let zones: Arc<[Zone]> = zones(&spans).into();
+        if std::mem::replace(&mut *self.inner.zones.lock(), zones.clone()) != zones {
+            self.inner.count_runs();
+            self.inner.background.wake();
+        }
+    }
+
     /// Flushes all committed writes to tables, and waits for the flush.
     pub fn flush(&self) -> Result<(), Error> {
         self.inner.flush()
     }
 
-    /// Flushes, compacts all tables into one sorted run, and waits for that. A run with a damaged table is
-    /// skipped, and the runs on either side of it are compacted separately.
+    /// Flushes, compacts all tables into one sorted run, collects value files, and waits for that. A run with
+    /// a damaged table is skipped, and the runs on either side of it are compacted separately.
     pub fn compact_all(&self) -> Result<(), Error> {
         self.inner.compact_all()
     }
@@ -282,6 +308,7 @@ impl Db {
             // A thread that panicked has poisoned the database, which `seal` reports.
             let _ = thread.join();
         }
+        self.inner.delete_obsolete_files();
         self.inner.seal()
     }
 
@@ -332,8 +359,15 @@ impl Inner {
         self.read_state.read().clone()
     }
 
-    fn new_file_number(&self) -> u64 {
-        self.next_file.fetch_add(1, Ordering::Relaxed)
+    fn zones(&self) -> Arc<[Zone]> {
+        self.zones.lock().clone()
+    }
+
+    /// Updates the number of runs after a change of the runs or the zones.
+    fn count_runs(&self) {
+        let (zones, read_state) = (self.zones.lock(), self.read_state());
+        let most = zones.iter().map(|zone| zone.runs(&read_state.runs).count()).max();
+        self.pacing.runs.store(most.unwrap_or(0), Ordering::Relaxed);
     }
 
     fn stop(&self) {
@@ -373,30 +407,25 @@ impl Inner {
         self.debt().max(share(self.queue.bytes(), self.options.queue_bytes_max)).clamp(0.0, 1.0)
     }
 
-    /// Returns the flush and compaction debt, where 1 is the configured limit. The write queue does not
-    /// count, because throttling the log would only grow it.
-    fn debt(&self) -> f32 {
-        let read_state = self.read_state();
-        let runs_soft = self.options.runs_max / 2;
-        let runs = read_state.runs.len().saturating_sub(runs_soft);
-        share(read_state.frozen.len(), self.options.memtables_frozen_max)
-            .max(share(runs, self.options.runs_max - runs_soft))
-    }
-
     fn metrics(&self) -> Metrics {
         let read_state = self.read_state();
         let mut metrics = self.counters.snapshot();
         metrics.memtable_bytes = read_state.active.bytes() as u64;
         metrics.memtables_frozen = read_state.frozen.len() as u64;
-        metrics.runs = read_state.runs.len() as u64;
-        metrics.tables = read_state.tables().count() as u64;
-        metrics.table_bytes = read_state.table_bytes();
-        metrics.table_keys = read_state.tables().map(|table| table.meta().properties.keys).sum();
+        metrics.runs = self.pacing.runs.load(Ordering::Relaxed) as u64;
+        metrics.compaction_debt_bytes = self.pacing.compaction_debt_bytes.load(Ordering::Relaxed);
+        self.files.report(&mut metrics);
+        metrics.table_bytes = metrics.value_file_bytes;
+        for table in read_state.tables() {
+            metrics.tables += 1;
+            metrics.table_bytes += table.meta().file_bytes;
+            metrics.table_keys += table.meta().properties.keys;
+            metrics.resident_bytes += table.resident_bytes();
+            metrics.damaged_pieces += table.health().damage().len() as u64;
+        }
         metrics.full = u64::from(self.is_full());
         metrics.queue_bytes = self.queue.bytes() as u64;
-        metrics.damaged_pieces = read_state.tables().map(|table| table.health().damage().len() as u64).sum();
         metrics.background_error = self.background.last_error();
-        self.cache.report(&mut metrics);
         metrics
     }
 }

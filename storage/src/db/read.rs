@@ -4,7 +4,6 @@
 //! remove, and then folds them. Damage is always an error, and is never reported as a missing key.
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Inner;
 use crate::error::Error;
@@ -88,7 +87,7 @@ impl Inner {
     fn body(&self, key: &[u8], part: &Fragment, mode: ReadMode) -> Result<Option<Bytes>, Error> {
         match &part.value {
             Value::Held(_) => part.load_body(key).map(Some),
-            Value::At(table, frame) => table.cached_value(key, frame, &self.cache, &self.counters, mode),
+            Value::At(table, frame) => table.cached_value(key, frame, mode),
         }
     }
 
@@ -103,13 +102,10 @@ impl Inner {
                 return Ok(Some(fragments));
             }
         }
-        if read_state.runs.is_empty() {
-            return Ok(Some(fragments));
-        }
-        let hash = xxh3_64_with_seed(key, self.hash_seed);
         for run in &read_state.runs {
             let Some(table) = run.table_for(key) else { continue };
-            if !table.may_hold(key, hash, self.hash_seed) {
+            let Some(may_hold) = table.may_hold(key, mode)? else { return Ok(None) };
+            if !may_hold {
                 Counters::add(&self.counters.filter_skips, 1);
                 continue;
             }
@@ -122,7 +118,7 @@ impl Inner {
             if table.health().is_removed(key) {
                 continue;
             }
-            match table.get(key, &self.cache, &self.counters, mode)? {
+            match table.get(key, mode)? {
                 Some(mut found) => fragments.append(&mut found),
                 None => return Ok(None),
             }

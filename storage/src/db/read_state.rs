@@ -3,6 +3,7 @@
 //! Freezing, flushing and compacting each produce a new `ReadState`. An old one stays alive while a reader
 //! holds it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -30,8 +31,17 @@ impl ReadState {
         self.runs.iter().flat_map(SortedRun::tables)
     }
 
-    pub(super) fn table_bytes(&self) -> u64 {
-        self.runs.iter().map(SortedRun::bytes).sum()
+    /// Returns the size of the tables and of their bodies in value files.
+    pub(super) fn data_bytes(&self) -> u64 {
+        self.tables().map(|table| table.meta().data_bytes()).sum()
+    }
+
+    pub(super) fn resident_bytes(&self) -> u64 {
+        self.tables().map(|table| table.resident_bytes()).sum()
+    }
+
+    pub(super) fn unflushed_bytes(&self) -> usize {
+        self.memtables().map(|memtable| memtable.bytes()).sum()
     }
 
     /// Returns a merging iterator over a range, which must not be empty.
@@ -56,12 +66,6 @@ impl ReadState {
         self.runs.first().map_or(1, |run| run.sequences().1 + 1)
     }
 
-    /// Returns the state with `run` added as the newest run, below the memtables.
-    pub(super) fn with_newest(&self, run: SortedRun) -> ReadState {
-        let runs = [run].into_iter().chain(self.runs.iter().cloned()).collect();
-        ReadState { active: self.active.clone(), frozen: self.frozen.clone(), runs }
-    }
-
     /// Returns the state with the active memtable frozen and replaced by `active`.
     pub(super) fn frozen_into(&self, active: Arc<Memtable>) -> ReadState {
         let mut frozen = self.frozen.clone();
@@ -69,24 +73,28 @@ impl ReadState {
         ReadState { active, frozen, runs: self.runs.clone() }
     }
 
-    /// Returns the state with the oldest frozen memtable replaced by its flush output, if there is any.
-    pub(super) fn flushed(&self, memtable: &Arc<Memtable>, run: Option<SortedRun>) -> ReadState {
+    /// Returns the state with other runs, and without the `flushed` memtable.
+    pub(super) fn with_runs(&self, runs: Vec<SortedRun>, flushed: Option<&Arc<Memtable>>) -> ReadState {
         let mut frozen = self.frozen.clone();
-        let oldest = frozen.pop().expect("a flush takes a frozen memtable");
-        assert!(Arc::ptr_eq(&oldest, memtable), "memtables are flushed oldest first");
-        let runs = run.into_iter().chain(self.runs.iter().cloned()).collect();
+        if let Some(flushed) = flushed {
+            let oldest = frozen.pop().expect("a flush takes a frozen memtable");
+            assert!(Arc::ptr_eq(&oldest, flushed), "memtables are flushed oldest first");
+        }
         ReadState { active: self.active.clone(), frozen, runs }
     }
 
-    /// Returns the state with the adjacent `inputs` replaced by their compaction output, if there is any.
-    pub(super) fn compacted(&self, inputs: &[SortedRun], output: Option<SortedRun>) -> ReadState {
-        let is_input = |run: &SortedRun| inputs.iter().any(|input| input.is(run));
-        let first = self.runs.iter().position(is_input).expect("compaction inputs are in the read state");
-        let mut runs: Vec<SortedRun> = self.runs.iter().filter(|run| !is_input(run)).cloned().collect();
-        assert_eq!(runs.len() + inputs.len(), self.runs.len(), "every input is taken out once");
-        if let Some(output) = output {
-            runs.insert(first, output);
+    /// Returns the runs after an edit. Each added table joins or starts the run of its sequence range.
+    pub(super) fn runs_after(&self, removed: &[Arc<Table>], added: &[Arc<Table>]) -> Vec<SortedRun> {
+        let mut runs: BTreeMap<_, _> = self.runs.iter().map(|run| (run.sequences(), run.clone())).collect();
+        let changed: BTreeSet<_> = removed.iter().chain(added).map(|table| table.sequences()).collect();
+        let removed: BTreeSet<u64> = removed.iter().map(|table| table.meta().number).collect();
+        for sequences in changed {
+            let mut tables = runs.remove(&sequences).map_or_else(Vec::new, |run| run.tables().to_vec());
+            tables.retain(|table| !removed.contains(&table.meta().number));
+            tables.extend(added.iter().filter(|table| table.sequences() == sequences).cloned());
+            tables.sort_by(|a, b| a.meta().properties.first_key.cmp(&b.meta().properties.first_key));
+            runs.extend(SortedRun::new(tables).map(|run| (sequences, run)));
         }
-        ReadState { active: self.active.clone(), frozen: self.frozen.clone(), runs }
+        runs.into_values().rev().collect()
     }
 }

@@ -5,8 +5,9 @@
 //! unreadable table is marked as damaged, and the open continues. Corruption in the manifest, or in the
 //! durable part of a log, fails the open.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
@@ -16,20 +17,20 @@ use super::background::BackgroundState;
 use super::ballast::{self, Ballast};
 use super::commit::LogState;
 use super::install::ManifestState;
+use super::pace::Pacing;
 use super::queue::Queue;
 use super::read_state::ReadState;
 use super::replay::{FoundLog, Replay, find_logs, read_all};
-use crate::cache::Cache;
+use crate::compaction::zones::zones;
 use crate::error::Error;
 use crate::fs::Fs;
 use crate::levels::Levels;
 use crate::levels::manifest::{self, ManifestWriter};
-use crate::metrics::Counters;
 use crate::names::{self, FileKind, file_kind};
 use crate::options::Options;
 use crate::record::{CommitSink, Fold};
 use crate::reread::Rereads;
-use crate::table::health::DamageNumbers;
+use crate::table::files::Files;
 use crate::table::{SortedRun, Table, TableMeta};
 use crate::wal::format::HEADER_BYTES;
 use crate::wal::reader::{LogContents, frame_at};
@@ -89,23 +90,16 @@ pub(super) fn open(
             Levels { hash_seed: options.hash_seed, ..Levels::default() }
         }
     };
-    let newest_first = levels.newest_first().map_err(|what| Error::corruption(dir, 0, what))?;
-    let damage_numbers = Arc::new(DamageNumbers::default());
-    let open_table = |meta: TableMeta| {
-        let path = names::table(dir, meta.number);
-        let excised = levels.excised.get(&meta.number).cloned().unwrap_or_default();
-        let table = Table::open(fs.as_ref(), &path, meta, &damage_numbers, excised)?;
-        levels.removed.get(&table.meta().number).into_iter().for_each(|spans| table.remove(spans.to_vec()));
-        Ok(Arc::new(table))
-    };
-    let mut runs = Vec::with_capacity(newest_first.len());
-    for run in newest_first {
-        recovery.tables += run.len();
-        runs.extend(SortedRun::new(run.into_iter().map(open_table).collect::<Result<_, Error>>()?));
+    let live = levels.files();
+    let missing = &live - &files.iter().copied().collect();
+    if !missing.is_empty() {
+        tracing::warn!(dir = %dir.display(), ?missing, "files that the manifest lists are missing");
     }
-    // Do not reuse the number of a table whose file is missing.
-    let last_table = levels.tables.keys().next_back().copied().unwrap_or_default();
-    let next_file = AtomicU64::new(1 + next_file.max(levels.log_floor).max(last_table));
+    // Do not reuse the number of a missing file.
+    let last_file = missing.iter().map(FileKind::number).fold(next_file.max(levels.log_floor), u64::max);
+    let table_files = Files::new(fs.clone(), dir, &options, last_file + 1);
+    let runs = open_runs(&table_files, &levels, &missing)?;
+    recovery.tables = levels.tables.len();
 
     let logs = find_logs(fs.as_ref(), dir, &files, levels.log_floor)?;
     check_logs(dir, &files, &logs, &levels, recovery.created)?;
@@ -116,14 +110,16 @@ pub(super) fn open(
     // Up to here no file was changed.
     let files = remove_unfinished(fs.as_ref(), dir, files, &mut recovery)?;
     // Free space first, because the new log may need it.
-    let spare = remove_obsolete_files(fs.as_ref(), dir, &files, &levels, &logs, &mut recovery)?;
+    // If a listed file is missing, the manifest's tail may be damaged, and an unlisted file may hold the data.
+    let is_orphan = |file: &FileKind| missing.is_empty() && !live.contains(file);
+    let spare = remove_obsolete_files(fs.as_ref(), dir, &files, &is_orphan, &logs, &mut recovery)?;
     let plan = Replay {
         fs: fs.as_ref(),
         dir,
         options: &options,
         fold: fold.as_ref(),
         levels: &levels,
-        log_number: next_file.fetch_add(1, Ordering::Relaxed),
+        log_number: table_files.new_number(),
         spare,
     };
     let log_number = plan.log_number;
@@ -131,7 +127,7 @@ pub(super) fn open(
     let replayed = plan.run(logs, &mut recovery)?;
     // The new log already supersedes all older ones. Record that in the new manifest.
     levels.log_floor = log_number;
-    let manifest_number = next_file.fetch_add(1, Ordering::Relaxed);
+    let manifest_number = table_files.new_number();
     let create_manifest = || ManifestWriter::create(fs.as_ref(), dir, manifest_number, &levels);
     let manifest = match create_manifest() {
         Err(Error::NoSpace { .. }) if ballast::release(fs.as_ref(), dir)? => create_manifest(),
@@ -141,14 +137,13 @@ pub(super) fn open(
     let ballast = Ballast::new(create_ballast(fs.as_ref(), dir, &options, &mut recycled_logs));
     recovery.full = options.ballast_bytes > 0 && !ballast.is_held();
 
-    let (cache, counters) = (Arc::new(Cache::new(options.cache_bytes)), Arc::new(Counters::default()));
-    let rereads = Arc::new(Rereads::new(cache.clone(), counters.clone(), options.cache_bytes));
+    let rereads = Arc::new(Rereads::new(options.cache_bytes));
     let read_state = ReadState { active: Arc::new(replayed.memtable), frozen: Vec::new(), runs };
-    cache.reserve(read_state.tables().map(|table| table.resident_bytes()).sum());
     tracing::info!(dir = %dir.display(), ?recovery, "storage opened");
     let inner = Inner {
         fs,
         dir: dir.to_owned(),
+        value_files: AtomicBool::new(options.value_files || levels.has_value_files()),
         options,
         fold,
         sink,
@@ -166,17 +161,49 @@ pub(super) fn open(
         recycled_logs: Mutex::new(recycled_logs),
         ballast,
         background: BackgroundState::default(),
-        cache,
+        counters: table_files.counters.clone(),
+        files: table_files,
+        schedule: Mutex::default(),
+        zones: Mutex::new(zones(&[]).into()),
+        pacing: Pacing::default(),
         rereads,
-        damage_numbers,
-        next_file,
         now_ms: AtomicU64::new(0),
-        counters,
         poison: OnceLock::new(),
         closed: AtomicBool::new(false),
         _lock: lock,
     };
+    inner.count_runs();
+    inner.charge_cache();
     Ok((inner, recovery))
+}
+
+/// Returns the live runs, newest first. Tables of version 2 are not read until they are needed, so that the
+/// time of an open hardly depends on their number.
+fn open_runs(
+    files: &Arc<Files>,
+    levels: &Levels,
+    missing: &BTreeSet<FileKind>,
+) -> Result<Vec<SortedRun>, Error> {
+    let open_table = |meta: &TableMeta| {
+        let excised = levels.excised.get(&meta.number).cloned().unwrap_or_default();
+        let table = Table::new(files, names::table(&files.dir, meta.number), meta.clone(), excised);
+        if meta.properties.version() == 1 || missing.contains(&FileKind::Table(meta.number)) {
+            match table.outline() {
+                // The damage is recorded, and other replicas have the data.
+                Ok(_) | Err(Error::Corruption { .. }) => {}
+                Err(other) => return Err(other),
+            }
+        }
+        levels.removed.get(&meta.number).into_iter().for_each(|spans| table.remove(spans.to_vec()));
+        Ok(table)
+    };
+    let mut runs = Vec::new();
+    for run in levels.newest_first().map_err(|what| Error::corruption(&files.dir, 0, what))? {
+        let tables = run.into_iter().map(open_table).collect::<Result<Vec<_>, Error>>()?;
+        files.replace(&[], &tables);
+        runs.extend(SortedRun::new(tables));
+    }
+    Ok(runs)
 }
 
 /// Checks that the logs begin where the tables end, and that a database without a manifest holds no data.
@@ -189,7 +216,7 @@ fn check_logs(
 ) -> Result<(), Error> {
     if created {
         let current = dir.join(names::CURRENT);
-        let has_tables = files.iter().any(|kind| matches!(kind, FileKind::Table(_)));
+        let has_tables = files.iter().any(|kind| matches!(kind, FileKind::Table(_) | FileKind::Values(_)));
         let has_frames = logs.iter().any(|log| frame_at(&log.bytes, &log.header, HEADER_BYTES).is_some());
         if has_tables || has_frames {
             return Err(Error::corruption(&current, 0, "file is missing, but the database has data"));
@@ -226,16 +253,13 @@ fn remove_unfinished(
     Ok(kept)
 }
 
-/// Deletes obsolete logs and the tables that the manifest does not list. Keeps one obsolete log for recycling
+/// Deletes obsolete logs, and the tables and value files that are orphans. Keeps one obsolete log for recycling
 /// and returns its number, because overwriting a file is cheaper to sync than filling a new one.
-///
-/// If a listed table is missing, no table is deleted: the manifest's tail may be damaged, and an unlisted
-/// table may hold the data.
 fn remove_obsolete_files(
     fs: &dyn Fs,
     dir: &Path,
     files: &[FileKind],
-    levels: &Levels,
+    is_orphan: &dyn Fn(&FileKind) -> bool,
     logs: &[(FoundLog, LogContents)],
     recovery: &mut Recovery,
 ) -> Result<Option<u64>, Error> {
@@ -249,14 +273,17 @@ fn remove_obsolete_files(
         // The superseding log's name must be durable before the older logs are deleted.
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
     }
-    let has_all_tables = levels.tables.keys().all(|number| files.contains(&FileKind::Table(*number)));
     for kind in files {
         match kind {
             FileKind::Log(number) if !is_needed(*number) && Some(*number) != spare => {
                 remove(fs, &names::log(dir, *number))?;
             }
-            FileKind::Table(number) if has_all_tables && !levels.tables.contains_key(number) => {
+            FileKind::Table(number) if is_orphan(kind) => {
                 remove(fs, &names::table(dir, *number))?;
+                recovery.orphans_removed += 1;
+            }
+            FileKind::Values(number) if is_orphan(kind) => {
+                remove(fs, &names::values(dir, *number))?;
                 recovery.orphans_removed += 1;
             }
             _ => {}

@@ -50,7 +50,7 @@ impl Db {
         if changes.is_empty() {
             return Ok(());
         }
-        inner.log_and_apply(&mut manifest_state, &changes, &[])?;
+        inner.log_and_apply(&mut manifest_state, &[], changes)?;
         removal.apply();
         drop(manifest_state);
         inner.after_install();

@@ -19,7 +19,9 @@ use crate::table::health::Damage;
 pub struct VerifyCursor {
     /// The number of the current table. If that table is gone, the pass continues with the next.
     table: u64,
-    /// The next block of that table.
+    /// The current partition of that table.
+    partition: usize,
+    /// The next block of that partition.
     block: usize,
     /// The first file number allocated after the pass began; those tables wait for the next pass. 0 before
     /// the first step.
@@ -62,18 +64,19 @@ impl Inner {
             spans.iter().map(excise).collect::<Vec<_>>()
         };
         let changes: Vec<Change> = pieces.iter().flat_map(edit).collect();
-        if changes.is_empty() {
+        let count = changes.len();
+        if count == 0 {
             return Ok(0);
         }
-        self.log_and_apply(&mut manifest_state, &changes, &[])?;
+        self.log_and_apply(&mut manifest_state, &[], changes)?;
         for (table, spans) in pieces.into_iter().filter(|(_, spans)| !spans.is_empty()) {
             table.health().excise(spans);
         }
         drop(manifest_state);
-        Counters::add(&self.counters.excised_pieces, changes.len() as u64);
+        Counters::add(&self.counters.excised_pieces, count as u64);
         // Tables that were excluded as damaged may now be compacted again.
         self.after_install();
-        Ok(changes.len())
+        Ok(count)
     }
 
     pub(super) fn verify_some(
@@ -83,36 +86,53 @@ impl Inner {
     ) -> Result<VerifyProgress, Error> {
         self.check_usable()?;
         if cursor.end == 0 {
-            cursor.end = self.next_file.load(Ordering::Relaxed);
+            cursor.end = self.files.next_number.load(Ordering::Relaxed);
         }
-        let seen = self.damage_numbers.last();
+        let seen = self.files.damage_numbers.last();
         let read_state = self.read_state();
         let left = read_state.tables().map(|table| (table.meta().number, table));
         let left: BTreeMap<u64, &Arc<Table>> =
             left.filter(|(number, _)| (cursor.table..cursor.end).contains(number)).collect();
         let mut progress = VerifyProgress::default();
         'budget: for (number, table) in left {
+            let Some(outline) = unless_damaged(table.outline())? else { continue };
             if number != cursor.table {
-                cursor = VerifyCursor { table: number, block: 0, ..cursor };
+                cursor = VerifyCursor { table: number, partition: 0, block: 0, ..cursor };
                 progress.bytes += table.verify_meta_blocks();
             }
-            while cursor.block < table.index().len() {
+            while cursor.partition < outline.partitions.len() {
                 if progress.bytes >= budget_bytes && progress.blocks > 0 {
                     progress.cursor = Some(cursor);
                     break 'budget;
                 }
                 self.check_usable()?;
-                let (bytes, values) = table.verify_block(cursor.block)?;
-                cursor.block += 1;
-                progress.bytes += bytes;
-                progress.blocks += 1;
-                progress.values += values;
+                if cursor.block == 0 {
+                    progress.bytes += unless_damaged(table.verify_partition(cursor.partition))?.unwrap_or(0);
+                }
+                if let Some(partition) = unless_damaged(table.partition(cursor.partition))? {
+                    let (bytes, values) = table.verify_block(&partition, cursor.block)?;
+                    cursor.block += 1;
+                    progress.bytes += bytes;
+                    progress.blocks += 1;
+                    progress.values += values;
+                    if cursor.block < partition.index.len() {
+                        continue;
+                    }
+                }
+                (cursor.partition, cursor.block) = (cursor.partition + 1, 0);
             }
         }
         progress.damage = self.damaged().into_iter().filter(|damage| damage.number > seen).collect();
         Counters::add(&self.counters.verified_bytes, progress.bytes);
         Counters::add(&self.counters.verify_passes, u64::from(progress.cursor.is_none()));
-        self.background.wake();
+        if read_state.tables().any(|table| table.health().needs_rewrite()) {
+            self.background.wake();
+        }
         Ok(progress)
     }
+}
+
+/// Turns damage, which the table has recorded, into `None`.
+fn unless_damaged<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    read.map(Some).or_else(|error| if error.is_damage() { Ok(None) } else { Err(error) })
 }

@@ -261,7 +261,7 @@ impl Inner {
     /// failure poisons the database, because the half-created log could record a length of its predecessor
     /// that soon becomes outdated.
     pub(super) fn start_log(&self, previous: &LogWriter) -> Result<LogWriter, Error> {
-        let number = self.new_file_number();
+        let number = self.files.new_number();
         let path = names::log(&self.dir, number);
         let file = self.log_file(&path)?;
         let header = LogHeader {
@@ -275,7 +275,7 @@ impl Inner {
         let mut started = LogWriter::unsynced(file, &path, &header).map_err(|error| match error {
             // An incomplete header is invalid, so recovery ignores the file.
             Error::NoSpace { .. } => {
-                self.discard(&path);
+                self.files.discard(&path);
                 error
             }
             other => self.poison(&other),
@@ -309,7 +309,7 @@ impl Inner {
             Err(Error::NoSpace { .. }) if self.release_ballast() => Ok(file),
             Err(error) => {
                 // If the deletion fails, the file has no header, so the next open ignores and deletes it.
-                self.discard(path);
+                self.files.discard(path);
                 Err(error)
             }
             Ok(()) => Ok(file),

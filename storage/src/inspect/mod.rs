@@ -1,12 +1,12 @@
-//! Read-only inspection of logs, tables and manifests, for diagnostic tools.
+//! Read-only inspection of logs, tables, value files and manifests, for diagnostic tools.
 //!
 //! Inspection continues past corruption and returns plain values for the caller to print. The database may be
 //! closed, damaged or open in another process, in which case the results may be slightly stale.
 
 mod report;
+mod tables;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -16,16 +16,15 @@ use crate::fs::{Fs, read_exact_at};
 use crate::levels::edit::{self, Change};
 use crate::levels::manifest;
 use crate::names::{self, FileKind, file_kind};
-use crate::table::format::VERSION as TABLE_VERSION;
-use crate::table::reader::read_meta_blocks;
-use crate::table::{Table, TableMeta};
+use crate::table::TableMeta;
 use crate::wal::format::{HEADER_BYTES, HeaderDamage, LogHeader, VERSION as LOG_VERSION};
 use crate::wal::reader::{frame_at, later_headers};
 
 pub use report::{
     Damage, EditReport, Entry, FileEntry, FrameReport, KeyReport, LogReport, ManifestReport, Occurrence,
-    TableReport,
+    TableReport, ValueFileReport,
 };
+pub use tables::{table, value_file};
 
 fn damage(file: &Path, offset: u64, what: impl Into<String>) -> Damage {
     Damage { file: file.to_owned(), offset, what: what.into() }
@@ -36,6 +35,10 @@ fn damage_of(file: &Path, error: &Error) -> Damage {
         Error::Corruption { file, offset, what, .. } => damage(file, *offset, what.clone()),
         other => damage(file, 0, other.to_string()),
     }
+}
+
+fn kind_of(path: &Path) -> Option<FileKind> {
+    file_kind(path.file_name()?.to_str()?)
 }
 
 fn read_whole(fs: &dyn Fs, path: &Path) -> Result<Bytes, Error> {
@@ -54,7 +57,19 @@ fn entry(key: &[u8], fragment: &Fragment) -> Entry {
         Value::Held(body) => (u64::from(body.raw_len), body.stored.len() as u64, None),
         Value::At(_, frame) => (u64::from(frame.raw_len), u64::from(frame.len), Some(frame.offset)),
     };
-    Entry { key: key.to_vec(), kind, head: fragment.head.to_vec(), body_bytes, stored_bytes, body_offset }
+    let value_file = match &fragment.value {
+        Value::At(table, frame) if frame.file != 0 => Some(table.file_of(frame).number),
+        _ => None,
+    };
+    Entry {
+        key: key.to_vec(),
+        kind,
+        head: fragment.head.to_vec(),
+        body_bytes,
+        stored_bytes,
+        body_offset,
+        value_file,
+    }
 }
 
 /// Lists the files of a database directory.
@@ -70,6 +85,7 @@ pub fn files(fs: &dyn Fs, dir: &Path) -> Result<Vec<FileEntry>, Error> {
             Some(FileKind::Log(_)) => "log",
             Some(FileKind::LogTemporary(_)) => "unfinished log",
             Some(FileKind::Table(_)) => "table",
+            Some(FileKind::Values(_)) => "values",
             Some(FileKind::Manifest(_)) => "manifest",
             Some(FileKind::Current) => "pointer",
             None => "other",
@@ -125,84 +141,10 @@ pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
     }
 }
 
-/// Inspects a table, and lists all its fragments if `with_entries` is set. Separately stored bodies are
-/// always verified.
-pub fn table(fs: &dyn Fs, path: &Path, with_entries: bool) -> Result<TableReport, Error> {
-    let mut report = TableReport { version: TABLE_VERSION, ..TableReport::default() };
-    let bytes = read_whole(fs, path)?;
-    report.file_bytes = bytes.len() as u64;
-    let digest = blake3::hash(&bytes);
-    report.digest = digest.to_hex().to_string();
-    let opened = open_standalone(fs, path, report.file_bytes, *digest.as_bytes());
-    let table = match opened {
-        Ok(table) => Arc::new(table),
-        Err(error @ Error::UnsupportedVersion { .. }) => return Err(error),
-        Err(error) => {
-            report.damage.push(damage_of(path, &error));
-            return Ok(report);
-        }
-    };
-    let properties = &table.meta().properties;
-    report.first_key = properties.first_key.to_vec();
-    report.last_key = properties.last_key.to_vec();
-    report.keys = properties.keys;
-    report.fragments = properties.fragments;
-    report.removes = properties.removes;
-    report.sequence_first = properties.sequence_first;
-    report.sequence_last = properties.sequence_last;
-    report.value_bytes = properties.value_bytes;
-    report.data_blocks = properties.data_blocks;
-    report.resident_bytes = table.resident_bytes();
-    for at in 0..table.index().len() {
-        if let Err(error) = inspect_block(&table, at, with_entries, &mut report) {
-            report.damage.push(damage_of(path, &error));
-        }
-    }
-    Ok(report)
-}
-
-/// Opens a table from its own metadata, without a manifest.
-fn open_standalone(fs: &dyn Fs, path: &Path, file_bytes: u64, digest: [u8; 32]) -> Result<Table, Error> {
-    let file = fs.open_read(path).map_err(|e| Error::io("open", path, e))?;
-    let properties = read_meta_blocks(file.as_ref(), path, file_bytes)?.properties;
-    let number = path.file_name().and_then(|name| file_kind(name.to_str()?)).map_or(0, |kind| kind.number());
-    let meta = TableMeta { number, file_bytes, digest, properties };
-    let table = Table::open(fs, path, meta, &Arc::default(), Vec::new())?;
-    match table.open_error() {
-        Some(error) => Err(error.clone()),
-        None => Ok(table),
-    }
-}
-
-fn inspect_block(
-    table: &Arc<Table>,
-    at: usize,
-    with_entries: bool,
-    report: &mut TableReport,
-) -> Result<(), Error> {
-    let block = table.read_block(at)?;
-    for group in 0..block.count() {
-        let Some((key, fragments)) = block.group(group, table) else {
-            return Err(table.undecodable(at));
-        };
-        for fragment in &fragments {
-            if let Value::At(table, frame) = &fragment.value
-                && let Err(error) = table.read_value(&key, frame)
-            {
-                report.damage.push(damage_of(table.path(), &error));
-            }
-            if with_entries {
-                report.entries.push(entry(&key, fragment));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Inspects a manifest.
 pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
     let bytes = read_whole(fs, path)?;
-    let number = path.file_name().and_then(|name| file_kind(name.to_str()?)).map_or(0, |kind| kind.number());
+    let number = kind_of(path).map_or(0, |kind| kind.number());
     let mut report = ManifestReport::default();
     match manifest::check_header(&bytes, number, path) {
         Err(error @ Error::UnsupportedVersion { .. }) => return Err(error),
@@ -267,7 +209,7 @@ fn describe_change(change: &Change) -> String {
 }
 
 /// Searches every log and table of a directory for a key.
-pub fn key(fs: &dyn Fs, dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
+pub fn key(fs: &(impl Fs + Clone + 'static), dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
     let mut report = KeyReport::default();
     for file in files(fs, dir)? {
         let path = dir.join(&file.name);

@@ -18,8 +18,8 @@ pub struct Damage {
 pub struct FileEntry {
     /// The file name.
     pub name: String,
-    /// The file type: `log`, `table`, `manifest`, `pointer` (the `CURRENT` file), `unfinished log` or
-    /// `other`.
+    /// The file type: `log`, `table`, `values`, `manifest`, `pointer` (the `CURRENT` file), `unfinished log`
+    /// or `other`.
     pub kind: &'static str,
     /// The file number, or 0 if it has none.
     pub number: u64,
@@ -40,8 +40,10 @@ pub struct Entry {
     pub body_bytes: u64,
     /// Stored length of the body.
     pub stored_bytes: u64,
-    /// The body's offset in the table, if it is stored outside the data block.
+    /// The body's offset in the table or value file, if it is stored outside the data block.
     pub body_offset: Option<u64>,
+    /// The number of the value file that holds the body, if one does.
+    pub value_file: Option<u64>,
 }
 
 /// The contents of a write-ahead log.
@@ -101,15 +103,32 @@ pub struct TableReport {
     pub sequence_first: u64,
     /// The last sequence number that the table covers.
     pub sequence_last: u64,
-    /// Total size of the bodies stored outside the data blocks.
+    /// Total size of the bodies in the table's file that are outside the data blocks.
     pub value_bytes: u64,
+    /// The number of each value file that the table points into, and the size of its bodies there.
+    pub value_files: Vec<(u64, u64)>,
     /// Number of data blocks.
     pub data_blocks: u64,
-    /// Memory that the table's index and filter use.
+    /// Memory that the table uses outside the cache.
     pub resident_bytes: u64,
     /// All fragments, if they were requested.
     pub entries: Vec<Entry>,
     /// The corruption found.
+    pub damage: Vec<Damage>,
+}
+
+/// The contents of a value file, according to the live tables.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ValueFileReport {
+    /// The file size.
+    pub file_bytes: u64,
+    /// Total size of the bodies to which live tables point.
+    pub live_bytes: u64,
+    /// The numbers of those tables.
+    pub tables: Vec<u64>,
+    /// The fragments whose bodies are in the file, by offset.
+    pub entries: Vec<Entry>,
+    /// The corruption found in those bodies and tables.
     pub damage: Vec<Damage>,
 }
 

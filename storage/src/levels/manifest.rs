@@ -19,8 +19,9 @@ use crate::fs::{File, Fs, read_exact_at};
 use crate::names;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-MAN";
-/// Version 2 added excisions, version 3 runs of several tables, version 4 removed spans.
-pub(crate) const VERSION: u32 = 4;
+/// Version 2 added excisions, version 3 runs of several tables, version 4 removed spans, and version 5 tables
+/// with value files.
+pub(crate) const VERSION: u32 = 5;
 pub(crate) const HEADER_BYTES: u64 = 24;
 const FRAME_MAGIC: u32 = 0x4d52_4745;
 const FRAME_HEADER_BYTES: usize = 16;
@@ -31,10 +32,15 @@ const LONG_FACTOR: u64 = 4;
 /// Maximum size of an edit. The largest edit is the snapshot, with a few hundred bytes per table.
 const EDIT_BYTES_MAX: usize = 1 << 30;
 
-/// Returns the lowest format version that can hold this state, because the previous release reads only up to
-/// version 3.
+/// Returns the lowest format version that can hold this state, so that earlier releases can read it.
 fn version_of(levels: &Levels) -> u32 {
-    if levels.removed.is_empty() { 3 } else { VERSION }
+    if levels.has_value_files() {
+        5
+    } else if levels.removed.is_empty() {
+        3
+    } else {
+        4
+    }
 }
 
 fn header(version: u32, number: u64) -> Vec<u8> {

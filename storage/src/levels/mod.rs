@@ -8,10 +8,11 @@ pub(crate) mod edit;
 pub(crate) mod manifest;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::key_span::{self, KeySpan};
+use crate::names::FileKind;
 use crate::table::TableMeta;
 use edit::Change;
 
@@ -33,6 +34,23 @@ pub(crate) struct Levels {
 }
 
 impl Levels {
+    /// Returns whether any table has the format that keeps large values in value files.
+    pub(crate) fn has_value_files(&self) -> bool {
+        self.tables.values().any(|meta| meta.properties.value_refs.is_some())
+    }
+
+    /// Returns the live tables and value files.
+    pub(crate) fn files(&self) -> BTreeSet<FileKind> {
+        let mut files: BTreeSet<_> = self.tables.keys().copied().map(FileKind::Table).collect();
+        files.extend(
+            self.tables
+                .values()
+                .flat_map(TableMeta::value_refs)
+                .map(|listed| FileKind::Values(listed.number)),
+        );
+        files
+    }
+
     /// Returns one edit that recreates this state.
     pub(crate) fn snapshot(&self) -> Vec<Change> {
         let mut changes = vec![
@@ -90,24 +108,24 @@ impl Levels {
 
     /// Groups the tables into sorted runs, newest first, each in key order. The error names two tables that
     /// overlap.
-    pub(crate) fn newest_first(&self) -> Result<Vec<Vec<TableMeta>>, String> {
+    pub(crate) fn newest_first(&self) -> Result<Vec<Vec<&TableMeta>>, String> {
         let mut tables: Vec<&TableMeta> = self.tables.values().collect();
         tables.sort_by_key(|meta| (Reverse(meta.properties.sequence_last), &meta.properties.first_key));
-        let mut runs: Vec<Vec<TableMeta>> = Vec::new();
+        let mut runs: Vec<Vec<&TableMeta>> = Vec::new();
         for meta in tables {
             let Some(run) = runs.last_mut() else {
-                runs.push(vec![meta.clone()]);
+                runs.push(vec![meta]);
                 continue;
             };
-            let before = &run[run.len() - 1];
+            let before = run[run.len() - 1];
             let (newer, older) = (&before.properties, &meta.properties);
-            let written_together = (newer.sequence_first, newer.sequence_last)
+            let is_same_run = (newer.sequence_first, newer.sequence_last)
                 == (older.sequence_first, older.sequence_last)
                 && newer.last_key < older.first_key;
-            if written_together {
-                run.push(meta.clone());
+            if is_same_run {
+                run.push(meta);
             } else if newer.sequence_first > older.sequence_last {
-                runs.push(vec![meta.clone()]);
+                runs.push(vec![meta]);
             } else {
                 return Err(format!(
                     "tables {} and {} have overlapping sequence ranges",
@@ -145,7 +163,7 @@ mod tests {
         let levels =
             Levels { tables: (1..).zip(tables.split_whitespace()).map(parse).collect(), ..Levels::default() };
         let runs = levels.newest_first().map(|runs| {
-            let numbers = |run: &Vec<TableMeta>| run.iter().map(|meta| meta.number.to_string()).collect();
+            let numbers = |run: &Vec<&TableMeta>| run.iter().map(|meta| meta.number.to_string()).collect();
             runs.iter().map(numbers).collect::<Vec<Vec<String>>>().iter().map(|run| run.join(" ")).collect()
         });
         assert_eq!(runs.ok().map(|runs: Vec<String>| runs.join(" | ")).as_deref(), expected, "{tables}");

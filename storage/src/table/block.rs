@@ -17,7 +17,10 @@ use crate::loan::Loan;
 
 const ZSTD_BIT: u8 = 0x10;
 const SEPARATE_BIT: u8 = 0x20;
+const VALUE_FILE_BIT: u8 = 0x40;
 const KIND_BITS: u8 = 0x0f;
+/// Upper bound on the capacity with which a block's buffer starts.
+const RESERVED_BYTES_MAX: usize = 16 << 10;
 
 /// A body to add to a block: inline, or a pointer to a separately stored value.
 pub(crate) enum BlockBody<'a> {
@@ -53,11 +56,12 @@ impl BlockBuilder {
             out.push(kind as u8);
             return;
         }
-        let (zstd, separate) = match &body {
-            BlockBody::Inline(body) => (body.zstd, false),
-            BlockBody::Separate(frame) => (frame.zstd, true),
+        let (zstd, place) = match &body {
+            BlockBody::Inline(body) => (body.zstd, 0),
+            BlockBody::Separate(frame) if frame.file == 0 => (frame.zstd, SEPARATE_BIT),
+            BlockBody::Separate(frame) => (frame.zstd, SEPARATE_BIT | VALUE_FILE_BIT),
         };
-        out.push(kind as u8 | if zstd { ZSTD_BIT } else { 0 } | if separate { SEPARATE_BIT } else { 0 });
+        out.push(kind as u8 | if zstd { ZSTD_BIT } else { 0 } | place);
         put_slice(out, head);
         match body {
             BlockBody::Inline(body) => {
@@ -67,6 +71,9 @@ impl BlockBuilder {
                 put_slice(out, &body.stored);
             }
             BlockBody::Separate(frame) => {
+                if frame.file != 0 {
+                    put_varint(out, u64::from(frame.file));
+                }
                 put_varint(out, frame.offset);
                 put_varint(out, u64::from(frame.len));
                 if zstd {
@@ -79,7 +86,8 @@ impl BlockBuilder {
 
     /// Returns the uncompressed block and resets the builder.
     pub(crate) fn finish(&mut self) -> Vec<u8> {
-        let groups = std::mem::take(&mut self.groups);
+        let next = Vec::with_capacity((2 * self.len()).min(RESERVED_BYTES_MAX));
+        let groups = std::mem::replace(&mut self.groups, next);
         let raw = put_starts(groups, &self.starts);
         self.starts.clear();
         raw
@@ -182,6 +190,7 @@ impl Block {
             StoredBody::Zstd { stored, raw_len } => {
                 Value::Held(Body { stored: self.share(stored), raw_len, zstd: true })
             }
+            StoredBody::Separate(frame) if frame.file as usize > table.value_file_count() => return None,
             StoredBody::Separate(frame) => Value::At(table.clone(), frame),
         };
         Some(Fragment { kind, head: self.share(head), value })
@@ -206,10 +215,11 @@ fn read_fragment<'a>(reader: &mut Reader<'a>) -> Option<(Kind, &'a [u8], StoredB
     let (zstd, separate) = (bits & ZSTD_BIT != 0, bits & SEPARATE_BIT != 0);
     let head = reader.slice()?;
     let body = if separate {
+        let file = if bits & VALUE_FILE_BIT != 0 { u32::try_from(reader.varint()?).ok()? } else { 0 };
         let offset = reader.varint()?;
         let len = reader.len_up_to(BODY_BYTES_MAX)? as u32;
         let raw_len = if zstd { reader.len_up_to(BODY_BYTES_MAX)? as u32 } else { len };
-        StoredBody::Separate(ValueFrame { offset, len, raw_len, zstd, checksum: reader.u64()? })
+        StoredBody::Separate(ValueFrame { file, offset, len, raw_len, zstd, checksum: reader.u64()? })
     } else if zstd {
         StoredBody::Zstd { raw_len: reader.len_up_to(BODY_BYTES_MAX)? as u32, stored: reader.slice()? }
     } else {

@@ -1,33 +1,38 @@
 //! Builds a table from groups in key order, and returns the synced file's metadata for the manifest.
 //!
-//! Large values are written as they arrive. Data blocks are buffered and written in batches, so that a scan
-//! of heads can read many blocks without values in between. The caller must sync the directory.
+//! Large values are written as they arrive: to value files, or in version 1 to the table itself. Data blocks
+//! are buffered and written in batches, so that a scan of heads can read many blocks without values in
+//! between. The caller must sync the directory. Dropping an unfinished builder deletes its files.
 
-use std::io::IoSlice;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::block::{BlockBody, BlockBuilder};
+use super::files::Files;
 use super::filter;
 use super::format::{
-    BLOCK_RAW_BYTES_MAX, BlockKind, EncodedBlock, Footer, Handle, Properties, TableMeta, ValueFrame,
+    BLOCK_RAW_BYTES_MAX, BlockKind, EncodedBlock, Footer, Handle, MAGIC, Properties, TableMeta, ValueFrame,
     encode_header,
 };
 use super::index::IndexBuilder;
+use super::output::{NewFiles, Output};
+use super::values::ValueWriter;
 use crate::error::Error;
 use crate::fragment::{Body, Fragment, Kind, Value};
-use crate::fs::{File, Fs};
 use crate::key_span::{KeySpan, successor};
+use crate::metrics::Counters;
+use crate::names;
 use crate::record::{Expiry, Fold};
 
 /// Approximate size of a batch of data blocks.
 const BATCH_BYTES: usize = 256 << 10;
-/// Size of the write buffer.
-const WRITE_BYTES: usize = 256 << 10;
-/// Approximate maximum size of a table's index, which stays in memory while the table is open.
+/// Bodies in value files count towards the size of a table or a compaction with one in this many bytes.
+pub(crate) const REFERENCED_BYTES_DIVISOR: u64 = 8;
+/// Approximate maximum size of a table's index.
 const INDEX_BYTES_MAX: usize = 32 << 20;
 /// Upper bound on the size of an index entry, excluding its separator.
 const INDEX_ENTRY_BYTES: usize = 32;
@@ -39,6 +44,9 @@ const EXPIRING_BYTES_MIN: u64 = 128;
 /// Options for building a table.
 #[derive(Clone, Copy)]
 pub(crate) struct TableOptions {
+    /// Whether to write format version 2.
+    pub(crate) value_files: bool,
+    pub(crate) partition_blocks: u64,
     pub(crate) block_bytes: usize,
     pub(crate) large_value_bytes: usize,
     pub(crate) zstd_level: i32,
@@ -53,7 +61,8 @@ pub(crate) struct TableOptions {
 
 pub(crate) struct TableBuilder {
     out: Output,
-    number: u64,
+    values: ValueWriter,
+    new_files: NewFiles,
     options: TableOptions,
     salt: u64,
     block: BlockBuilder,
@@ -63,7 +72,11 @@ pub(crate) struct TableBuilder {
     batch_bytes: usize,
     /// Number of consecutive data blocks that were stored uncompressed.
     raw_blocks: u64,
+    /// The index of the current partition, which in version 1 is the whole table.
     index: IndexBuilder,
+    /// The separator of the current partition, once it has a block.
+    partition_separator: Option<Vec<u8>>,
+    top_index: IndexBuilder,
     /// Estimated size of the index, including the blocks of the current batch.
     index_bytes: usize,
     hashes: Vec<u64>,
@@ -71,41 +84,42 @@ pub(crate) struct TableBuilder {
 }
 
 impl TableBuilder {
-    pub(crate) fn create(
-        fs: &dyn Fs,
-        path: PathBuf,
-        number: u64,
-        options: TableOptions,
-    ) -> Result<Self, Error> {
-        let file = fs.create(&path).map_err(|e| Error::io("create", &path, e))?;
-        let hasher = blake3::Hasher::new();
-        let sync_bytes = options.sync_bytes;
-        let mut out = Output { file, path, buffer: Vec::new(), flushed: 0, synced: 0, sync_bytes, hasher };
-        out.put(&encode_header())?;
+    pub(crate) fn create(files: &Arc<Files>, options: TableOptions) -> Result<Self, Error> {
+        let mut new_files = NewFiles::new(files.clone(), options.sync_bytes);
+        let properties =
+            Properties { value_refs: options.value_files.then(Default::default), ..Properties::default() };
+        let mut out = new_files.create(names::table, &encode_header(MAGIC, properties.version()))?;
+        out.hasher = Some(blake3::Hasher::new());
         Ok(TableBuilder {
+            salt: xxh3_64_with_seed(&out.number.to_le_bytes(), !options.hash_seed),
             out,
-            number,
+            values: ValueWriter::new(options.bytes_max),
+            new_files,
             options,
-            salt: xxh3_64_with_seed(&number.to_le_bytes(), !options.hash_seed),
             block: BlockBuilder::default(),
             separator: Vec::new(),
             batch: Vec::new(),
             batch_bytes: 0,
             raw_blocks: 0,
             index: IndexBuilder::default(),
+            partition_separator: None,
+            top_index: IndexBuilder::default(),
             index_bytes: 0,
             hashes: Vec::new(),
-            properties: Properties::default(),
+            properties,
         })
     }
 
     /// Adds a key with at least one fragment, newest first. Keys must be added in strictly increasing order.
-    pub(crate) fn add(&mut self, key: &Bytes, fragments: &[Fragment]) -> Result<(), Error> {
+    /// Bodies in the value files `victims` are copied, and those in other value files stay there.
+    pub(crate) fn add(
+        &mut self,
+        key: &Bytes,
+        fragments: &[Fragment],
+        victims: &BTreeSet<u64>,
+    ) -> Result<(), Error> {
         assert!(!fragments.is_empty(), "a key without fragments does not exist");
         assert!(self.properties.keys == 0 || self.properties.last_key < key, "keys come in order");
-        // Write the large values first. A block is closed only between keys.
-        let frames =
-            fragments.iter().map(|part| self.put_large(key, part)).collect::<Result<Vec<_>, Error>>()?;
         if self.block.is_empty() {
             // The first block's separator sorts before every key.
             self.separator = match self.properties.keys {
@@ -117,12 +131,12 @@ impl TableBuilder {
             self.properties.first_key = Bytes::copy_from_slice(key);
         }
         self.block.begin_group(key, fragments.len());
-        for (part, frame) in fragments.iter().zip(frames) {
-            let body = match (frame, &part.value) {
+        for part in fragments {
+            let body = match (self.put_large(key, part, victims)?, &part.value) {
                 (Some(frame), _) => BlockBody::Separate(frame),
                 (None, Value::Held(body)) => BlockBody::Inline(body),
                 (None, Value::At(..)) => {
-                    unreachable!("a separately stored body is always copied to a value frame")
+                    unreachable!("a separately stored body always gets a pointer")
                 }
             };
             self.block.push(part.kind, &part.head, body);
@@ -137,23 +151,41 @@ impl TableBuilder {
         if self.block.len() >= self.options.block_bytes { self.close_block() } else { Ok(()) }
     }
 
-    /// Writes a large body to the file in its stored form. Returns `None` for a small body. An empty body is
+    /// Stores a large body and returns the pointer to it. Returns `None` for a small body. An empty body is
     /// always inline, whatever the threshold.
-    fn put_large(&mut self, key: &[u8], part: &Fragment) -> Result<Option<ValueFrame>, Error> {
+    fn put_large(
+        &mut self,
+        key: &[u8],
+        part: &Fragment,
+        victims: &BTreeSet<u64>,
+    ) -> Result<Option<ValueFrame>, Error> {
         let (stored, frame) = match &part.value {
             Value::Held(body) if body.raw_len as usize >= self.options.large_value_bytes.max(1) => {
                 let len = body.stored.len() as u32;
                 let checksum = xxh3_64(&body.stored);
-                let frame = ValueFrame { offset: 0, len, raw_len: body.raw_len, zstd: body.zstd, checksum };
+                let frame =
+                    ValueFrame { file: 0, offset: 0, len, raw_len: body.raw_len, zstd: body.zstd, checksum };
                 (body.stored.clone(), frame)
             }
             Value::Held(_) => return Ok(None),
-            Value::At(table, frame) => (table.read_value(key, frame)?.stored, *frame),
+            Value::At(table, frame) => {
+                if self.options.value_files && frame.file != 0 {
+                    let file = table.file_of(frame);
+                    if !victims.contains(&file.number) {
+                        return Ok(Some(self.values.keep(file, *frame)));
+                    }
+                    Counters::add(&table.files.counters.relocated_bytes, frame.len.into());
+                }
+                (table.read_value(key, frame)?.stored, *frame)
+            }
         };
+        if self.options.value_files {
+            return self.values.write(&mut self.new_files, &stored, frame).map(Some);
+        }
         let offset = self.out.position();
         self.out.put(&stored)?;
         self.properties.value_bytes += stored.len() as u64;
-        Ok(Some(ValueFrame { offset, ..frame }))
+        Ok(Some(ValueFrame { file: 0, offset, ..frame }))
     }
 
     fn close_block(&mut self) -> Result<(), Error> {
@@ -167,18 +199,60 @@ impl TableBuilder {
         self.raw_blocks = if encoded.is_compressed() { 0 } else { self.raw_blocks + 1 };
         self.batch_bytes += encoded.len();
         self.index_bytes += self.separator.len() + INDEX_ENTRY_BYTES;
+        self.partition_separator.get_or_insert_with(|| self.separator.clone());
         self.batch.push((std::mem::take(&mut self.separator), encoded));
         self.properties.data_blocks += 1;
+        if self.options.value_files
+            && self.properties.data_blocks.is_multiple_of(self.options.partition_blocks)
+        {
+            return self.close_partition();
+        }
         if self.batch_bytes >= BATCH_BYTES { self.put_batch() } else { Ok(()) }
     }
 
     fn put_batch(&mut self) -> Result<(), Error> {
         for (separator, block) in std::mem::take(&mut self.batch) {
             let handle = self.out.put_block(&block, self.salt)?;
-            self.index.push(&separator, handle);
+            self.index.push(&separator, &[handle]);
         }
         self.batch_bytes = 0;
         Ok(())
+    }
+
+    fn close_partition(&mut self) -> Result<(), Error> {
+        let Some(separator) = self.partition_separator.take() else { return Ok(()) };
+        let handles = self.put_index_and_filter()?;
+        self.top_index.push(&separator, &handles);
+        Ok(())
+    }
+
+    /// Writes the rest of the current partition, and returns the handles of its index and its filter.
+    fn put_index_and_filter(&mut self) -> Result<[Handle; 2], Error> {
+        self.put_batch()?;
+        let mut filter = Handle::default();
+        if self.options.bloom_bits > 0 {
+            let raw = filter::build(&self.hashes, self.options.bloom_bits, self.options.hash_seed);
+            filter = self.out.put_block(&EncodedBlock::new(raw, BlockKind::Filter, None), self.salt)?;
+            self.hashes.clear();
+        }
+        let index = std::mem::take(&mut self.index);
+        Ok([self.put_index(index)?, filter])
+    }
+
+    fn put_index(&mut self, index: IndexBuilder) -> Result<Handle, Error> {
+        self.out.put_block(
+            &EncodedBlock::new(index.finish(), BlockKind::Index, Some(self.options.zstd_level)),
+            self.salt,
+        )
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.out.path
+    }
+
+    /// Returns the bytes written so far to the table and its value files.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.out.position() + self.values.written_bytes
     }
 
     /// Adds to the estimate of bytes that this table shadows in older tables.
@@ -218,7 +292,7 @@ impl TableBuilder {
     /// Writes and syncs the large values and the finished blocks.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         self.put_batch()?;
-        self.out.flush()?;
+        self.values.sync()?;
         self.out.sync()
     }
 
@@ -229,41 +303,40 @@ impl TableBuilder {
     /// Returns whether the next key should start a new table. This bounds the filter, the index and the
     /// builder's per-key memory, regardless of the compaction's size.
     pub(crate) fn is_full(&self) -> bool {
+        let bytes = self.out.position() + self.batch_bytes as u64;
         self.properties.keys >= self.options.keys_max
-            || self.out.position() + self.batch_bytes as u64 >= self.options.bytes_max
+            || bytes + self.values.referenced_bytes / REFERENCED_BYTES_DIVISOR >= self.options.bytes_max
             || self.index_bytes >= INDEX_BYTES_MAX
     }
 
-    /// Completes and syncs the file. At least one key must have been added.
-    pub(crate) fn finish(mut self, sequences: (u64, u64)) -> Result<(PathBuf, TableMeta), Error> {
+    /// Completes and syncs the files. At least one key must have been added.
+    pub(crate) fn finish(mut self, sequences: (u64, u64)) -> Result<TableMeta, Error> {
         assert!(!self.is_empty(), "a table holds at least one key");
         if !self.block.is_empty() {
             self.close_block()?;
         }
-        self.put_batch()?;
         (self.properties.sequence_first, self.properties.sequence_last) = sequences;
-        let mut filter_handle = Handle::default();
-        if self.options.bloom_bits > 0 {
-            let raw = filter::build(&self.hashes, self.options.bloom_bits, self.options.hash_seed);
-            filter_handle =
-                self.out.put_block(&EncodedBlock::new(raw, BlockKind::Filter, None), self.salt)?;
-        }
-        let level = Some(self.options.zstd_level);
-        let index = EncodedBlock::new(self.index.finish(), BlockKind::Index, level);
-        let index_handle = self.out.put_block(&index, self.salt)?;
-        let properties = EncodedBlock::new(self.properties.encode(), BlockKind::Properties, None);
-        let properties_handle = self.out.put_block(&properties, self.salt)?;
-        let footer = Footer {
-            filter: filter_handle,
-            index: index_handle,
-            properties: properties_handle,
-            salt: self.salt,
+        let [index, filter] = if self.options.value_files {
+            self.close_partition()?;
+            let top_index = std::mem::take(&mut self.top_index);
+            let index = self.put_index(top_index)?;
+            self.properties.value_refs = Some(self.values.finish()?);
+            [index, Handle::default()]
+        } else {
+            self.put_index_and_filter()?
         };
+        let properties = EncodedBlock::new(self.properties.encode(), BlockKind::Properties, None);
+        let properties = self.out.put_block(&properties, self.salt)?;
+        let footer =
+            Footer { version: self.properties.version(), filter, index, properties, salt: self.salt };
         self.out.put(&footer.encode())?;
         // Copy the key, so that it does not keep a large buffer alive.
         self.properties.last_key = Bytes::copy_from_slice(&self.properties.last_key);
-        let (path, file_bytes, digest) = self.out.finish()?;
-        Ok((path, TableMeta { number: self.number, file_bytes, digest, properties: self.properties }))
+        self.out.sync()?;
+        self.new_files.keep();
+        let (number, file_bytes) = (self.out.number, self.out.position());
+        let digest = self.out.hasher.expect("a table is hashed").finalize().into();
+        Ok(TableMeta { number, file_bytes, digest, properties: self.properties })
     }
 }
 
@@ -274,62 +347,6 @@ fn shortest_between(low: &[u8], high: &[u8]) -> Vec<u8> {
     let separator = high[..=shared].to_vec();
     debug_assert!(low < separator.as_slice() && separator.as_slice() <= high);
     separator
-}
-
-/// A buffered, append-only file that is synced incrementally. Syncing a whole table at once would stall WAL
-/// syncs until it finished.
-struct Output {
-    file: Arc<dyn File>,
-    path: PathBuf,
-    buffer: Vec<u8>,
-    flushed: u64,
-    synced: u64,
-    sync_bytes: u64,
-    hasher: blake3::Hasher,
-}
-
-impl Output {
-    fn position(&self) -> u64 {
-        self.flushed + self.buffer.len() as u64
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        if self.buffer.len() + bytes.len() > WRITE_BYTES && !self.buffer.is_empty() {
-            self.flush()?;
-        }
-        self.buffer.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn put_block(&mut self, block: &EncodedBlock, salt: u64) -> Result<Handle, Error> {
-        if self.buffer.len() + block.len() > WRITE_BYTES && !self.buffer.is_empty() {
-            self.flush()?;
-        }
-        let offset = self.position();
-        block.put(&mut self.buffer, salt, offset);
-        Ok(Handle { offset, len: block.len() as u64 })
-    }
-
-    fn flush(&mut self) -> Result<(), Error> {
-        let written = self.file.write_at(&[IoSlice::new(&self.buffer)], self.flushed);
-        written.map_err(|e| Error::io("write", &self.path, e))?;
-        self.hasher.update(&self.buffer);
-        self.flushed += self.buffer.len() as u64;
-        self.buffer.clear();
-        if self.flushed - self.synced >= self.sync_bytes { self.sync() } else { Ok(()) }
-    }
-
-    fn sync(&mut self) -> Result<(), Error> {
-        self.file.sync_data().map_err(|e| Error::failed_sync(&self.path, e))?;
-        self.synced = self.flushed;
-        Ok(())
-    }
-
-    fn finish(mut self) -> Result<(PathBuf, u64, [u8; 32]), Error> {
-        self.flush()?;
-        self.sync()?;
-        Ok((self.path, self.flushed, *self.hasher.finalize().as_bytes()))
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! A blocked Bloom filter, which rules out most keys that a table does not hold.
 //!
 //! All bits of a key are in one 64-byte line, so a lookup touches one CPU cache line. Callers pass the key's
-//! hash (xxh3 with the database's seed), which a lookup computes once for all tables.
+//! hash (xxh3 with the database's seed).
 
 use bytes::Bytes;
 

@@ -7,21 +7,23 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::expiring::Expiring;
+use super::values::{ValueRef, ValueRefs};
 use crate::compress;
 use crate::encoding::{Reader, put_slice, put_varint};
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-SST";
-pub(crate) const VERSION: u32 = 1;
+/// Version 2 added value files, and partitioned indexes and filters.
+pub(crate) const VERSION: u32 = 2;
 pub(crate) const HEADER_BYTES: usize = 16;
 pub(crate) const FOOTER_BYTES: usize = 88;
 pub(crate) const TRAILER_BYTES: usize = 16;
 /// Maximum uncompressed size of a block. The largest blocks are the index and filter of a very large table.
 pub(crate) const BLOCK_RAW_BYTES_MAX: usize = 1 << 30;
 
-pub(crate) fn encode_header() -> [u8; HEADER_BYTES] {
+pub(crate) fn encode_header(magic: [u8; 8], version: u32) -> [u8; HEADER_BYTES] {
     let mut out = [0; HEADER_BYTES];
-    out[..8].copy_from_slice(&MAGIC);
-    out[8..12].copy_from_slice(&VERSION.to_le_bytes());
+    out[..8].copy_from_slice(&magic);
+    out[8..12].copy_from_slice(&version.to_le_bytes());
     out
 }
 
@@ -36,6 +38,8 @@ pub(crate) struct Handle {
 /// stored with the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ValueFrame {
+    /// The position, from 1, in the table's list of value files. 0 means the table's own file.
+    pub(crate) file: u32,
     pub(crate) offset: u64,
     pub(crate) len: u32,
     pub(crate) raw_len: u32,
@@ -129,7 +133,8 @@ pub(crate) fn decode_block(
 /// The footer at the end of a table file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Footer {
-    /// Length 0 when the table has no filter.
+    pub(crate) version: u32,
+    /// Length 0 when the table has no filter, or one for each partition.
     pub(crate) filter: Handle,
     pub(crate) index: Handle,
     pub(crate) properties: Handle,
@@ -153,7 +158,7 @@ impl Footer {
         }
         out.extend_from_slice(&self.salt.to_le_bytes());
         out.extend_from_slice(&[0; 8]);
-        out.extend_from_slice(&VERSION.to_le_bytes());
+        out.extend_from_slice(&self.version.to_le_bytes());
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&MAGIC);
         let checksum = xxh3_64_with_seed(&out, 0);
@@ -175,9 +180,9 @@ impl Footer {
         let _reserved = u64s();
         let version_and_flags = u64s();
         match (version_and_flags as u32, version_and_flags >> 32) {
-            (VERSION, 0) => Ok(Footer { filter, index, properties, salt }),
+            (version @ 1..=VERSION, 0) => Ok(Footer { version, filter, index, properties, salt }),
             // Defining a new flag requires a new format version.
-            (VERSION, _) => Err(FooterDamage::Unreadable),
+            (1..=VERSION, _) => Err(FooterDamage::Unreadable),
             (other, _) => Err(FooterDamage::Version(other)),
         }
     }
@@ -193,16 +198,23 @@ pub(crate) struct Properties {
     pub(crate) removes: u64,
     pub(crate) sequence_first: u64,
     pub(crate) sequence_last: u64,
-    /// Total size of the separately stored values.
+    /// Total size of the separately stored values in the table's own file.
     pub(crate) value_bytes: u64,
     pub(crate) data_blocks: u64,
     /// Bytes in older tables that this table shadows, estimated when it was written.
     pub(crate) hidden_bytes: u64,
     /// When the table's bodies expire.
     pub(crate) expiring: Expiring,
+    /// The value files that the table points into. `None` in a table of version 1.
+    pub(crate) value_refs: Option<ValueRefs>,
 }
 
 impl Properties {
+    /// Returns the table's format version.
+    pub(crate) fn version(&self) -> u32 {
+        if self.value_refs.is_some() { 2 } else { 1 }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let mut put = |id: u64, value: &[u8]| {
@@ -227,6 +239,9 @@ impl Properties {
         if self.expiring != Expiring::default() {
             put(11, &self.expiring.encode());
         }
+        if let Some(refs) = &self.value_refs {
+            put(12, &refs.encoded);
+        }
         out
     }
 
@@ -239,8 +254,8 @@ impl Properties {
             let value = reader.slice()?;
             let number = || Some(u64::from_le_bytes(value.try_into().ok()?));
             match id {
-                1 => properties.first_key = bytes.slice_ref(value),
-                2 => properties.last_key = bytes.slice_ref(value),
+                1 => properties.first_key = Bytes::copy_from_slice(value),
+                2 => properties.last_key = Bytes::copy_from_slice(value),
                 3 => properties.keys = number()?,
                 4 => properties.fragments = number()?,
                 5 => properties.removes = number()?,
@@ -250,6 +265,7 @@ impl Properties {
                 9 => properties.data_blocks = number()?,
                 10 => properties.hidden_bytes = number()?,
                 11 => properties.expiring = Expiring::decode(value)?,
+                12 => properties.value_refs = Some(ValueRefs::decode(Bytes::copy_from_slice(value))?),
                 _ => {}
             }
         }
@@ -268,9 +284,28 @@ pub(crate) struct TableMeta {
 }
 
 impl TableMeta {
+    pub(crate) fn value_refs(&self) -> impl Iterator<Item = ValueRef> {
+        self.properties.value_refs.iter().flat_map(ValueRefs::iter)
+    }
+
+    /// Returns the value files that were written with this table. The others existed before it got its number.
+    pub(crate) fn new_value_files(&self) -> impl Iterator<Item = ValueRef> {
+        self.value_refs().filter(|listed| listed.number > self.number)
+    }
+
+    /// Returns the total size of the table's bodies in value files.
+    pub(crate) fn referenced_bytes(&self) -> u64 {
+        self.properties.value_refs.as_ref().map_or(0, |refs| refs.bytes)
+    }
+
+    /// Returns the size of the table together with its bodies in value files.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        self.file_bytes + self.referenced_bytes()
+    }
+
     /// Returns the average size of a key and its data.
     pub(crate) fn bytes_per_key(&self) -> u64 {
-        self.file_bytes / self.properties.keys.max(1)
+        self.data_bytes() / self.properties.keys.max(1)
     }
 }
 
@@ -302,7 +337,8 @@ mod tests {
     #[test]
     fn footer_and_properties_round_trip() {
         let handle = |offset| Handle { offset, len: 9 };
-        let footer = Footer { filter: handle(1), index: handle(2), properties: handle(3), salt: 4 };
+        let footer =
+            Footer { version: VERSION, filter: handle(1), index: handle(2), properties: handle(3), salt: 4 };
         let bytes = footer.encode();
         assert_eq!(Footer::decode(&bytes), Ok(footer));
         assert_eq!(Footer::decode(&bytes[1..]), Err(FooterDamage::Unreadable));

@@ -20,7 +20,7 @@ pub struct Damage {
     pub number: u64,
     /// The table's file number.
     pub table: u64,
-    /// The offset in the file.
+    /// The offset in the table's file, or in the value file that `what` names.
     pub offset: u64,
     /// The keys that are unreadable as a result.
     pub keys: KeySpan,
@@ -45,8 +45,8 @@ impl DamageNumbers {
 
 #[derive(Default)]
 struct State {
-    /// The known damage, by offset.
-    damage: BTreeMap<u64, Damage>,
+    /// The known damage, by file number and offset.
+    damage: BTreeMap<(u64, u64), Damage>,
     /// The excised spans, sorted and disjoint.
     excised: Arc<Vec<KeySpan>>,
     /// The removed spans, sorted and disjoint.
@@ -82,22 +82,22 @@ impl Health {
     }
 
     /// Records damage. Damage in skipped spans is ignored, and known damage keeps its number.
-    pub(crate) fn record_damage(&self, offset: u64, keys: &KeySpan, what: &str) {
+    pub(crate) fn record_damage(&self, file: u64, offset: u64, keys: &KeySpan, what: &str) {
         let mut state = self.state.write();
         let Some(keys) = hull(&keys.without(&state.skipped)) else { return };
         let (table, what) = (self.table, what.to_owned());
-        state.damage.entry(offset).or_insert_with(|| {
+        state.damage.entry((file, offset)).or_insert_with(|| {
             tracing::warn!(table, offset, what, "damage in a table");
             Damage { number: self.numbers.next(), table, offset, keys, what }
         });
         self.damaged.store(true, Ordering::SeqCst);
     }
 
-    /// Clears the damage at `offset`, after a successful read there.
-    pub(crate) fn clear(&self, offset: u64) {
+    /// Clears the damage at `offset` of a file, after a successful read there.
+    pub(crate) fn clear(&self, file: u64, offset: u64) {
         if self.is_damaged() {
             let mut state = self.state.write();
-            state.damage.remove(&offset);
+            state.damage.remove(&(file, offset));
             self.damaged.store(!state.damage.is_empty(), Ordering::SeqCst);
         }
     }
@@ -140,7 +140,8 @@ impl Health {
         self.skip(&mut state, &spans);
         let removed = state.removed.clone();
         drop(state);
-        self.state.write().removed_bytes = bytes_of(&removed);
+        let bytes = bytes_of(&removed);
+        self.state.write().removed_bytes = bytes;
     }
 
     fn skip(&self, state: &mut State, spans: &[KeySpan]) {
@@ -171,6 +172,10 @@ impl Health {
     pub(crate) fn excised_and_skipped(&self) -> (Arc<Vec<KeySpan>>, Arc<Vec<KeySpan>>) {
         let state = self.state.read();
         (state.excised.clone(), state.skipped.clone())
+    }
+
+    pub(crate) fn excised(&self) -> Arc<Vec<KeySpan>> {
+        self.state.read().excised.clone()
     }
 
     pub(crate) fn has_excised(&self) -> bool {
@@ -221,7 +226,7 @@ mod tests {
     #[test]
     fn an_excised_span_inside_damage_is_not_reported_again() {
         let health = Health::new(7, Arc::default(), Vec::new());
-        health.record_damage(100, &span("c", "k"), "rot");
+        health.record_damage(7, 100, &span("c", "k"), "rot");
         health.excise(vec![span("e", "g")]);
         let reported: Vec<KeySpan> = health.damage().into_iter().map(|damage| damage.keys).collect();
         assert_eq!(reported, [span("c", "e"), span("g", "k")]);
@@ -231,10 +236,10 @@ mod tests {
     fn damage_is_excised_in_parts_and_only_up_to_the_given_number() {
         let numbers = Arc::new(DamageNumbers::default());
         let health = Health::new(7, numbers.clone(), Vec::new());
-        health.record_damage(100, &span("c", "g"), "rot");
-        health.record_damage(100, &span("c", "g"), "rot, again");
+        health.record_damage(7, 100, &span("c", "g"), "rot");
+        health.record_damage(7, 100, &span("c", "g"), "rot, again");
         let seen = numbers.last();
-        health.record_damage(200, &span("g", "k"), "later");
+        health.record_damage(7, 200, &span("g", "k"), "later");
         assert_eq!((seen, numbers.last()), (1, 2));
         let first = health.excisable(&span("a", "e"), seen);
         assert_eq!(first, [span("c", "e")]);
@@ -246,9 +251,9 @@ mod tests {
         health.excise(rest);
         assert_eq!(health.damage().iter().map(|damage| damage.number).collect::<Vec<_>>(), [2]);
         // Damage that is found again in an excised span is ignored.
-        health.record_damage(100, &span("c", "g"), "rot");
+        health.record_damage(7, 100, &span("c", "g"), "rot");
         assert_eq!(health.damage().len(), 1);
-        health.clear(200);
+        health.clear(7, 200);
         assert!(!health.is_damaged() && health.has_excised());
     }
 }

@@ -8,7 +8,7 @@ use super::format::Handle;
 use crate::encoding::{Reader, put_slice, put_varint};
 
 /// Builds an index. Each entry is a block's handle and its separator, the shortest key above all keys of
-/// earlier blocks.
+/// earlier blocks. An entry of a top-level index has two handles: a partition's index and its filter.
 #[derive(Default)]
 pub(crate) struct IndexBuilder {
     entries: Vec<u8>,
@@ -16,11 +16,13 @@ pub(crate) struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    pub(crate) fn push(&mut self, separator: &[u8], block: Handle) {
+    pub(crate) fn push(&mut self, separator: &[u8], handles: &[Handle]) {
         self.starts.push(self.entries.len() as u32);
         put_slice(&mut self.entries, separator);
-        put_varint(&mut self.entries, block.offset);
-        put_varint(&mut self.entries, block.len);
+        for handle in handles {
+            put_varint(&mut self.entries, handle.offset);
+            put_varint(&mut self.entries, handle.len);
+        }
     }
 
     pub(crate) fn finish(self) -> Vec<u8> {
@@ -86,6 +88,10 @@ impl Positions {
     }
 }
 
+fn read_handle(reader: &mut Reader) -> Option<Handle> {
+    Some(Handle { offset: reader.varint()?, len: reader.varint()? })
+}
+
 /// An index in memory.
 pub(crate) struct Index {
     entries: Positions,
@@ -98,14 +104,16 @@ impl Index {
         let mut previous: Option<&[u8]> = None;
         for at in 0..index.len() {
             let key = index.entries.key(at)?;
-            let handle = index.decode(at)?;
-            let inside = handle.offset.checked_add(handle.len).is_some_and(|end| end <= file_bytes);
+            let (block, mut rest) = index.decode(at)?;
+            let is_inside =
+                |handle: Handle| handle.offset.checked_add(handle.len).is_some_and(|end| end <= file_bytes);
+            let inside = is_inside(block) && read_handle(&mut rest).is_none_or(is_inside);
             if !inside || previous.is_some_and(|previous| previous >= key) {
                 return None;
             }
             previous = Some(key);
         }
-        Some(index)
+        (index.len() > 0).then_some(index)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -116,25 +124,25 @@ impl Index {
         self.entries.bytes.len() as u64
     }
 
-    fn decode(&self, at: usize) -> Option<Handle> {
+    /// Returns an entry's first handle, and the rest of the entry.
+    fn decode(&self, at: usize) -> Option<(Handle, Reader<'_>)> {
         let mut reader = Reader::new(self.entries.entry(at));
         reader.slice()?;
-        Some(Handle { offset: reader.varint()?, len: reader.varint()? })
+        Some((read_handle(&mut reader)?, reader))
     }
 
     pub(crate) fn handle(&self, at: usize) -> Handle {
-        self.decode(at).expect("checked when parsed")
+        self.decode(at).expect("checked when parsed").0
+    }
+
+    /// Returns the handle of a partition's filter, if it has one.
+    pub(crate) fn filter_handle(&self, at: usize) -> Option<Handle> {
+        read_handle(&mut self.decode(at)?.1).filter(|handle| handle.len > 0)
     }
 
     /// Returns a block's separator, a lower bound on its keys. It is empty for the first block.
     pub(crate) fn separator(&self, at: usize) -> &[u8] {
         self.entries.key(at).expect("checked when parsed")
-    }
-
-    /// Returns an empty index, for an unreadable table.
-    pub(crate) fn empty() -> Index {
-        let entries = put_starts(Vec::new(), &[]);
-        Index { entries: Positions::parse(entries.into()).expect("an empty index is valid") }
     }
 
     /// Estimates, for each block, how many bytes of the file belong to earlier blocks. The large values of a
@@ -174,7 +182,7 @@ mod tests {
     fn an_index_finds_the_block_whose_first_key_is_at_or_below() {
         let mut builder = IndexBuilder::default();
         for (at, separator) in ["b", "f", "fx"].iter().enumerate() {
-            builder.push(separator.as_bytes(), Handle { offset: at as u64, len: 1 });
+            builder.push(separator.as_bytes(), &[Handle { offset: at as u64, len: 1 }]);
         }
         let index = Index::parse(builder.finish().into(), 100).expect("it was just built");
         for (key, expected) in [("a", None), ("b", Some(0)), ("ez", Some(0)), ("f", Some(1)), ("g", Some(2))]

@@ -1,13 +1,13 @@
-//! A sorted run: tables with the same sequence range and disjoint key ranges, as one flush or compaction
-//! writes them.
+//! A sorted run: tables with the same sequence range and disjoint key ranges.
 //!
-//! A compaction of any size writes tables of bounded size, which also bounds each table's metadata and the
-//! compaction's memory. `db::read_state` orders the runs by age.
+//! The sequence range is that of the flush or ingestion that created the run, and orders it among the others.
+//! Compactions later move newer data into it.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::error::Error;
+use crate::key_span::KeySpan;
 use crate::loan::Loan;
 use crate::merge::{Source, SourceItem, is_after, is_before};
 use crate::reread::PageReads;
@@ -25,21 +25,14 @@ impl SortedRun {
         (!tables.is_empty()).then(|| SortedRun(tables.into()))
     }
 
-    /// Returns this run with one more table, which must have the same sequence range and overlap no other
-    /// table.
-    pub(crate) fn with(&self, table: Arc<Table>) -> SortedRun {
-        let mut tables = self.0.to_vec();
-        let first_key = &table.meta().properties.first_key;
-        tables.insert(tables.partition_point(|other| other.meta().properties.first_key < *first_key), table);
-        SortedRun(tables.into())
+    /// Returns the tables that overlap `keys`.
+    pub(crate) fn overlapping(&self, keys: &KeySpan) -> &[Arc<Table>] {
+        let rest = &self.0[self.0.partition_point(|table| table.meta().properties.last_key < keys.from)..];
+        &rest[..rest.partition_point(|table| table.meta().properties.first_key < keys.to)]
     }
 
     pub(crate) fn tables(&self) -> &[Arc<Table>] {
         &self.0
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.0.iter().map(|table| table.meta().file_bytes).sum()
     }
 
     /// Returns the only table that can hold `key`, if any.
@@ -50,14 +43,9 @@ impl SortedRun {
         }
     }
 
-    /// Returns the first and last sequence number that the run covers.
+    /// Returns the first and last sequence number of the run.
     pub(crate) fn sequences(&self) -> (u64, u64) {
-        let properties = &self.0[0].meta().properties;
-        (properties.sequence_first, properties.sequence_last)
-    }
-
-    pub(crate) fn is(&self, other: &SortedRun) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        self.0[0].sequences()
     }
 }
 
@@ -78,15 +66,19 @@ impl RunSource {
         to: &Bound<Vec<u8>>,
         reads: Option<&PageReads>,
     ) -> RunSource {
-        let is_inside = |table: &&Arc<Table>| {
-            let properties = &table.meta().properties;
-            !is_before(&properties.last_key, from) && !is_after(&properties.first_key, to)
-        };
+        let first = run.0.partition_point(|table| is_before(&table.meta().properties.last_key, from));
+        let is_inside = |table: &&Arc<Table>| !is_after(&table.meta().properties.first_key, to);
         let walk = |table: &Arc<Table>| {
             (table.clone(), TableSource::new(table.clone(), from.clone(), to.clone(), reads.cloned()))
         };
-        let tables: Vec<_> = run.tables().iter().filter(is_inside).map(walk).collect();
+        let tables: Vec<_> = run.0[first..].iter().take_while(is_inside).map(walk).collect();
         RunSource { is_intact: tables.iter().all(|(_, source)| source.is_intact()), tables, at: 0 }
+    }
+
+    /// Returns a source for each run, over `keys` and bypassing the block cache.
+    pub(crate) fn each(runs: &[SortedRun], keys: &KeySpan) -> Vec<Box<dyn Source>> {
+        let (from, to) = (Bound::Included(keys.from.to_vec()), Bound::Excluded(keys.to.to_vec()));
+        runs.iter().map(|run| Box::new(RunSource::new(run, &from, &to, None)) as Box<dyn Source>).collect()
     }
 
     fn source_for(&self, key: &[u8]) -> Option<&TableSource> {
@@ -114,11 +106,11 @@ impl Source for RunSource {
         self.is_intact
     }
 
-    fn is_excised(&self, key: &[u8]) -> bool {
-        !self.is_intact && self.source_for(key).is_some_and(|source| source.is_excised(key))
+    fn is_excised(&self, key: &[u8]) -> Result<bool, Error> {
+        self.source_for(key).map_or(Ok(false), |source| source.is_excised(key))
     }
 
-    fn may_hold(&self, key: &[u8]) -> bool {
-        self.source_for(key).is_some_and(|source| source.may_hold(key))
+    fn may_hold(&self, key: &[u8]) -> Result<bool, Error> {
+        self.source_for(key).map_or(Ok(false), |source| source.may_hold(key))
     }
 }

@@ -11,7 +11,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::block::Block;
-use super::reader::Table;
+use super::format::Handle;
+use super::index::Index;
+use super::outline::Partition;
+use super::reader::{ReadMode, Table, blocking};
 use crate::error::Error;
 use crate::key_span::{KeySpan, any_contains, successor};
 use crate::loan::{Loan, precedes};
@@ -33,6 +36,11 @@ pub(crate) struct TableSource {
     skipped: Arc<Vec<KeySpan>>,
     /// Unreadable spans that have not been yielded yet.
     gaps: VecDeque<Gap>,
+    has_ended: bool,
+    /// `None` until the first read.
+    next_partition: Option<usize>,
+    partition: Option<Partition>,
+    /// The next block of `partition`.
     next_block: usize,
     ahead: ReadAhead,
     /// The cache policy of a client's scan, or `None` to bypass the cache.
@@ -50,29 +58,24 @@ impl TableSource {
         to: Bound<Vec<u8>>,
         reads: Option<PageReads>,
     ) -> TableSource {
-        let next_block = match &from {
-            Bound::Included(key) | Bound::Excluded(key) => table.index().block_for(key).unwrap_or(0),
-            Bound::Unbounded => 0,
-        };
         let (excised, skipped) = table.health().excised_and_skipped();
-        let mut source = TableSource {
+        TableSource {
             excised,
             skipped,
             gaps: VecDeque::new(),
             table,
             from,
             to,
-            next_block,
+            has_ended: false,
+            next_partition: None,
+            partition: None,
+            next_block: 0,
             ahead: ReadAhead::new(),
             reads,
             block: None,
             next_group: 0,
             is_last_block: false,
-        };
-        if let Some(lost) = source.table.open_error().cloned() {
-            source.push_gaps(source.table.keys(), &lost);
         }
-        source
     }
 
     /// Queues gaps for the parts of `keys` that are within the bounds and not skipped.
@@ -82,67 +85,81 @@ impl TableSource {
         self.gaps.extend(inside.map(|keys| Gap { error: error.clone().with_keys(keys.clone()), keys }));
     }
 
-    /// Moves to the next block. Returns false at the end of the scan.
+    /// Moves to the next block, or queues gaps if it is unreadable. Returns false at the end of the scan.
     fn advance_block(&mut self) -> Result<bool, Error> {
-        let at = self.next_block;
-        if at >= self.table.index().len() {
-            self.end();
+        if self.has_ended {
             return Ok(false);
         }
-        let (first_key, end) = self.table.block_edges(at);
-        let is_first_block = is_before(first_key, &self.from);
-        self.is_last_block = end.is_none_or(|end| is_after(end, &self.to));
-        if is_after(first_key, &self.to) {
-            self.end();
-            return Ok(false);
-        }
-        self.next_block += 1;
-        if !self.skipped.is_empty() && self.table.block_keys(at).without(&self.skipped).is_empty() {
-            return Ok(true);
-        }
-        let block = match self.read(at) {
-            Ok(block) => block,
-            Err(error) if error.unreadable_keys().is_some() => {
-                self.push_gaps(self.table.block_keys(at), &error);
-                return Ok(true);
-            }
-            Err(error) => return Err(error),
-        };
-        let first = match &self.from {
-            _ if !is_first_block => Some(0),
-            Bound::Included(key) => block.seek(key).map(|(at, _)| at),
-            Bound::Excluded(key) => block.seek(key).map(|(at, is_key)| at + usize::from(is_key)),
-            Bound::Unbounded => Some(0),
-        };
-        match first {
-            Some(first) => (self.next_group, self.block) = (first, Some(block)),
-            None => self.push_gaps(self.table.block_keys(at), &self.table.undecodable(at)),
+        if let Err(error) = self.read_next_block() {
+            let Some(keys) = error.unreadable_keys() else { return Err(error) };
+            self.push_gaps(keys, &error);
         }
         Ok(true)
     }
 
-    /// Ends the scan and frees the readahead buffer, because the scan of the next table may take long.
-    fn end(&mut self) {
-        self.next_block = self.table.index().len();
-        (self.ahead, self.block) = (ReadAhead::new(), None);
+    fn read_next_partition(&mut self) -> Result<(), Error> {
+        let from = match &self.from {
+            Bound::Included(key) | Bound::Excluded(key) => &key[..],
+            Bound::Unbounded => &[],
+        };
+        self.partition = None;
+        let outline = self.table.outline().inspect_err(|error| self.has_ended = error.is_damage())?;
+        let at = self.next_partition.unwrap_or_else(|| outline.partition_for(from));
+        if at >= outline.partitions.len() || is_after(outline.partitions.separator(at), &self.to) {
+            self.end();
+            return Ok(());
+        }
+        self.next_partition = Some(at + 1);
+        self.next_block = self.partition.insert(self.table.partition(at)?).index.block_for(from).unwrap_or(0);
+        Ok(())
     }
 
-    fn read(&mut self, at: usize) -> Result<Block, Error> {
-        let mut from_disk = || self.ahead.read(&self.table, at);
-        match &self.reads {
-            Some(reads) => reads.block(&self.table, at, from_disk),
-            None => from_disk(),
+    fn read_next_block(&mut self) -> Result<(), Error> {
+        if self.partition.as_ref().is_none_or(|partition| self.next_block >= partition.index.len()) {
+            self.read_next_partition()?;
         }
+        let Some(partition) = &self.partition else { return Ok(()) };
+        let (table, at) = (&self.table, self.next_block);
+        let (first_key, end) = table.block_edges(partition, at);
+        self.is_last_block = end.is_none_or(|end| is_after(end, &self.to));
+        if is_after(first_key, &self.to) {
+            self.end();
+            return Ok(());
+        }
+        self.next_block += 1;
+        if !self.skipped.is_empty() && table.block_keys(partition, at).without(&self.skipped).is_empty() {
+            return Ok(());
+        }
+        let mut from_disk = || self.ahead.read(table, partition, at);
+        let block = match &self.reads {
+            Some(reads) => reads.block(table, partition.index.handle(at).offset, from_disk),
+            None => from_disk(),
+        }?;
+        let first = match &self.from {
+            _ if !is_before(first_key, &self.from) => Some(0),
+            Bound::Included(key) => block.seek(key).map(|(at, _)| at),
+            Bound::Excluded(key) => block.seek(key).map(|(at, is_key)| at + usize::from(is_key)),
+            Bound::Unbounded => Some(0),
+        };
+        self.next_group = first.ok_or_else(|| table.undecodable(partition, at))?;
+        self.block = Some(block);
+        Ok(())
+    }
+
+    /// Ends the scan and frees its buffers, because the scan of the next table may take long.
+    fn end(&mut self) {
+        (self.has_ended, self.ahead, self.partition, self.block) = (true, ReadAhead::new(), None, None);
     }
 
     /// Queues a gap for the rest of the current block, starting at the malformed `group`.
     fn skip_rest_of_block(&mut self, group: usize) {
         let (at, block) = (self.next_block - 1, self.block.take());
-        let mut keys = self.table.block_keys(at);
+        let partition = self.partition.as_ref().expect("a block has a partition");
+        let mut keys = self.table.block_keys(partition, at);
         if let Some(previous) = group.checked_sub(1).and_then(|previous| block.as_ref()?.key(previous)) {
             keys.from = successor(previous);
         }
-        self.push_gaps(keys, &self.table.undecodable(at));
+        self.push_gaps(keys, &self.table.undecodable(partition, at));
     }
 }
 
@@ -158,25 +175,25 @@ impl ReadAhead {
         ReadAhead { chunk: (0, Bytes::new()), next_bytes: READ_AHEAD_BYTES_MIN }
     }
 
-    fn read(&mut self, table: &Table, at: usize) -> Result<Block, Error> {
-        let handle = table.index().handle(at);
+    fn read(&mut self, table: &Table, partition: &Partition, at: usize) -> Result<Block, Error> {
+        let handle = partition.index.handle(at);
         let (start, held) = (self.chunk.0, self.chunk.1.len() as u64);
         if handle.offset < start || handle.offset + handle.len > start + held {
-            match table.read_ahead(handle.offset, self.neighbours_len(table, at)) {
+            let blocks = Handle { len: self.neighbours_len(&partition.index, at), ..handle };
+            match blocking(table.read_bytes(&table.file, blocks, ReadMode::Blocking)) {
                 Ok(chunk) => self.chunk = (handle.offset, chunk),
                 // The error may be in an adjacent block, so read this block alone.
-                Err(_) => return table.read_block(at),
+                Err(_) => return table.read_block(partition, at),
             }
             self.next_bytes = (self.next_bytes * 2).min(READ_AHEAD_BYTES_MAX);
         }
         let begin = (handle.offset - self.chunk.0) as usize;
         let stored = self.chunk.1.slice(begin..begin + handle.len as usize);
-        table.decode(at, stored)
+        table.decode(partition, at, stored)
     }
 
     /// Returns the length of a block and the contiguous blocks after it, up to the readahead size.
-    fn neighbours_len(&self, table: &Table, at: usize) -> u64 {
-        let index = table.index();
+    fn neighbours_len(&self, index: &Index, at: usize) -> u64 {
         let first = index.handle(at);
         let mut end = first.offset + first.len;
         for at in at + 1..index.len() {
@@ -244,11 +261,11 @@ impl Source for TableSource {
         self.excised.is_empty()
     }
 
-    fn is_excised(&self, key: &[u8]) -> bool {
-        any_contains(&self.excised, key) && self.may_hold(key)
+    fn is_excised(&self, key: &[u8]) -> Result<bool, Error> {
+        Ok(any_contains(&self.excised, key) && self.may_hold(key)?)
     }
 
-    fn may_hold(&self, key: &[u8]) -> bool {
-        self.table.filter_allows(key)
+    fn may_hold(&self, key: &[u8]) -> Result<bool, Error> {
+        blocking(self.table.may_hold(key, ReadMode::Blocking))
     }
 }
