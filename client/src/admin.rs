@@ -128,8 +128,24 @@ impl Admin {
             if_revision,
             force_lattice_change,
             forget_former_plugins,
-            allow_unlawful_plugin: self.allow_unlawful_plugin,
+            ..Default::default()
         };
+        self.send_update(request).await
+    }
+
+    /// Returns a keyspace to its previous policy, with its plugin configuration. Resolutions that are
+    /// already stored remain.
+    pub async fn rollback_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
+        self.send_update(v1::UpdateKeyspaceRequest {
+            name: name.into(),
+            rollback: true,
+            ..Default::default()
+        })
+        .await
+    }
+
+    async fn send_update(&self, mut request: v1::UpdateKeyspaceRequest) -> Result<v1::Keyspace, Error> {
+        request.allow_unlawful_plugin = self.allow_unlawful_plugin;
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).update(request).await
         });
@@ -177,16 +193,20 @@ impl Admin {
 
     /// Lists all keyspaces.
     pub async fn keyspaces(&self) -> Result<Vec<v1::Keyspace>, Error> {
-        self.list_keyspaces(false).await
+        self.list_keyspaces(v1::ListKeyspacesRequest::default()).await
     }
 
     /// Lists the dropped keyspaces that can still be restored, each with the end of its retention period.
     pub async fn dropped_keyspaces(&self) -> Result<Vec<v1::Keyspace>, Error> {
-        self.list_keyspaces(true).await
+        self.list_keyspaces(v1::ListKeyspacesRequest { dropped: true, ..Default::default() }).await
     }
 
-    async fn list_keyspaces(&self, dropped: bool) -> Result<Vec<v1::Keyspace>, Error> {
-        let request = v1::ListKeyspacesRequest { dropped };
+    /// Lists the keyspaces whose restore from a backup is incomplete.
+    pub async fn restoring_keyspaces(&self) -> Result<Vec<v1::Keyspace>, Error> {
+        self.list_keyspaces(v1::ListKeyspacesRequest { restoring: true, ..Default::default() }).await
+    }
+
+    async fn list_keyspaces(&self, request: v1::ListKeyspacesRequest) -> Result<Vec<v1::Keyspace>, Error> {
         let reply = self.call(RetryMode::Read, request, |link, request| async move {
             keyspaces(&link).list(request).await
         });
@@ -246,6 +266,14 @@ impl Admin {
             reply.map(|reply| reply.into_inner().entries).map_err(|status| link.error(&status))
         };
         self.client.attempt(&address.into(), self.timeout.min(Duration::from_secs(5)), &attempt).await
+    }
+
+    /// Returns the numbers of calls and failures of each attached plugin, on the first node that responds.
+    pub async fn plugin_stats(&self) -> Result<v1::PluginStatsReply, Error> {
+        self.call(RetryMode::Read, v1::PluginStatsRequest {}, |link, request| async move {
+            plugins(&link).stats(request).await
+        })
+        .await
     }
 
     /// Removes a plugin that no keyspace refers to.
@@ -477,7 +505,7 @@ impl Admin {
         self.client.attempt(&address, self.timeout.min(Duration::from_secs(5)), &attempt).await
     }
 
-    async fn call<Q, R, F>(
+    pub(crate) async fn call<Q, R, F>(
         &self,
         repeat: RetryMode,
         request: Q,
@@ -497,7 +525,7 @@ impl Admin {
     }
 
     /// Like `call`, for slow operations: a single attempt may use the whole timeout, and is not hedged.
-    async fn call_slow<Q, R, F>(
+    pub(crate) async fn call_slow<Q, R, F>(
         &self,
         repeat: RetryMode,
         request: Q,
@@ -535,7 +563,7 @@ fn keyspaces(link: &Link) -> KeyspacesClient<Channel> {
     KeyspacesClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-fn plugins(link: &Link) -> PluginsClient<Channel> {
+pub(crate) fn plugins(link: &Link) -> PluginsClient<Channel> {
     PluginsClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 

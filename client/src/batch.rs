@@ -121,8 +121,13 @@ impl Keyspace {
         let outcomes = self.batch(requests).await;
         let entries = outcomes.into_iter().zip(asked);
         entries
-            .map(|(outcome, asked)| match (outcome?, asked) {
-                (Outcome::Get(reply), Some(Request::Get(asked))) => self.entry_from_wire(&asked, reply),
+            .map(|(outcome, asked)| match (outcome, asked) {
+                (Ok(Outcome::Get(reply)), Some(Request::Get(asked))) => self.entry_from_wire(&asked, reply),
+                (Err(error), Some(Request::Get(asked))) => {
+                    self.record_failure(&asked.key, &asked.at_least, &error);
+                    Err(error)
+                }
+                (Err(error), _) => Err(error),
                 _ => Err(Error::protocol("unexpected reply type for a get")),
             })
             .collect()
@@ -148,7 +153,11 @@ impl Keyspace {
                     facts.pending = Some(PendingWrite { keyspace, request, first_sent: began });
                     Err(Error::Uncertain(facts))
                 }
-                (Err(error), _) => Err(error),
+                (Err(error), Some(request)) => {
+                    self.record_failure(&key_of(Some(&request)), &basis_of(&request), &error);
+                    Err(error)
+                }
+                (Err(error), None) => Err(error),
             })
             .collect()
     }

@@ -305,7 +305,7 @@ impl fmt::Debug for Client {
 
 /// Returns the timeout to send to a node. It is slightly shorter than the client's own, so that the node's
 /// typed error arrives before the client gives up.
-fn server_timeout(limit: Duration) -> Duration {
+pub(crate) fn server_timeout(limit: Duration) -> Duration {
     limit - (limit / 10).min(Duration::from_millis(250))
 }
 
@@ -313,9 +313,13 @@ fn may_have_had_effect(error: &Error) -> bool {
     matches!(error, Error::Uncertain(_) | Error::UncertainChange { .. } | Error::Server { .. })
 }
 
+/// Converts a timeout for the wire, where 0 would mean the node's own default.
+pub(crate) fn timeout_ms(limit: Duration) -> u32 {
+    u32::try_from(limit.as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
 pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
-    // 0 would mean the node's own default.
-    let limit_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX).max(1);
+    let limit_ms = timeout_ms(limit);
     match &mut request {
         Request::Get(get) => get.timeout_ms = limit_ms,
         Request::Put(put) => put.timeout_ms = limit_ms,

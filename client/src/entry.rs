@@ -157,7 +157,7 @@ pub struct Written {
     /// Why the plugin did not validate the value in time. The value is stored anyway, but a lattice merges it
     /// only after validation. Empty if the value was validated or the keyspace has no plugin.
     pub unvalidated: String,
-    /// How many times the write was sent, or `None` for an item of a batch. A write that was sent more than
+    /// How many times the write was sent, or `None` if unknown, as in a batch. A write that was sent more than
     /// once may have been applied independently by two nodes. It then has two dots, and `dot` is the one from
     /// the node that replied.
     pub attempts: Option<u32>,
@@ -174,6 +174,12 @@ impl Written {
             unvalidated: reply.unvalidated,
             attempts,
         }
+    }
+}
+
+impl From<v1::WriteReply> for Written {
+    fn from(reply: v1::WriteReply) -> Written {
+        Written::from_wire(reply, None)
     }
 }
 

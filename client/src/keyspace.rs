@@ -58,7 +58,8 @@ pub enum Strictness {
 }
 
 impl Quorum {
-    fn to_wire(self, strictness: Strictness) -> Option<v1::Quorum> {
+    /// Returns the quorum as a request carries it, where `None` selects the keyspace's settings.
+    pub fn to_proto(self, strictness: Strictness) -> Option<v1::Quorum> {
         use v1::quorum::Kind;
         let kind = match self {
             Quorum::Keyspace if strictness == Strictness::Keyspace => return None,
@@ -218,6 +219,9 @@ impl Keyspace {
     /// written through them, even at [`Quorum::One`]. The session tracks the last 8,192 keys. If the first
     /// replicas to respond are behind, more replicas are read. If no reachable replica is up to date, the
     /// read fails with [`Error::Stale`], which includes the data that is available.
+    ///
+    /// After the keyspace is truncated or restored from a backup, one request fails with
+    /// [`Error::InvalidContext`], and the session starts afresh.
     #[must_use]
     pub fn with_session(&self) -> Keyspace {
         Keyspace::new(Options { session: Some(Arc::default()), ..self.clone_options() })
@@ -237,6 +241,13 @@ impl Keyspace {
     pub(crate) fn update_session(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
         if let Some(session) = &self.options.session {
             session.record(key, covered, context);
+        }
+    }
+
+    /// Tells the session, if there is one, that a request with the `sent` contexts failed.
+    pub(crate) fn record_failure(&self, key: &[u8], sent: &[Bytes], error: &Error) {
+        if let (Some(session), Error::InvalidContext { .. }) = (&self.options.session, error) {
+            session.record_invalid(key, sent);
         }
     }
 
@@ -290,7 +301,7 @@ impl Keyspace {
     }
 
     pub(crate) fn read_to_wire(&self) -> Option<v1::Quorum> {
-        self.options.read.to_wire(self.options.strictness)
+        self.options.read.to_proto(self.options.strictness)
     }
 
     /// Reads a key, and resolves conflicts according to the keyspace's policy.
@@ -333,20 +344,35 @@ impl Keyspace {
     }
 
     async fn get_within(&self, get: &v1::GetRequest, timeout: Duration) -> Result<Entry, Error> {
+        self.entry_from_wire(get, self.get_reply(get, timeout).await?)
+    }
+
+    pub(crate) async fn get_reply(
+        &self,
+        get: &v1::GetRequest,
+        timeout: Duration,
+    ) -> Result<v1::GetReply, Error> {
         let request = Request::Get(get.clone());
-        match self.options.client.request((&self.options.name, &get.key), timeout, &request).await? {
-            Outcome::Get(reply) => self.entry_from_wire(get, reply),
+        let outcome = self.options.client.request((&self.options.name, &get.key), timeout, &request).await;
+        match outcome.inspect_err(|error| self.record_failure(&get.key, &get.at_least, error))? {
+            Outcome::Get(reply) => Ok(reply),
             _ => Err(Error::protocol("unexpected reply type for a get")),
         }
     }
 
-    /// Builds an entry from the reply to a get.
+    /// Builds an entry from the reply to a get, and records it in the session.
     pub(crate) fn entry_from_wire(
         &self,
         request: &v1::GetRequest,
         reply: v1::GetReply,
     ) -> Result<Entry, Error> {
         check_session(&request.at_least, reply.heeds_at_least)?;
+        let entry = self.entry(request.key.clone(), reply)?;
+        self.update_session(&entry.key, &request.at_least, &entry.context);
+        Ok(entry)
+    }
+
+    pub(crate) fn entry(&self, key: Bytes, reply: v1::GetReply) -> Result<Entry, Error> {
         let state = match reply.state() {
             v1::State::NotFound => State::NotFound,
             v1::State::Found => State::Found,
@@ -358,15 +384,13 @@ impl Keyspace {
         if state == State::Found && siblings.is_empty() {
             return Err(Error::protocol("key is reported as found but has no value"));
         }
-        let (key, context) = (request.key.clone(), Context::from_bytes(reply.context));
-        self.update_session(&key, &request.at_least, &context);
         Ok(Entry {
             keyspace: self.to_ref(),
             key,
             state,
             siblings,
             expiries,
-            context,
+            context: Context::from_bytes(reply.context),
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
             base_since: reply.accepts_base.then(Instant::now),
@@ -521,8 +545,10 @@ impl Keyspace {
         query.at_least.truncate(AT_LEAST_MAX - 1);
         let (key, covered) = (query.key.clone(), query.at_least.clone());
         let request = Request::Query(query);
+        let outcome =
+            self.options.client.request((&self.options.name, &key), self.options.timeout, &request).await;
         let Outcome::Query(reply) =
-            self.options.client.request((&self.options.name, &key), self.options.timeout, &request).await?
+            outcome.inspect_err(|error| self.record_failure(&key, &covered, error))?
         else {
             return Err(Error::protocol("unexpected reply type for a query"));
         };
@@ -570,7 +596,10 @@ impl Keyspace {
                     Some(PendingWrite { keyspace: self.to_ref(), request: request.clone(), first_sent });
                 Err(Error::Uncertain(facts))
             }
-            Err(error) => Err(error),
+            Err(error) => {
+                self.record_failure(key, &basis_of(request), &error);
+                Err(error)
+            }
         }
     }
 
@@ -585,7 +614,7 @@ impl Keyspace {
             keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
             value,
-            write: self.options.write.to_wire(self.options.strictness),
+            write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             content_type: self.options.content_type.clone(),
             ttl_ms: self.options.ttl.map(ttl_ms),
@@ -597,7 +626,7 @@ impl Keyspace {
         v1::DeleteRequest {
             keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
-            write: self.options.write.to_wire(self.options.strictness),
+            write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             ..basis.delete()
         }
@@ -609,7 +638,7 @@ impl Keyspace {
             keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
             op,
-            write: self.options.write.to_wire(self.options.strictness),
+            write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             timeout_ms: 0,
             until: None,

@@ -35,7 +35,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `update`, `batch`, `scan`, `outcome`, `admin`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `retry`, `hedge`, `limits` |
@@ -46,10 +46,12 @@
 //! in `update`. Routing uses the same ring as the nodes, from `merganser-primitives`.
 
 mod admin;
+mod backups;
 mod basis;
 mod batch;
 mod builder;
 mod client;
+mod conflicts;
 mod context;
 mod entry;
 mod error;
@@ -62,6 +64,7 @@ mod node_time;
 mod operations;
 mod outcome;
 mod pipeline;
+mod plugin_files;
 mod reach;
 mod retry;
 mod routing;
@@ -75,11 +78,14 @@ mod token;
 mod topology;
 mod uncertain;
 mod update;
+mod watch;
 
 pub use admin::{Admin, KeyspaceUpdate, UploadProgress};
+pub use backups::Backups;
 pub use batch::Write;
 pub use builder::Builder;
 pub use client::Client;
+pub use conflicts::Conflicts;
 pub use context::Context;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
@@ -94,3 +100,4 @@ pub use scan::{Bare, Page, Scan, ScanValue, add_counts, key, key_parts};
 pub use tls::Tls;
 pub use token::Token;
 pub use uncertain::Uncertain;
+pub use watch::{Watch, WatchEvent};

@@ -37,6 +37,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 80 << 20;
 const STREAMED_BYTES_MAX: usize = 256 << 20;
 /// How long a node is tried last after it has failed.
 const FAILING_FOR: Duration = Duration::from_secs(5);
+/// The most polls of watches on one connection. HTTP/2 recommends that servers allow at least this many calls.
+const POLLS_MAX: usize = 100;
 
 /// How to create and authenticate a channel to an endpoint.
 #[derive(Clone)]
@@ -51,6 +53,10 @@ impl Connect {
     pub(crate) fn new(connect: impl Fn(Endpoint) -> transport::Channel + Send + Sync + 'static) -> Connect {
         Connect { make: Arc::new(connect), tls: None, token: None }
     }
+
+    fn channel(&self, endpoint: &Endpoint) -> Channel {
+        InterceptedService::new((self.make)(endpoint.clone()), ClientHeaders(self.token.clone()))
+    }
 }
 
 impl std::fmt::Debug for Connect {
@@ -64,6 +70,11 @@ impl std::fmt::Debug for Connect {
 pub(crate) struct Link {
     pub(crate) address: Arc<str>,
     pub(crate) channel: Channel,
+    /// Further connections for watches, whose polls would use up the concurrent calls that a node allows on
+    /// `channel`. Each poll holds a reference to one.
+    poll_channels: Mutex<Vec<Arc<Channel>>>,
+    endpoint: Endpoint,
+    connect: Connect,
     /// `Some` if pipelining is enabled. Holds the open stream, if any.
     pipeline: Option<Mutex<Option<Arc<Pipeline>>>>,
     failed: Mutex<Option<Instant>>,
@@ -119,11 +130,13 @@ impl Link {
             Some(tls) => tls.apply(endpoint)?,
             None => endpoint,
         };
-        let channel = InterceptedService::new((connect.make)(endpoint), ClientHeaders(connect.token.clone()));
         let pipeline = pipelined.then(|| Mutex::new(None));
         Ok(Link {
             address,
-            channel,
+            channel: connect.channel(&endpoint),
+            poll_channels: Mutex::default(),
+            endpoint,
+            connect: connect.clone(),
             pipeline,
             failed: Mutex::new(None),
             answered: AtomicBool::new(false),
@@ -158,6 +171,27 @@ impl Link {
         KvClient::new(self.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Makes one poll of a watch.
+    pub(crate) async fn watch(
+        &self,
+        poll: v1::WatchRequest,
+        traceparent: &str,
+    ) -> Result<v1::WatchReply, Error> {
+        let channel = self.poll_channel();
+        let mut kv = KvClient::new(Channel::clone(&channel)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Ok(kv.watch(traced(poll, traceparent)).await.map_err(|status| self.error(&status))?.into_inner())
+    }
+
+    fn poll_channel(&self) -> Arc<Channel> {
+        let mut channels = self.poll_channels.lock();
+        if let Some(channel) = channels.iter().find(|channel| Arc::strong_count(channel) <= POLLS_MAX) {
+            return Arc::clone(channel);
+        }
+        let channel = Arc::new(self.connect.channel(&self.endpoint));
+        channels.push(Arc::clone(&channel));
+        channel
     }
 
     /// Makes one attempt, which the caller abandons after `limit`. `traceparent` is the caller's span, or

@@ -320,7 +320,7 @@ pub fn add_counts(one: v1::Counts, other: v1::Counts) -> v1::Counts {
     }
 }
 
-fn whole_key(item: &v1::ScanItem) -> Result<Bytes, Error> {
+pub(crate) fn whole_key(item: &v1::ScanItem) -> Result<Bytes, Error> {
     if item.sort_key.is_empty() { Ok(item.key.clone()) } else { key(&item.key, &item.sort_key) }
 }
 

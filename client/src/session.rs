@@ -52,6 +52,14 @@ impl Session {
         keys
     }
 
+    /// Forgets all keys if the `refused` contexts include a known one. What invalidates one context, such as
+    /// truncating the keyspace, invalidates those of all keys.
+    pub(crate) fn record_invalid(&self, key: &[u8], refused: &[Bytes]) {
+        if self.known(key).iter().any(|known| refused.contains(known)) {
+            *self.0.lock() = Generations::default();
+        }
+    }
+
     /// Records the `context` of a reply, which replaces the `covered` contexts of its request.
     pub(crate) fn record(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
         if context.is_empty() {

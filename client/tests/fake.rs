@@ -190,6 +190,7 @@ impl Node {
                     sort_key: (*sort_key).into(),
                     outcome: (scan.show() == v1::scan_request::Show::Values)
                         .then(|| v1::scan_item::Outcome::Reply(reply())),
+                    ..Default::default()
                 };
                 let wanted = keys.iter().filter(|(key, _)| scan.key.is_empty() || scan.key == *key);
                 let items = wanted.map(item).collect();
@@ -329,6 +330,10 @@ impl kv_server::Kv for Node {
             Outcome::Scan(reply) => Ok(Response::new(reply)),
             _ => unreachable!("a scan gets a scan reply"),
         }
+    }
+
+    async fn watch(&self, _: Request<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
+        Err(Status::unimplemented("the conformance suite tests watches"))
     }
 
     async fn get_outcome(
