@@ -36,6 +36,14 @@ func (c *Client) ConfigureKeyspace(ctx context.Context, name string, settings *K
 	return reply.GetKeyspace(), err
 }
 
+// RollbackKeyspace returns a keyspace to its previous policy, with its plugin configuration.
+func (c *Client) RollbackKeyspace(ctx context.Context, name string) (*pb.Keyspace, error) {
+	reply, err := administer(ctx, c, changing, func(a attempt) (*pb.KeyspaceReply, *Error) {
+		return unary(a, pb.NewKeyspacesClient(a.node.conn).Update, &pb.UpdateKeyspaceRequest{Name: name, Rollback: true})
+	})
+	return reply.GetKeyspace(), err
+}
+
 // DropKeyspace drops a keyspace. For the time keep, "merganser keyspace restore" can bring it back.
 func (c *Client) DropKeyspace(ctx context.Context, name string, keep time.Duration) error {
 	if keep < 0 {

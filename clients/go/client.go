@@ -91,11 +91,11 @@ func (c *Client) addLinks(addresses string) *Error {
 			return errorf(ErrInvalidArgument, "the address %q is not HOST:PORT", address)
 		}
 		// With passthrough, each reconnection resolves the host name again.
-		conn, err := grpc.NewClient("passthrough:///"+address, c.dial...)
+		link, err := newLink(address, func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+address, c.dial...) })
 		if err != nil {
 			return wrap(ErrInvalidArgument, err)
 		}
-		c.links = append(c.links, newLink(address, conn))
+		c.links = append(c.links, link)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (c *Client) Close() error {
 	}
 	var failures []error
 	for _, link := range c.links {
-		failures = append(failures, link.conn.Close())
+		failures = append(failures, link.conn.Close(), link.polls.close())
 	}
 	return errors.Join(failures...)
 }

@@ -26,8 +26,9 @@ import (
 // fakeNode finds value under every key, as a plugin's result, and passes each put to onPut.
 type fakeNode struct {
 	pb.UnimplementedKvServer
-	value []byte
-	onPut func(context.Context, *pb.PutRequest) error
+	value  []byte
+	onPut  func(context.Context, *pb.PutRequest) error
+	onWait func()
 }
 
 func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
@@ -57,6 +58,15 @@ func (n *fakeNode) Scan(_ context.Context, scan *pb.ScanRequest) (*pb.ScanReply,
 	stale := &pb.ScanItem_Problem{Problem: &pb.Problem{Detail: &pb.Problem_Stale{Stale: &pb.Stale{}}}}
 	items := []*pb.ScanItem{{Key: []byte("bad"), Outcome: stale}, {Key: []byte("good"), Outcome: &pb.ScanItem_Reply{Reply: &pb.GetReply{}}}}
 	return &pb.ScanReply{Items: items, Next: append(scan.GetPage(), 1)}, nil
+}
+
+// Watch lists nothing, and then never has a change.
+func (n *fakeNode) Watch(ctx context.Context, poll *pb.WatchRequest) (*pb.WatchReply, error) {
+	if poll.GetWaitMs() > 0 {
+		n.onWait()
+		<-ctx.Done()
+	}
+	return &pb.WatchReply{Reset_: true, ListingDone: true}, nil
 }
 
 func must[T any](value T, err error) T {
@@ -253,5 +263,17 @@ func TestATokenFileMayBeSavedByNotepadOrPowerShell(t *testing.T) {
 		if err := errors.Join(os.WriteFile(path, saved, 0o600), TokenFile(path)(&s)); err != nil || s.headers[1] != "Bearer merganser_00ff" {
 			t.Errorf("%q: %v, %q", saved, err, s.headers)
 		}
+	}
+}
+
+func TestAWatchEndsWithItsContext(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var types []EventType
+	var last error
+	for event, err := range (&fakeNode{onWait: cancel}).connect(t).Watch(ctx, "ada", nil) {
+		types, last = append(types, event.Type), err
+	}
+	if !slices.Equal(types, []EventType{EventReset, EventSynced, ""}) || !errors.Is(last, context.Canceled) {
+		t.Errorf("got %q and %v", types, last)
 	}
 }

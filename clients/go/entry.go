@@ -152,11 +152,8 @@ func (e *Entry) write(ctx context.Context, w *write, versions []*pb.Sibling) (*W
 //
 // Like [IfUnchanged], this is not a lock: racing updates may become siblings, which the next one merges.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, k.client.timeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, k.client.timeout)
+	defer cancel()
 	for round := 1; ; round++ {
 		entry, err := k.Get(ctx, key)
 		if err != nil {

@@ -79,7 +79,9 @@ func (k *Keyspace) WithContentType(contentType string) *Keyspace {
 // WithSession returns a handle with a new read-your-writes session, which its copies and entries share.
 //
 // A get or query then reflects everything that was read or written through the session, even with the quorum
-// [One], or fails with [ErrStale]. The session remembers the last 8,192 keys. Scans do not take part.
+// [One], or fails with [ErrStale]. The session remembers the last 8,192 keys. Scans do not take part. After the
+// keyspace is truncated or restored from a backup, one request fails with [ErrInvalidContext], and the session
+// starts afresh.
 func (k *Keyspace) WithSession() *Keyspace {
 	return k.with(func(k *Keyspace) { k.session = &session{young: map[string][][]byte{}} })
 }

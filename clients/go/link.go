@@ -23,6 +23,7 @@ type link struct {
 	address  string
 	conn     *grpc.ClientConn
 	kv       pb.KvClient
+	polls    *pollConns
 	failedAt atomic.Pointer[time.Time]
 	clock    atomic.Pointer[clockReading]
 	asking   chan struct{} // full during a call of Now, so that concurrent writes share it
@@ -34,8 +35,13 @@ type clockReading struct {
 	arrived time.Time
 }
 
-func newLink(address string, conn *grpc.ClientConn) *link {
-	return &link{address: address, conn: conn, kv: pb.NewKvClient(conn), asking: make(chan struct{}, 1)}
+func newLink(address string, dial func() (*grpc.ClientConn, error)) (*link, error) {
+	conn, err := dial()
+	if err != nil {
+		return nil, err
+	}
+	polls := &pollConns{dial: dial, polls: map[*grpc.ClientConn]int{}}
+	return &link{address: address, conn: conn, kv: pb.NewKvClient(conn), polls: polls, asking: make(chan struct{}, 1)}, nil
 }
 
 func (l *link) isFailing() bool {

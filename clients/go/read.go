@@ -101,6 +101,7 @@ func (g *get) finish(err *Error) (*Entry, error) {
 		err = g.keyspace.session.recordRead(g.key, g.reply.GetContext(), g.message.GetAtLeast(), g.reply.GetHeedsAtLeast())
 	}
 	if err != nil {
+		g.keyspace.session.recordFailure(g.key, err, g.message.GetAtLeast()...)
 		return nil, err
 	}
 	return g.keyspace.newEntry(g.key, g.reply)
@@ -126,6 +127,7 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 		err = notFound(key)
 	}
 	if err != nil {
+		k.session.recordFailure(key, err, message.GetAtLeast()...)
 		return nil, err
 	}
 	return reply.GetResult(), nil

@@ -104,6 +104,14 @@ func (r *request) retry(ctx context.Context, err *Error, send func(attempt) *Err
 	return nil
 }
 
+// withDefaultTimeout gives ctx a deadline, unless it has one.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
 // sleep waits, and reports whether ctx is still live.
 func sleep(ctx context.Context, duration time.Duration) bool {
 	if duration > 0 {

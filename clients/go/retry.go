@@ -1,6 +1,9 @@
 package merganser
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // The retry policy. It does no I/O; the tables in clients/conformance define it.
 
@@ -47,6 +50,12 @@ func (s retryState) next(err *Error, jitter float64) (node int, after time.Durat
 		return 0, 0, false
 	}
 	return node, after, s.attempts < s.maxAttempts && after < s.remaining
+}
+
+// isRetryable reports whether another attempt may have a different result.
+func (e *Error) isRetryable() bool {
+	_, _, retry := retryState{attempts: 1, maxAttempts: 2, nodes: 2, remaining: math.MaxInt64}.next(e, 0)
+	return retry
 }
 
 // pause returns the exponential backoff, of which jitter keeps between half and all.

@@ -47,34 +47,53 @@ func (k *Keyspace) Keys(ctx context.Context, keys Range) iter.Seq2[string, error
 }
 
 func scan[T any](ctx context.Context, k *Keyspace, keys Range, show pb.ScanRequest_Show, convert func(string, *pb.ScanItem) (T, error)) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
+	items := paged(func(page []byte) ([]*pb.ScanItem, []byte, error) {
 		message := &pb.ScanRequest{
-			Keyspace: k.name, Key: []byte(keys.Partition), Show: show, Read: k.quorum(k.read),
+			Keyspace: k.name, Key: []byte(keys.Partition), Show: show, Read: k.quorum(k.read), Page: page,
 			SortPrefix: []byte(keys.Prefix), SortFrom: []byte(keys.From), SortTo: []byte(keys.To),
 			Backwards: keys.Backwards, Segment: keys.Segment, Segments: keys.Segments, Limit: keys.PageLimit,
 		}
-		for {
-			var page *pb.ScanReply
-			err := k.client.newRequest(ctx, reading, keys.Partition+string(message.Page)).run(ctx, func(a attempt) (err *Error) {
-				message.TimeoutMs = a.timeoutMs()
-				page, err = unary(a, a.node.kv.Scan, message)
-				return err
-			})
-			if err == nil && len(page.GetNext()) > 0 && bytes.Equal(page.GetNext(), message.Page) {
-				err = protocolError("the scan made no progress: the next page token equals the current one")
+		var reply *pb.ScanReply
+		err := k.client.newRequest(ctx, reading, keys.Partition+string(page)).run(ctx, func(a attempt) (err *Error) {
+			message.TimeoutMs = a.timeoutMs()
+			reply, err = unary(a, a.node.kv.Scan, message)
+			return err
+		})
+		return reply.GetItems(), reply.GetNext(), err.orNil()
+	})
+	return func(yield func(T, error) bool) {
+		for item, err := range items {
+			var converted T
+			if err == nil {
+				converted, err = convert(Key(string(item.GetKey()), string(item.GetSortKey())), item)
 			}
-			if err != nil {
-				var none T
-				yield(none, err)
+			if !yield(converted, err) {
 				return
 			}
-			for _, item := range page.GetItems() {
-				if !yield(convert(Key(string(item.GetKey()), string(item.GetSortKey())), item)) {
+		}
+	}
+}
+
+// paged iterates over the items of all pages, and ends after the error of a page.
+func paged[T any](fetch func(page []byte) (items []*T, next []byte, err error)) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
+		var page []byte
+		for {
+			items, next, err := fetch(page)
+			if err == nil && len(next) > 0 && bytes.Equal(next, page) {
+				err = protocolError("no progress: the next page token equals the current one")
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
 					return
 				}
 			}
-			// Only a missing token ends the scan; a page may be empty before that.
-			if message.Page = page.GetNext(); len(message.Page) == 0 {
+			// Only a missing token ends the pages; one may be empty before that.
+			if page = next; len(page) == 0 {
 				return
 			}
 		}

@@ -44,8 +44,7 @@ func (s *session) record(key string, context []byte, covered ...[]byte) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	known := slices.DeleteFunc(slices.Clone(s.lookUp(key)), func(known []byte) bool {
-		isSame := func(other []byte) bool { return bytes.Equal(known, other) }
-		return isSame(context) || slices.ContainsFunc(covered, isSame)
+		return bytes.Equal(known, context) || contains(covered, known)
 	})
 	if len(known) == maxAtLeast {
 		known = known[1:]
@@ -63,4 +62,21 @@ func (s *session) recordRead(key string, context []byte, atLeast [][]byte, heede
 	}
 	s.record(key, context, atLeast...)
 	return nil
+}
+
+// recordFailure forgets all keys if err refuses contexts that include a known one. What invalidates one context,
+// such as truncating the keyspace, invalidates those of all keys.
+func (s *session) recordFailure(key string, err *Error, sent ...[]byte) {
+	if s == nil || err.Code != ErrInvalidContext {
+		return
+	}
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if slices.ContainsFunc(s.lookUp(key), func(known []byte) bool { return contains(sent, known) }) {
+		s.young, s.old = map[string][][]byte{}, nil
+	}
+}
+
+func contains(contexts [][]byte, context []byte) bool {
+	return slices.ContainsFunc(contexts, func(other []byte) bool { return bytes.Equal(context, other) })
 }

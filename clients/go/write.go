@@ -183,6 +183,7 @@ func (w *write) finish(err *Error) (*Written, error) {
 	case err.Code == ErrUncertain:
 		return nil, &UncertainError{RequestID: w.id, Dot: err.Problem.GetUncertain().GetDot(), err: err, write: w.clone()}
 	default:
+		w.keyspace.session.recordFailure(w.key, err, w.replaced)
 		return nil, err
 	}
 }

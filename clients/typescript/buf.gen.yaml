@@ -8,10 +8,12 @@ inputs:
       - ../../proto/merganser/v1/keyspaces.proto
       - ../../proto/merganser/v1/plugins.proto
       - ../../proto/merganser/v1/cluster.proto
+      - ../../proto/merganser/v1/conflicts.proto
     types:
       - merganser.v1.Kv
       - merganser.v1.Keyspaces
       - merganser.v1.Plugins
+      - merganser.v1.Conflicts
       - merganser.v1.Cluster.GetChange
 plugins:
   - local: protoc-gen-ts_proto

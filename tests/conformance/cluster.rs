@@ -2,7 +2,7 @@
 //! faults take most of the time.
 
 use crate::{
-    data,
+    conflicts, data,
     driver::{CLIENTS, Driver, Key, with},
     eventually, examples, faults, say,
 };
@@ -58,6 +58,7 @@ async fn check_data(driver: &mut Driver, cluster: &LocalCluster) -> Result<()> {
         data::a_session_reads_its_writes,
         data::typed_helpers_work,
         data::concurrent_edits_of_a_document_merge,
+        data::a_watch_follows_a_prefix,
     );
     ensure!(failures.is_empty(), "{}", failures.join("\n  "));
     Ok(())
@@ -117,7 +118,8 @@ async fn a_real_cluster_with_all_clients() -> Result<()> {
     report.add("data", named(join_all(drivers.iter_mut().map(|driver| check_data(driver, &cluster))).await));
     let mut results = Vec::new();
     for driver in &mut drivers {
-        results.push(data::a_plugin_is_uploaded_and_attached(driver).await);
+        let uploaded = data::a_plugin_is_uploaded_and_attached(driver).await;
+        results.push(uploaded.and(conflicts::run(driver, &admin).await));
     }
     report.add("administration", named(results));
     report.add("examples", examples::run_all(&cluster, &clients).await);

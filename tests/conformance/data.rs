@@ -3,6 +3,7 @@
 use crate::{
     driver::{Driver, Key, file},
     eventually,
+    watch::events,
 };
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -22,11 +23,11 @@ fn own(driver: &Driver, keyspace: &str, key: &str) -> Key {
 }
 
 /// Reads a key, and returns its values in a fixed order.
-async fn values(driver: &mut Driver, key: &Key) -> Result<Value> {
+pub(crate) async fn values(driver: &mut Driver, key: &Key) -> Result<Value> {
     Ok(sorted(driver.ok(key.get()).await?["values"].take()))
 }
 
-fn sorted(mut values: Value) -> Value {
+pub(crate) fn sorted(mut values: Value) -> Value {
     if let Some(values) = values.as_array_mut() {
         values.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
     }
@@ -130,6 +131,8 @@ pub(crate) async fn large_siblings_are_read(driver: &mut Driver) -> Result<()> {
     same!(values(driver, &key).await?, json!(large));
     let mut batch = driver.ok(json!({"op": "batch_get", "keyspace": "kept", "keys": [key.0["key"]]})).await?;
     same!(sorted(batch["items"][0]["values"].take()), json!(large));
+    driver.ok(key.op("watch", json!({}))).await?;
+    same!(sorted(driver.ok(json!({"op": "events"})).await?["events"][1]["values"].take()), json!(large));
     driver.ok(key.delete("entry")).await.map(drop)
 }
 
@@ -153,6 +156,37 @@ pub(crate) async fn scans_follow_sort_keys(driver: &mut Driver) -> Result<()> {
     let own = all["items"].as_array().into_iter().flatten().filter(|item| item["key"] == partition.0["key"]);
     same!(own.count(), 5);
     Ok(())
+}
+
+/// Takes events until one is `expected`, and returns them all.
+pub(crate) async fn await_event(driver: &mut Driver, expected: &str) -> Result<String> {
+    let mut all = String::new();
+    eventually(async || {
+        all += &format!(" {}", events(driver).await?);
+        ensure!(all.contains(&format!(" {expected} ")), "no `{expected}` among{all}");
+        Ok(all.clone())
+    })
+    .await
+}
+
+pub(crate) async fn a_watch_follows_a_prefix(driver: &mut Driver) -> Result<()> {
+    let partition = own(driver, "latest", "watched");
+    let key = |sort_key: &str| partition.with(json!({"sort_key": sort_key, "write": "all"}));
+    let watch = |cursor: &Value| partition.op("watch_partition", json!({"prefix": "in", "cursor": cursor}));
+    driver.ok(key("in1").put("milk", "blind")).await?;
+    driver.ok(watch(&json!("not a cursor"))).await?;
+    let listed = driver.ok(json!({"op": "events"})).await?["events"].take();
+    same!([&listed[0]["type"], &listed[1]["values"][0], &listed[2]["type"]], ["reset", "milk", "synced"]);
+
+    driver.ok(key("outside").put("tea", "blind")).await?;
+    driver.ok(key("in2").put("tea", "blind")).await?;
+    driver.ok(watch(&listed[2]["cursor"])).await?;
+    let resumed = await_event(driver, "in2=tea").await?;
+    ensure!(!resumed.contains("outside"), "{resumed}");
+    driver.ok(key("in1").delete("blind")).await?;
+    await_event(driver, "-in1").await?;
+    driver.ok(key("in2").with(json!({"ttl_ms": 300})).put("brief", "blind")).await?;
+    await_event(driver, "-in2").await.map(drop)
 }
 
 pub(crate) async fn items_of_a_batch_fail_alone(driver: &mut Driver) -> Result<()> {

@@ -68,7 +68,11 @@ impl Driver {
     /// Performs a command and returns the whole reply.
     pub(crate) async fn send(&mut self, command: &Value) -> Result<Value> {
         let (child, replies) = match &mut self.kind {
-            Kind::Rust(driver) => return Ok(driver.reply_to(command).await),
+            Kind::Rust(driver) => {
+                return tokio::time::timeout(PATIENCE, driver.reply_to(command))
+                    .await
+                    .context("the driver hangs");
+            }
             Kind::Process(process) => &mut **process,
         };
         child.stdin.as_mut().unwrap().write_all(format!("{command}\n").as_bytes()).await?;

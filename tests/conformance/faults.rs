@@ -1,10 +1,11 @@
-//! Each client increments a counter while nodes are killed, paused, partitioned and drained.
+//! Each client increments a counter and watches a key while nodes are killed, paused, partitioned and drained.
 //!
 //! Each fault has three rounds of increments: as it begins, while it lasts, and as it ends. The faults repeat,
 //! at changing nodes, until all increments are made.
 
 use crate::{
     cluster::{await_health, connect, merganser},
+    data::await_event,
     driver::{Driver, Key, with},
     eventually, say, tables,
 };
@@ -66,15 +67,15 @@ impl Counting<'_> {
         Ok(())
     }
 
-    /// Two nodes are healthy, so every key can be written and read, whichever node it starts at.
+    /// Two nodes are healthy, so every key can be written, read and watched, whichever node it starts at.
     async fn check_failover(&mut self, fault: &str) {
         let mut check = async || {
             for number in 0..6 {
-                let key = Key::new("latest", format!("{} failover {number}", self.driver.client));
+                let key = failover_key(self.driver, number);
                 self.driver.ok(key.put(fault, "blind")).await?;
                 same!(self.driver.ok(key.get()).await?["values"], json!([fault]));
             }
-            Ok(())
+            await_event(self.driver, &format!("={fault}")).await.map(drop)
         };
         let result = check().await.with_context(|| format!("after `{fault}`"));
         if self.result.is_ok() {
@@ -97,6 +98,10 @@ impl Counting<'_> {
         ensure!(acknowledged > attempted / 2, "{summary}");
         Ok(())
     }
+}
+
+fn failover_key(driver: &Driver, number: u32) -> Key {
+    Key::new("latest", format!("{} failover {number}", driver.client))
 }
 
 async fn perform(cluster: &mut LocalCluster, command: &str) -> Result<()> {
@@ -133,7 +138,12 @@ pub(crate) async fn run(cluster: &mut LocalCluster, drivers: &mut [Driver]) -> R
     for driver in drivers {
         // A partitioned node reports uncertain writes until it notices, and each takes an attempt.
         let connect = with(connect(cluster), json!({"attempt_timeout_ms": 1000, "attempts_max": 30}));
-        let result = driver.ok(connect).await.map(drop);
+        let result = async {
+            driver.ok(connect).await?;
+            driver.ok(failover_key(driver, 0).op("watch", json!({}))).await?;
+            await_event(driver, "reset").await.map(drop)
+        }
+        .await;
         clients.push(Counting { driver, acknowledged: 0, errors: BTreeMap::new(), result });
     }
 

@@ -28,6 +28,7 @@ macro_rules! scenarios {
 }
 
 mod cluster;
+mod conflicts;
 mod data;
 mod driver;
 mod examples;
@@ -36,6 +37,7 @@ mod retries;
 mod rust;
 mod script;
 mod tables;
+mod watch;
 mod wire;
 
 use driver::Driver;
@@ -85,6 +87,11 @@ async fn check_on_scripted_nodes(client: &'static str) {
         wire::a_scan_follows_empty_pages,
         wire::batches_are_split_and_retried,
         wire::a_session_sends_what_it_has_seen,
+        wire::a_session_drops_invalid_contexts,
+        watch::listings_become_differences,
+        watch::a_resumed_caller_is_told_of_a_listing,
+        watch::failures_lose_nothing,
+        watch::idle_watches_hold_up_no_call,
     );
     assert!(failures.is_empty(), "{client}:\n{}", failures.join("\n"));
 }

@@ -2,15 +2,20 @@
 //! helpers, so this driver builds them from its other calls.
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use merganser_client::{
-    Client, Entry, Error, Keyspace, State, Tls, Token, Uncertain, Write, key_parts, proto::KeyspaceSettings,
+    Client, Conflicts, Entry, Error, Keyspace, State, Tls, Token, Uncertain, WatchEvent, Write, key_parts,
+    proto::{self, KeyspaceSettings, dry_run_request::Candidate, resolve_request::Choice},
 };
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap},
     time::Duration,
 };
+use tokio::task::JoinSet;
 
 #[derive(Default)]
 pub(crate) struct RustDriver {
@@ -18,6 +23,8 @@ pub(crate) struct RustDriver {
     sessions: HashMap<String, Keyspace>,
     entry: Option<Entry>,
     uncertain: Option<Box<Uncertain>>,
+    watch: Option<BoxStream<'static, Result<WatchEvent, Error>>>,
+    idle: JoinSet<usize>,
 }
 
 impl RustDriver {
@@ -53,6 +60,21 @@ impl RustDriver {
                 let settings = KeyspaceSettings { siblings_max, ..Default::default() };
                 let keyspace = admin().update_keyspace(name, settings, Vec::new()).await?;
                 json!({"siblings_max": keyspace.settings.unwrap().siblings_max})
+            }
+            "attach" => {
+                let compaction = format!("COMPACTION_{}", text(&command["compaction"]).to_uppercase());
+                let settings = KeyspaceSettings {
+                    policy: text(&command["policy"]).into(),
+                    conflict_log_ms: command["conflict_log_ms"].as_u64(),
+                    compaction: proto::Compaction::from_str_name(&compaction).unwrap().into(),
+                    ..Default::default()
+                };
+                done(admin().update_keyspace(name, settings, Vec::new()).await?)
+            }
+            "rollback_keyspace" => done(admin().rollback_keyspace(name).await?),
+            "events" => self.events().await?,
+            op @ ("conflicts" | "explain" | "conflict_log" | "undo" | "resolve" | "dry_run") => {
+                perform_on_conflicts(&self.client.as_ref().unwrap().conflicts(), op, command).await?
             }
             "upload_plugin" => {
                 let module = std::fs::read(text(&command["file"])).unwrap();
@@ -93,9 +115,41 @@ impl RustDriver {
                 let writes = command["items"].as_array().unwrap().iter().map(batch_item);
                 items(keys.batch_write(writes).await, |written| done(written))
             }
+            ("watch" | "watch_partition", _) => {
+                let bytes = |field: &str| decode(&command[field]);
+                let watch = if op == "watch" { keys.watch(key) } else { keys.watch_partition(key) };
+                let watch = watch.prefix(bytes("prefix")).from(bytes("from")).to(bytes("to"));
+                done(self.watch.replace(watch.resume(bytes("cursor")).events().boxed()))
+            }
+            ("idle_watches", _) => {
+                for _ in 0..command["count"].as_u64().unwrap() {
+                    self.idle.spawn(keys.watch(&key).events().count());
+                }
+                json!({})
+            }
             ("increments", _) => increments(&keys, &key, command).await,
             _ => perform_typed(&keys, &key, op, command).await?,
         })
+    }
+
+    async fn events(&mut self) -> Result<Value, Error> {
+        let (watch, mut events) = (self.watch.as_mut().unwrap(), Vec::new());
+        let sort_key = |key: &[u8]| encode(key_parts(key).1);
+        while let Some(event) = watch.try_next().await? {
+            events.push(match &event {
+                WatchEvent::Reset => json!({"type": "reset"}),
+                WatchEvent::Changed(entry) => {
+                    json!({"type": "changed", "sort_key": sort_key(entry.key()), "values": describe(entry)["values"]})
+                }
+                WatchEvent::Removed { key } => json!({"type": "removed", "sort_key": sort_key(key)}),
+                WatchEvent::Synced { cursor } => json!({"type": "synced", "cursor": encode(cursor)}),
+                WatchEvent::Interrupted(error) => json!({"type": "interrupted", "error": error.code()}),
+            });
+            if matches!(event, WatchEvent::Synced { .. } | WatchEvent::Interrupted(_)) {
+                break;
+            }
+        }
+        Ok(json!({"events": events}))
     }
 
     fn keyspace(&mut self, command: &Value) -> Keyspace {
@@ -159,6 +213,63 @@ async fn perform_typed(keys: &Keyspace, key: &[u8], op: &str, command: &Value) -
         }
         _ => panic!("unknown command {command}"),
     })
+}
+
+async fn perform_on_conflicts(conflicts: &Conflicts, op: &str, command: &Value) -> Result<Value, Error> {
+    /// Builds a request for the command's keyspace.
+    macro_rules! request {
+        ($name:ident: $($field:ident),+) => {
+            proto::$name { keyspace: text(&command["keyspace"]).into(), $($field: $field.to_owned()),+, ..Default::default() }
+        };
+    }
+    let (key, sort_key, id) = (decode(&command["key"]), decode(&command["sort_key"]), text(&command["id"]));
+    let pick = |versions: &[proto::KeyVersion]| Some(versions[command["pick"].as_u64()? as usize].dots[0]);
+    let value = |content: Option<proto::Content>| encode(&content.unwrap_or_default().value);
+    let (mut items, mut page) = (Vec::new(), Bytes::new());
+    loop {
+        let mut field = "values";
+        match op {
+            "conflicts" => {
+                let reply = conflicts.list(request!(ListConflictsRequest: page)).await?;
+                items.extend(reply.conflicts.iter().map(|conflict| encode(&conflict.sort_key)));
+                (field, page) = ("sort_keys", reply.next);
+            }
+            "conflict_log" => {
+                let reply = conflicts.log(request!(ConflictLogRequest: key, sort_key, page)).await?;
+                items.extend(reply.entries.iter().map(|entry| json!(entry.id)));
+                (field, page) = ("ids", reply.next);
+            }
+            "dry_run" => {
+                let candidate = Some(match command["file"].as_str() {
+                    Some(file) => Candidate::Module(std::fs::read(file).unwrap().into()),
+                    None => Candidate::Plugin(text(&command["name"]).into()),
+                });
+                let reply = conflicts.dry_run(request!(DryRunRequest: candidate, page)).await?;
+                items.extend(reply.findings.into_iter().map(|finding| value(finding.after.unwrap().content)));
+                page = reply.next;
+            }
+            "undo" => {
+                let inputs = conflicts.entry(request!(GetConflictEntryRequest: id)).await?.inputs;
+                let (input, force) = (pick(&inputs), command["force"] == true);
+                conflicts.undo(request!(UndoRequest: id, input, force)).await?;
+                items.extend(inputs.into_iter().map(|input| value(input.content)));
+            }
+            _ => {
+                let proto::ExplainReply { versions, context, .. } =
+                    conflicts.explain(request!(ExplainRequest: key, sort_key)).await?;
+                if op == "resolve" {
+                    let given =
+                        command.get("value").map_or(Choice::Delete(true), |it| Choice::Value(decode(it)));
+                    let choice = Some(pick(&versions).map_or(given, Choice::Pick));
+                    conflicts.resolve(request!(ResolveRequest: key, sort_key, context, choice)).await?;
+                }
+                items.extend(versions.into_iter().map(|version| value(version.content)));
+            }
+        }
+        if page.is_empty() {
+            return Ok(json!({field: items}));
+        }
+    }
 }
 
 async fn update(keys: &Keyspace, key: &[u8], append: Bytes) -> Result<Value, Error> {

@@ -24,6 +24,8 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::s
 
 /// The uptime that every node reports.
 pub(crate) const RUNNING_MS: u64 = 5_000_000_000;
+/// The most concurrent calls that a node allows on one connection.
+pub(crate) const CALLS_MAX: u32 = 100;
 
 /// The answer to one request, or to one item of a batch.
 #[derive(Clone, Debug)]
@@ -36,6 +38,7 @@ pub(crate) enum Answer {
     Get(v1::GetReply),
     Frames(Vec<v1::get_frame::Frame>),
     Page(v1::ScanReply),
+    Polled(v1::WatchReply),
 }
 
 impl Answer {
@@ -53,11 +56,16 @@ pub(crate) struct Seen {
     pub(crate) node: usize,
     pub(crate) at: Instant,
     pub(crate) headers: MetadataMap,
-    /// `None` for an administrative change.
+    /// `None` for an administrative change or a poll.
     pub(crate) asked: Option<Asked>,
+    poll: Option<v1::WatchRequest>,
 }
 
 impl Seen {
+    pub(crate) fn poll(&self) -> anyhow::Result<&v1::WatchRequest> {
+        self.poll.as_ref().ok_or_else(|| anyhow::anyhow!("expected a poll: {self:?}"))
+    }
+
     pub(crate) fn get(&self) -> anyhow::Result<&v1::GetRequest> {
         let Some(Asked::Get(get)) = &self.asked else { anyhow::bail!("expected a get: {self:?}") };
         Ok(get)
@@ -110,6 +118,7 @@ impl Script {
             addresses.push(listener.local_addr().unwrap().to_string());
             let node = Node { index, state: Arc::clone(&state) };
             let server = tonic::transport::Server::builder()
+                .max_concurrent_streams(CALLS_MAX)
                 .add_service(kv_server::KvServer::new(node.clone()))
                 .add_service(keyspaces_server::KeyspacesServer::new(node));
             servers.spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
@@ -180,7 +189,16 @@ struct Node {
 impl Node {
     /// Records a request and takes its answer. A write for an earlier boot is refused and not recorded.
     fn take(&self, headers: &MetadataMap, asked: Option<Asked>) -> Answer {
-        let seen = Seen { node: self.index, at: Instant::now(), headers: headers.clone(), asked };
+        self.record(Seen {
+            node: self.index,
+            at: Instant::now(),
+            headers: headers.clone(),
+            asked,
+            poll: None,
+        })
+    }
+
+    fn record(&self, seen: Seen) -> Answer {
         let mut state = self.state.lock().unwrap();
         if seen
             .write()
@@ -195,7 +213,11 @@ impl Node {
 
     async fn call<T>(&self, request: Request<T>, asked: fn(T) -> Option<Asked>) -> Result<Answer, Status> {
         let (headers, _, message) = request.into_parts();
-        match self.take(&headers, asked(message)) {
+        Node::deliver(self.take(&headers, asked(message))).await
+    }
+
+    async fn deliver(answer: Answer) -> Result<Answer, Status> {
+        match answer {
             Answer::Problem(problem) => Err(status(&problem, &[])),
             // An empty message in field 59.
             Answer::Future(problem) => Err(status(&problem, &[0xda, 0x03, 0x00])),
@@ -265,8 +287,22 @@ impl kv_server::Kv for Node {
         self.call(request, |apply| Some(Asked::Apply(apply))).await.map(|_| Response::new(self.written()))
     }
 
-    async fn query(&self, _: Request<v1::QueryRequest>) -> Reply<v1::QueryReply> {
+    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<v1::QueryReply> {
+        self.call(request, |query| Some(Asked::Query(query))).await?;
         unscripted()
+    }
+
+    async fn watch(&self, request: Request<v1::WatchRequest>) -> Reply<v1::WatchReply> {
+        let (headers, _, poll) = request.into_parts();
+        let is_first = poll.cursor.is_empty();
+        let seen = Seen { node: self.index, at: Instant::now(), headers, asked: None, poll: Some(poll) };
+        Ok(Response::new(match Node::deliver(self.record(seen)).await? {
+            Answer::Polled(reply) => reply,
+            _ if is_first => {
+                v1::WatchReply { cursor: "idle".into(), reset: true, listing_done: true, items: Vec::new() }
+            }
+            _ => std::future::pending().await,
+        }))
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Reply<v1::ScanReply> {

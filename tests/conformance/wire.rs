@@ -202,6 +202,7 @@ pub(crate) async fn a_scan_follows_empty_pages(driver: &mut Driver, script: &Scr
             key: "ada".into(),
             sort_key: (*sort_key).into(),
             outcome: Some(v1::scan_item::Outcome::Reply(found(&["milk"], "read"))),
+            ..Default::default()
         };
         let items = sort_keys.iter().map(item).collect();
         Answer::Page(v1::ScanReply { items, next: next.into(), ..Default::default() })
@@ -275,5 +276,29 @@ pub(crate) async fn a_session_sends_what_it_has_seen(driver: &mut Driver, script
 
     script.answer(vec![Answer::Get(v1::GetReply { heeds_at_least: false, ..found(&["old"], "old") }); 10]);
     same!(driver.code(key.get()).await?, "server");
+    Ok(())
+}
+
+pub(crate) async fn a_session_drops_invalid_contexts(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let [key, other, unseen] =
+        ["ada", "bob", "eve"].map(|key| Key::new("carts", key).with(json!({"session": true})));
+    // Each refused request, and how many contexts of another key the session keeps.
+    let rows = [
+        (key.get(), 0),
+        (key.op("query", json!({"path": ""})), 0),
+        (key.op("batch_get", json!({"keys": ["ada"]})), 0),
+        (ada().put("milk", "entry"), 0),
+        (unseen.get(), 1),
+    ];
+    for (command, kept) in rows {
+        driver.ok(other.get()).await?;
+        driver.ok(key.get()).await?;
+        script.answer([Answer::failure("invalid_context")]);
+        let reply = driver.send(&command).await?;
+        same!(reply.pointer("/ok/items/0").unwrap_or(&reply)["error"], "invalid_context");
+        driver.ok(other.get()).await?;
+        same!((&command, script.exactly::<2>()?[1].get()?.at_least.len()), (&command, kept));
+    }
     Ok(())
 }

@@ -15,6 +15,8 @@ def blocking(db: merganser.Client) -> None:
     assert_type(list(carts.scan("ada")), list[merganser.Entry])
     assert_type(carts.batch_get(["ada"]), list[merganser.Entry | merganser.Error])
     assert_type(carts.counter("ada").get(), int)
+    assert_type(next(carts.watch("ada")), merganser.WatchEvent)
+    assert_type([conflict.key for conflict in carts.conflicts.list()], list[bytes])
     carts.put("ada", 1)  # type: ignore[arg-type]
     db.keyspace("carts", raed="all")  # type: ignore[call-arg]
 
@@ -25,6 +27,7 @@ async def with_asyncio(db: aio.Client) -> None:
     assert_type(await entry.put("milk"), merganser.WriteReply)
     assert_type([entry async for entry in carts.scan()], list[aio.Entry])
     assert_type(await carts.document("ada").get(), dict[str, Any] | None)
+    assert_type(await anext(carts.watch("ada")), aio.WatchEvent)
 
     async def join(values: list[bytes]) -> bytes:
         return b",".join(values)

@@ -26,6 +26,11 @@ def encode(data: bytes | None) -> str | Json | None:
         return {"hex": data.hex()}
 
 
+def decode_cursor(command: Json) -> bytes:
+    cursor = decode(command.get("cursor", ""))
+    return cursor.encode() if isinstance(cursor, str) else cursor
+
+
 def key_of(command: Json) -> merganser.Key:
     key = decode(command["key"])
     return (key, decode(command["sort_key"])) if "sort_key" in command else key
@@ -51,11 +56,35 @@ async def done(result: Any) -> Any:
     return await result if inspect.isawaitable(result) else result
 
 
+async def collect(items: Any, use_asyncio: bool) -> list[Any]:
+    return [item async for item in items] if use_asyncio else list(items)
+
+
+def event_of(event: merganser.WatchEvent[Any]) -> Json:
+    match event:
+        case merganser.Entry():
+            return {"type": "changed", "sort_key": encode(event.sort_key), **values_of(event)}
+        case merganser.Removed():
+            return {"type": "removed", "sort_key": encode(event.sort_key)}
+        case merganser.Synced():
+            return {"type": "synced", "cursor": encode(event.cursor)}
+        case merganser.Interrupted():
+            return {"type": "interrupted", "error": event.error.code}
+        case merganser.Reset():
+            return {"type": "reset"}
+
+
+def contents_of(versions: Any) -> list[str | Json | None]:
+    return [encode(version.content.value) for version in versions]
+
+
 class Driver:
     def __init__(self, use_asyncio: bool) -> None:
         self.use_asyncio = use_asyncio
         self.db: Any = None
         self.entry: Any = None
+        self.watch: Any = None
+        self.idle: list[Any] = []
         self.uncertain: merganser.Uncertain | None = None
         self.sessions: dict[str, Any] = {}
 
@@ -83,6 +112,16 @@ class Driver:
                 return {"applied": await done(self.db.outcome(self.uncertain)) != "unknown"}
             case "create_keyspace", _:
                 await done(self.db.admin.create_keyspace(command["name"], policy=command["policy"]))
+            case "attach", _:
+                settings = {name: command[name] for name in ("policy", "compaction")}
+                settings["conflict_log"] = command["conflict_log_ms"] / 1000
+                await done(self.db.admin.configure_keyspace(command["name"], **settings))
+            case "rollback_keyspace", _:
+                await done(self.db.admin.rollback_keyspace(command["name"]))
+            case "events", _:
+                return {"events": await self.events()}
+            case "conflicts" | "explain" | "conflict_log" | "undo" | "resolve" | "dry_run", _:
+                return await self.on_conflicts(self.keyspace(command).conflicts, command)
             case "configure_keyspace", _:
                 change = self.db.admin.configure_keyspace(
                     command["name"], siblings_max=command["siblings_max"]
@@ -107,6 +146,10 @@ class Driver:
         self.db, self.sessions = connect(command["addresses"], **options), {}
 
     async def close(self) -> None:
+        while self.idle:
+            watch, running = self.idle.pop()
+            watch.close()
+            await running
         if self.db is not None:
             await done(self.db.close())
 
@@ -158,6 +201,15 @@ class Driver:
                 )
             case "document_get":
                 return {"json": await done(keyspace.document(key).get())}
+            case "watch":
+                self.watch = keyspace.watch(key, cursor=decode_cursor(command))
+            case "watch_partition":
+                prefix, start, stop = (decode(command.get(name, "")) for name in ("prefix", "from", "to"))
+                self.watch = keyspace.watch_partition(
+                    key, prefix=prefix, start=start, stop=stop, cursor=decode_cursor(command)
+                )
+            case "idle_watches":
+                self.idle += [self.in_background(keyspace.watch(key)) for _ in range(command["count"])]
             case "increments":
                 return await self.increments(keyspace.counter(key), command["count"], command["concurrency"])
             case unknown:
@@ -174,7 +226,7 @@ class Driver:
                 backwards=command.get("backwards", False),
                 page_limit=command.get("page_limit", 0),
             )
-            entries = [entry async for entry in scan] if self.use_asyncio else list(scan)
+            entries = await collect(scan, self.use_asyncio)
             return [{"key": encode(e.key), "sort_key": encode(e.sort_key), **values_of(e)} for e in entries]
         if command["op"] == "batch_get":
             results = await done(keyspace.batch_get([decode(key) for key in command["keys"]]))
@@ -187,6 +239,44 @@ class Driver:
         ]
         results = await done(keyspace.batch_write(writes))
         return [failure(it) if isinstance(it, merganser.Error) else {} for it in results]
+
+    async def events(self) -> list[Json]:
+        events: list[Json] = []
+        while not events or events[-1]["type"] not in ("synced", "interrupted"):
+            events.append(event_of(await anext(self.watch) if self.use_asyncio else next(self.watch)))
+        return events
+
+    def in_background(self, watch: Any) -> tuple[Any, Any]:
+        if self.use_asyncio:
+            return watch, asyncio.create_task(collect(watch, True))
+        return watch, asyncio.wrap_future(ThreadPoolExecutor(1).submit(lambda: list(watch)))
+
+    async def on_conflicts(self, conflicts: Any, command: Json) -> Json:
+        match command["op"]:
+            case "conflicts":
+                listed = await collect(conflicts.list(), self.use_asyncio)
+                return {"sort_keys": [encode(conflict.sort_key) for conflict in listed]}
+            case "explain":
+                return {"values": contents_of((await done(conflicts.explain(key_of(command)))).versions)}
+            case "conflict_log":
+                entries = await collect(conflicts.log(key_of(command)), self.use_asyncio)
+                return {"ids": [entry.id for entry in entries]}
+            case "undo":
+                entry = await done(conflicts.entry(command["id"]))
+                pick = entry.inputs[command["pick"]].dots[0] if "pick" in command else None
+                await done(conflicts.undo(entry.id, pick=pick, force=command.get("force", False)))
+                return {"values": contents_of(entry.inputs)}
+            case "resolve":
+                explained = await done(conflicts.explain(key_of(command)))
+                choice: Json = {"value": decode(command["value"])} if "value" in command else {"delete": True}
+                if "pick" in command:
+                    choice = {"pick": explained.versions[command["pick"]].dots[0]}
+                await done(conflicts.resolve(key_of(command), explained.context, **choice))
+                return {}
+            case _:
+                run = conflicts.dry_run(command.get("name"), module=command.get("file"))
+                pages = await collect(run, self.use_asyncio)
+                return {"values": contents_of(finding.after for page in pages for finding in page.findings)}
 
     async def increments(self, counter: Any, count: int, concurrency: int) -> Json:
         if self.use_asyncio:
@@ -208,7 +298,8 @@ class Driver:
 
 async def main() -> None:
     driver = Driver("--asyncio" in sys.argv)
-    for line in sys.stdin.buffer:
+    # Idle watches run while the driver waits for a command.
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
         print(json.dumps(await driver.reply(json.loads(line))), flush=True)
     await driver.close()
 

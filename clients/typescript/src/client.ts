@@ -4,11 +4,11 @@ import { Cluster } from "./cluster.js";
 import { readTls, readToken } from "./credentials.js";
 import { AlreadyExists, InvalidArgument } from "./errors.js";
 import { ClusterService } from "./generated/merganser/v1/cluster.js";
-import { KeyspacesService } from "./generated/merganser/v1/keyspaces.js";
+import { KeyspacesService, UpdateKeyspaceRequest } from "./generated/merganser/v1/keyspaces.js";
 import { type Plugin, PluginsService, type UploadReply, type UploadRequest } from "./generated/merganser/v1/plugins.js";
-import { checkSize, duration, timeout, UINT32_MAX, wholeNumber } from "./input.js";
+import { duration, timeout, toModule, UINT32_MAX, wholeNumber } from "./input.js";
 import { Keyspace } from "./keyspace.js";
-import { type Attempt, Link, type Method } from "./link.js";
+import { Link, type Method } from "./link.js";
 import type { CallOptions, ConnectOptions, KeyspaceOptions } from "./options.js";
 import {
   decodeKeyspace,
@@ -19,9 +19,6 @@ import {
 } from "./settings.js";
 import { Store } from "./store.js";
 
-/** The least default timeout of a change, because every node may have to compile a plugin. */
-const CHANGE_TIMEOUT_MS = 30_000;
-const PLUGIN_BYTES_MAX = 8 << 20;
 const CHUNK_BYTES = 256 << 10;
 
 interface PolicyOptions extends CallOptions {
@@ -120,7 +117,17 @@ export class Client {
       forceLatticeChange,
       forgetFormerPlugins,
       allowUnlawfulPlugin,
+      rollback: false,
     };
+    return decodeKeyspace((await this.#change(KeyspacesService.update, request, options)).keyspace);
+  }
+
+  /** Returns a keyspace to its previous policy, with its plugin configuration. */
+  async rollbackKeyspace(
+    name: string,
+    options: Omit<ConfigureKeyspaceOptions, "forgetFormerPlugins"> = {},
+  ): Promise<KeyspaceInfo> {
+    const request = UpdateKeyspaceRequest.create({ ...options, name, rollback: true });
     return decodeKeyspace((await this.#change(KeyspacesService.update, request, options)).keyspace);
   }
 
@@ -131,7 +138,9 @@ export class Client {
   /** Lists the keyspaces, or the dropped ones that can still be restored. */
   async listKeyspaces(options: CallOptions & { dropped?: boolean } = {}): Promise<KeyspaceInfo[]> {
     const { dropped = false } = options;
-    return (await this.#read(KeyspacesService.list, { dropped }, options)).keyspaces.map(decodeKeyspace);
+    return (await this.#read(KeyspacesService.list, { dropped, restoring: false }, options)).keyspaces.map(
+      decodeKeyspace,
+    );
   }
 
   /** Drops a keyspace. It can be restored for `keepMs`; 0 deletes its keys at once. */
@@ -146,13 +155,12 @@ export class Client {
 
   /** Uploads a WebAssembly module, under the name that it declares unless `name` is given. No keyspace changes. */
   async uploadPlugin(module: Uint8Array, options: CallOptions & { name?: string } = {}): Promise<UploadReply> {
-    if (!(module instanceof Uint8Array)) throw new InvalidArgument("the module must be a Uint8Array");
-    checkSize("the module", module.length, PLUGIN_BYTES_MAX);
+    const bytes = toModule(module);
     const parts: UploadRequest[] = [{ header: { name: options.name ?? "", sizeBytes: BigInt(module.length) } }];
     for (let start = 0; start < module.length; start += CHUNK_BYTES) {
-      parts.push({ chunk: Buffer.from(module.subarray(start, start + CHUNK_BYTES)) });
+      parts.push({ chunk: bytes.subarray(start, start + CHUNK_BYTES) });
     }
-    return this.#sendChange(options, (link, attempt) => link.upload(PluginsService.upload, parts, attempt));
+    return this.#cluster.change(options, (link, attempt) => link.upload(PluginsService.upload, parts, attempt));
   }
 
   /** Lists all plugins, including the built-in ones. */
@@ -186,21 +194,6 @@ export class Client {
   }
 
   #change<Request, Reply>(method: Method<Request, Reply>, request: Request, options: CallOptions): Promise<Reply> {
-    return this.#sendChange(options, (link, attempt) => link.call(method, request, attempt));
-  }
-
-  #sendChange<Reply>(options: CallOptions, send: (link: Link, attempt: Attempt) => Promise<Reply>): Promise<Reply> {
-    const cluster = this.#cluster;
-    const timeoutMs = options.timeoutMs ?? Math.max(cluster.limits.timeoutMs, CHANGE_TIMEOUT_MS);
-    return cluster.run({
-      kind: "change",
-      limits: cluster.begin({ ...options, timeoutMs }),
-      isSlow: true,
-      async send(link, attempt) {
-        // A node that is down or paused fails here, while the change can still go to another one.
-        await link.readClock(attempt);
-        return send(link, attempt);
-      },
-    });
+    return this.#cluster.change(options, (link, attempt) => link.call(method, request, attempt));
   }
 }

@@ -9,6 +9,9 @@ import type { Attempt, Link } from "./link.js";
 import type { CallOptions } from "./options.js";
 import { mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 
+/** The least default timeout of a change, because every node may have to compile a plugin. */
+const CHANGE_TIMEOUT_MS = 30_000;
+
 export interface Limits {
   readonly timeoutMs: number;
   readonly attemptTimeoutMs: number;
@@ -86,6 +89,21 @@ export class Cluster {
 
   #demote(link: Link): void {
     this.#links = [...this.#links.filter((other) => other !== link), link];
+  }
+
+  /** Sends a request that is repeated only if it certainly had no effect. */
+  change<Reply>(options: CallOptions, send: (link: Link, attempt: Attempt) => Promise<Reply>): Promise<Reply> {
+    const timeoutMs = options.timeoutMs ?? Math.max(this.limits.timeoutMs, CHANGE_TIMEOUT_MS);
+    return this.run({
+      kind: "change",
+      limits: this.begin({ ...options, timeoutMs }),
+      isSlow: true,
+      async send(link, attempt) {
+        // A node that is down or paused fails here, while the change can still go to another one.
+        await link.readClock(attempt);
+        return send(link, attempt);
+      },
+    });
   }
 
   async run<T>(request: Request<T>): Promise<T> {

@@ -2,9 +2,20 @@
 
 export type { BatchWrite } from "./batch.js";
 export { Client, type ConfigureKeyspaceOptions, connect, type CreateKeyspaceOptions } from "./client.js";
+export { type Choice, Conflicts, type DryRunOptions, type ExplainOptions, type UndoOptions } from "./conflicts.js";
 export { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
 export { Entry, type SavedEntry } from "./entry.js";
 export * from "./errors.js";
+export {
+  CommonAncestor_Kind as AncestorKind,
+  type ConflictEntry,
+  type DryRunReply,
+  type ExplainReply,
+  type KeyVersion,
+  type OpenConflict,
+  type PolicyAnswer,
+  PolicyAnswer_Kind as AnswerKind,
+} from "./generated/merganser/v1/conflicts.js";
 export type { Acks, Dot, Problem, Sibling } from "./generated/merganser/v1/kv.js";
 export {
   LawCheck_Outcome as LawCheckOutcome,
@@ -20,3 +31,4 @@ export type { Outcome, QueryResult, Result, Written } from "./results.js";
 export type { Page } from "./scan.js";
 export type { KeyspaceChanges, KeyspaceInfo, KeyspaceSettings } from "./settings.js";
 export type { WriteId } from "./store.js";
+export type { WatchEvent } from "./watch.js";

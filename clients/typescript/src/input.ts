@@ -18,6 +18,7 @@ export interface KeyParts {
 export const KEY_BYTES_MAX = 256;
 /** The largest value or operation. */
 export const VALUE_BYTES_MAX = 1 << 20;
+const MODULE_BYTES_MAX = 8 << 20;
 
 export const EMPTY = Buffer.alloc(0);
 export const UINT32_MAX = 2 ** 32 - 1;
@@ -51,6 +52,12 @@ export function toValue(what: string, value: Bytes): Buffer {
   const bytes = toBuffer(what, value);
   checkSize(what, bytes.length, VALUE_BYTES_MAX);
   return bytes;
+}
+
+export function toModule(module: Uint8Array): Buffer {
+  if (!(module instanceof Uint8Array)) throw new InvalidArgument("the module must be a Uint8Array");
+  checkSize("the module", module.length, MODULE_BYTES_MAX);
+  return Buffer.from(module);
 }
 
 export function checkSize(what: string, size: number, limit: number): void {

@@ -2,6 +2,7 @@
 
 import { wait } from "./abort.js";
 import { batchGet, type BatchWrite, batchWrite } from "./batch.js";
+import { Conflicts } from "./conflicts.js";
 import { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
 import { Entry, type SavedEntry } from "./entry.js";
 import { Changed, InvalidArgument } from "./errors.js";
@@ -13,6 +14,7 @@ import type { Outcome, QueryResult, Result, Written } from "./results.js";
 import * as scan from "./scan.js";
 import { Session } from "./session.js";
 import { Store, type WriteId } from "./store.js";
+import { watch, type WatchEvent } from "./watch.js";
 
 const UPDATE_TRIES_MAX = 16;
 const UPDATE_PAUSE_MAX_MS = 250;
@@ -30,6 +32,11 @@ export class Keyspace {
     return this.#store.name;
   }
 
+  /** The handle for listing, explaining, settling and undoing this keyspace's conflicts. */
+  get conflicts(): Conflicts {
+    return new Conflicts(this.#store);
+  }
+
   /** Returns a handle with further default options, in the same session. */
   with(defaults: option.KeyspaceOptions): Keyspace {
     const { cluster, name, session } = this.#store;
@@ -38,7 +45,8 @@ export class Keyspace {
 
   /**
    * Returns a handle with a new session. A read through it reflects everything that was read or written through it,
-   * even with `read: "one"`, or fails with `Stale`. The session tracks the last 8,192 keys.
+   * even with `read: "one"`, or fails with `Stale`. The session tracks the last 8,192 keys. After the keyspace is
+   * truncated or restored from a backup, one request fails with `InvalidContext`, and the session starts afresh.
    */
   session(): Keyspace {
     const { cluster, name, defaults } = this.#store;
@@ -147,6 +155,20 @@ export class Keyspace {
   /** Like `scan`, without the values. It does not take the session into account. */
   scanKeys(partition?: Bytes, options?: option.ScanOptions): AsyncGenerator<KeyParts> {
     return scan.keys(this.#store, partition, this.#store.options(options));
+  }
+
+  /**
+   * Watches one key, until the loop is left or `signal` aborts. A watch reports states, not writes: it may skip or
+   * repeat a key's intermediate states, but never misses the final one. It throws only a permanent error or a failure
+   * to start, and does not take part in a session.
+   */
+  async *watch(key: Key, options?: option.WatchOptions): AsyncGenerator<WatchEvent, never> {
+    return yield* watch(this.#store, toKey(key), this.#store.options(options));
+  }
+
+  /** Like `watch`, for the keys of a partition that `scan` would return. */
+  async *watchPartition(partition: Bytes, options?: option.WatchPartitionOptions): AsyncGenerator<WatchEvent, never> {
+    return yield* watch(this.#store, { key: toKey([partition, ""]).key }, this.#store.options(options));
   }
 
   /** Reads any number of keys within one timeout, and returns one result for each, in order. */

@@ -7,12 +7,22 @@ import { onAbort, wait } from "./abort.js";
 import { channelCredentials } from "./credentials.js";
 import { InvalidArgument, Late, ServerError, TooLarge, Unavailable } from "./errors.js";
 import { fromStatus, isReplyTooLarge } from "./failures.js";
-import { type GetFrame, type GetReply, type GetRequest, KvService, type Moment } from "./generated/merganser/v1/kv.js";
+import {
+  type GetFrame,
+  type GetReply,
+  type GetRequest,
+  KvService,
+  type Moment,
+  type WatchReply,
+  type WatchRequest,
+} from "./generated/merganser/v1/kv.js";
 
 /** How long a reading of the node's clock is used. Clocks drift apart by a few milliseconds in this time. */
 const CLOCK_FRESH_MS = 30_000;
 const BATCH_REPLY_BYTES_MAX = 64 << 20;
 const STREAMED_BYTES_MAX = 256 << 20;
+/** The most polls of watches on one connection. HTTP/2 recommends that servers allow at least this many calls. */
+const POLLS_MAX = 100;
 const TRACEPARENT = /^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/;
 
 const CHANNEL_OPTIONS: ChannelOptions = {
@@ -66,7 +76,10 @@ export function nodeTimeoutMs({ deadline }: Attempt): number {
 export class Link {
   readonly #address: string;
   readonly #settings: LinkSettings;
+  readonly #connect: () => Client;
   readonly #client: Client;
+  /** Further connections for watches, whose polls would use up the concurrent calls that a node allows on the first. */
+  readonly #pollers: { client: Client; calls: Set<{ cancel(): void }> }[] = [];
   readonly #headers = new Metadata();
   #clock: Clock | undefined;
   /** The `Now` call in flight, which concurrent writes share. */
@@ -79,13 +92,18 @@ export class Link {
     const options = { ...CHANNEL_OPTIONS, ...names, "grpc.default_authority": address };
     this.#address = address;
     this.#settings = settings;
-    this.#client = new Client(`dns:${address}`, channelCredentials(settings.tls, host), options);
+    this.#connect = () => new Client(`dns:${address}`, channelCredentials(settings.tls, host), options);
+    this.#client = this.#connect();
     this.#headers.set("merganser-failover", "1");
     if (settings.token !== undefined) this.#headers.set("authorization", `Bearer ${settings.token}`);
   }
 
   close(): void {
     this.#client.close();
+    for (const { client, calls } of this.#pollers) {
+      for (const call of calls) call.cancel();
+      client.close();
+    }
   }
 
   call<Request, Reply>(method: Method<Request, Reply>, request: Request, attempt: Attempt): Promise<Reply> {
@@ -100,6 +118,22 @@ export class Link {
         options,
         done,
       );
+    });
+  }
+
+  /** Makes one poll of a watch. */
+  poll(request: WatchRequest, attempt: Attempt): Promise<WatchReply> {
+    const { path, requestSerialize: encode, responseDeserialize: decode } = KvService.watch;
+    return this.#start(KvService.watch, attempt, (headers, options, done) => {
+      let poller = this.#pollers.find(({ calls }) => calls.size < POLLS_MAX);
+      if (!poller) this.#pollers.push((poller = { client: this.#connect(), calls: new Set() }));
+      const { client, calls } = poller;
+      const call = client.makeUnaryRequest(path, encode, decode, request, headers, options, (error, reply) => {
+        calls.delete(call);
+        done(error, reply);
+      });
+      calls.add(call);
+      return call;
     });
   }
 

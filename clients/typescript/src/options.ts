@@ -109,3 +109,10 @@ export interface ScanOptions extends ReadOptions {
   /** Scans one of `count` disjoint parts of a whole keyspace, counted from 0. */
   segment?: { index: number; count: number };
 }
+
+export interface WatchOptions extends ReadOptions {
+  /** Continues from a `synced` event, in any process. If the cluster cannot, the watch begins with `reset`. */
+  cursor?: Uint8Array;
+}
+
+export type WatchPartitionOptions = WatchOptions & Pick<ScanOptions, "prefix" | "from" | "to">;

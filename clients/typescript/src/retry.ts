@@ -66,6 +66,11 @@ function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pa
   }
 }
 
+/** Returns whether another attempt may have a different result. */
+export function isRetryable(error: MerganserError): boolean {
+  return nextStep({ attempts: 1, attemptsMax: 2, node: 0, nodes: 2, remainingMs: Infinity }, error, 0) !== undefined;
+}
+
 /** Returns whether the attempt that failed with `error` may have changed something. */
 export function mayHaveApplied(error: MerganserError): boolean {
   if (error instanceof Unavailable) return error.sent;

@@ -89,15 +89,20 @@ function requestOf(
   });
 }
 
-async function* replies(store: Store, request: wire.ScanRequest, options: ScanOptions): AsyncGenerator<wire.ScanReply> {
-  let { page } = request;
+function replies(store: Store, request: wire.ScanRequest, options: ScanOptions): AsyncGenerator<wire.ScanReply> {
+  return paged(request.page, (page) =>
+    store.read<wire.ScanRequest, wire.ScanReply>(wire.KvService.scan, { ...request, page }, options),
+  );
+}
+
+/** Yields the replies of a paged call, from the token `page` on. */
+export async function* paged<Reply extends { next: Buffer }>(
+  page: Buffer,
+  fetch: (page: Buffer) => Promise<Reply>,
+): AsyncGenerator<Reply> {
   do {
-    const reply = await store.read<wire.ScanRequest, wire.ScanReply>(
-      wire.KvService.scan,
-      { ...request, page },
-      options,
-    );
-    if (page.length > 0 && reply.next.equals(page)) throw new ServerError("the scan made no progress");
+    const reply = await fetch(page);
+    if (page.length > 0 && reply.next.equals(page)) throw new ServerError("the next page token equals the current one");
     page = reply.next;
     yield reply;
   } while (page.length > 0);

@@ -1,6 +1,7 @@
 // Read-your-writes sessions: for each key, the contexts that a later read must cover. Contexts are signed, so the
 // client cannot merge them, and keeps several if requests for a key ran concurrently.
 
+import { InvalidContext } from "./errors.js";
 import type { KeyParts } from "./input.js";
 
 /** The most contexts that a read can name. */
@@ -27,6 +28,15 @@ export class Session {
 
   keysOf(partition: Buffer): KeyParts[] {
     return [...this.#keys.values()].filter(({ key }) => key.equals(partition));
+  }
+
+  /**
+   * Forgets all keys if `error` refuses contexts that include a known one. What invalidates one context, such as
+   * truncating the keyspace, invalidates those of all keys.
+   */
+  recordFailure(parts: KeyParts, sent: readonly Buffer[], error: unknown): void {
+    const wasSent = (known: Buffer): boolean => sent.some((context) => context.equals(known));
+    if (error instanceof InvalidContext && this.known(parts).some(wasSent)) this.#keys.clear();
   }
 
   /** Records the `context` of a reply, which replaces the `covered` contexts of its request. */

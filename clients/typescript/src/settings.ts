@@ -15,6 +15,10 @@ const DURABILITY = {
   none: wire.Durability.DURABILITY_NONE,
 };
 const QUORUMS = { sloppy: wire.Quorums.QUORUMS_SLOPPY, strict: wire.Quorums.QUORUMS_STRICT };
+const COMPACTION = {
+  "size-tiered": wire.Compaction.COMPACTION_SIZE_TIERED,
+  leveled: wire.Compaction.COMPACTION_LEVELED,
+};
 const ON_UNVALIDATED = {
   keep: wire.OnUnvalidated.ON_UNVALIDATED_KEEP,
   refuse: wire.OnUnvalidated.ON_UNVALIDATED_REFUSE,
@@ -39,6 +43,8 @@ export interface KeyspaceSettings {
   onUnvalidated?: "keep" | "refuse";
   pluginBudget?: number;
   ancestors?: number;
+  conflictLogMs?: number;
+  compaction?: "size-tiered" | "leveled";
 }
 
 /** The settings to change. Null restores a setting's default, and `writeBackNever: false` the default delay. */
@@ -74,6 +80,8 @@ const ENCODERS: Encoders = {
   onUnvalidated: (name, value) => choice(name, value, ON_UNVALIDATED),
   pluginBudget: count,
   ancestors: count,
+  conflictLogMs: duration,
+  compaction: (name, value) => choice(name, value, COMPACTION),
 };
 
 /** Returns the message for `changes`, and the settings that an update must name to reset them. */
@@ -105,6 +113,8 @@ export function decodeKeyspace(keyspace: wire.Keyspace | undefined): KeyspaceInf
       durability: nameOf(settings.durability, DURABILITY),
       quorums: nameOf(settings.quorums, QUORUMS),
       onUnvalidated: nameOf(settings.onUnvalidated, ON_UNVALIDATED),
+      compaction: nameOf(settings.compaction, COMPACTION),
+      conflictLogMs: settings.conflictLogMs === undefined ? undefined : Number(settings.conflictLogMs),
       ttlMs: settings.ttlMs === undefined ? undefined : Number(settings.ttlMs),
     },
   };

@@ -72,20 +72,28 @@ export class Store {
 
   async get(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<Entry> {
     const began = performance.now();
-    const send = (link: Link, attempt: Attempt): Promise<wire.GetReply> => link.get(request, attempt);
-    return this.entry(request, await this.cluster.run({ kind: "read", limits, failed, send }), began);
+    return this.entry(request, await this.#inSession(request, this.getReply(request, limits, failed)), began);
   }
 
-  /** Makes an entry of the reply to a get that was requested at `readAt`. */
+  getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
+    return this.cluster.run({ kind: "read", limits, failed, send: (link, attempt) => link.get(request, attempt) });
+  }
+
+  /** Makes an entry of the reply to a get that was requested at `readAt`, and records it in the session. */
   entry(request: KeyParts & { atLeast: Buffer[] }, reply: wire.GetReply, readAt: number): Entry {
+    const entry = this.checkedEntry(request, reply, readAt);
+    this.#recordRead(request, reply);
+    return entry;
+  }
+
+  checkedEntry(parts: KeyParts, reply: wire.GetReply, readAt: number): Entry {
     if (reply.siblings.some(({ value, tombstone }) => value === undefined && tombstone === undefined)) {
       throw new ServerError("a sibling has no content");
     }
     if (reply.state === wire.State.STATE_FOUND && reply.siblings.length === 0) {
       throw new ServerError("the key is reported as found but has no value");
     }
-    this.#recordRead(request, reply);
-    return new Entry(this, request, reply, readAt);
+    return new Entry(this, parts, reply, readAt);
   }
 
   async query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<QueryResult> {
@@ -98,7 +106,7 @@ export class Store {
       atLeast: this.#atLeast(parts, options),
       timeoutMs: 0,
     };
-    const reply = await this.read(wire.KvService.query, request, options);
+    const reply = await this.#inSession(request, this.read(wire.KvService.query, request, options));
     this.#recordRead(request, reply);
     const { state, result, context, acks, resolution } = reply;
     const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
@@ -108,6 +116,16 @@ export class Store {
   #atLeast(parts: KeyParts, { atLeast }: QueryOptions): Buffer[] {
     const known = this.session?.known(parts) ?? [];
     return atLeast?.length ? [...known, toBuffer("atLeast", atLeast)].slice(-AT_LEAST_MAX) : known;
+  }
+
+  /** Tells the session if a read fails. */
+  #inSession<Reply>(request: KeyParts & { atLeast: Buffer[] }, reply: Promise<Reply>): Promise<Reply> {
+    const { session } = this;
+    if (!session) return reply;
+    return reply.catch((error: unknown) => {
+      session.recordFailure(request, request.atLeast, error);
+      throw error;
+    });
   }
 
   #recordRead(request: KeyParts & { atLeast: Buffer[] }, reply: { context: Buffer; heedsAtLeast: boolean }): void {
@@ -133,6 +151,7 @@ export class Store {
       onWritten?.(written);
       return written;
     } catch (error) {
+      this.session?.recordFailure(targetOf(write), [replacedBy(write)], error);
       if (!(error instanceof Uncertain)) throw error;
       const pending = this.#pending(write, { firstSent, onWritten });
       throw new Uncertain(error.message, { problem: error.problem, cause: error.cause, pending });

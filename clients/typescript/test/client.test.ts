@@ -150,3 +150,19 @@ test("an existing keyspace is accepted only on request", async (t) => {
   await assert.rejects(db.createKeyspace("carts"), AlreadyExists);
   assert.equal((await db.createKeyspace("carts", {}, { ifAbsent: true })).settings.policy, "lww");
 });
+
+test("an abort or closing the client ends a waiting watch", async (t) => {
+  for (const expected of [AbortError, Closed]) {
+    const controller = new AbortController();
+    const watch = ({ waitMs }: wire.WatchRequest): object => {
+      if (waitMs === 0) return wire.WatchReply.create();
+      if (expected === Closed) db.close();
+      else controller.abort();
+      return new Promise(() => undefined);
+    };
+    const db = await scripted(t, { watch });
+    const events = db.keyspace("carts").watch("ada", { signal: controller.signal });
+    assert.equal((await events.next()).value.type, "synced");
+    await assert.rejects(events.next(), expected);
+  }
+});

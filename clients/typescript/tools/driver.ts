@@ -3,7 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
-import type { Bytes, Client, Counter, Entry, Json, Key, Keyspace, Quorum, Result } from "../src/index.js";
+import type { Bytes, Client, Counter, Entry, Json, Key, Keyspace, Quorum, Result, WatchEvent } from "../src/index.js";
 import { connect, MerganserError, Uncertain } from "../src/index.js";
 import { stringifyJson } from "../src/json.js";
 
@@ -48,11 +48,19 @@ interface Command {
   file: string;
   count: number;
   concurrency: number;
+  cursor?: Data;
+  compaction: "leveled";
+  conflict_log_ms: number;
+  id: string;
+  pick?: number;
+  force?: boolean;
 }
 
 let db: Client | undefined;
 let entry: Entry | undefined;
 let uncertain: Uncertain | undefined;
+let watch: AsyncGenerator<WatchEvent, never> | undefined;
+const idle: Promise<unknown>[] = [];
 const sessions = new Map<string, Keyspace>();
 
 const decode = (data: Data): Bytes => (typeof data === "string" ? data : Buffer.from(data.hex, "hex"));
@@ -85,6 +93,7 @@ async function perform(command: Command): Promise<object> {
     case "connect": {
       const { tls, token, timeout_ms, attempt_timeout_ms, attempts_max } = command;
       db?.close();
+      await Promise.all(idle.splice(0));
       sessions.clear();
       const limits = { timeoutMs: timeout_ms, attemptTimeoutMs: attempt_timeout_ms, attemptsMax: attempts_max };
       db = await connect(command.addresses, { tls, token, ...limits });
@@ -108,6 +117,21 @@ async function perform(command: Command): Promise<object> {
       const { plugin } = await kept(db).uploadPlugin(await readFile(command.file), { name: command.name });
       return { hash: plugin?.hash.toString("hex") };
     }
+    case "attach": {
+      const { name, policy, compaction, conflict_log_ms: conflictLogMs } = command;
+      return kept(db).configureKeyspace(name, { policy, compaction, conflictLogMs }).then(nothing);
+    }
+    case "rollback_keyspace":
+      return kept(db).rollbackKeyspace(command.name).then(nothing);
+    case "events":
+      return { events: await collect(nextEvents()) };
+    case "conflicts":
+    case "explain":
+    case "conflict_log":
+    case "undo":
+    case "resolve":
+    case "dry_run":
+      return onConflicts(keyspaceOf(command), command);
     case "scan":
       return scan(keyspaceOf(command), command);
     case "batch_get":
@@ -178,6 +202,20 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
     }
     case "document_get":
       return { json: (await keyspace.document(key).get()) ?? null };
+    case "watch":
+    case "watch_partition": {
+      const [prefix, from, to, cursor] = [command.prefix, command.from, command.to, command.cursor].map((data) =>
+        Buffer.from(decode(data ?? "")),
+      );
+      watch =
+        command.op === "watch"
+          ? keyspace.watch(key, { cursor })
+          : keyspace.watchPartition(decode(command.key), { prefix, from, to, cursor });
+      return {};
+    }
+    case "idle_watches":
+      idle.push(...Array.from({ length: command.count }, () => collect(keyspace.watch(key)).catch(nothing)));
+      return {};
     case "increments":
       return increments(keyspace.counter(key), command);
     default:
@@ -194,6 +232,56 @@ async function scan(keyspace: Keyspace, command: Command): Promise<object> {
     items.push({ key: encode(item.key), sort_key: encode(item.sortKey), ...valuesOf(item) });
   }
   return { items };
+}
+
+async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+async function* nextEvents(): AsyncGenerator<object> {
+  for (;;) {
+    const { value: event } = await kept(watch).next();
+    const { type } = event;
+    if (type === "reset") yield { type };
+    else if (type === "changed") yield { type, sort_key: encode(event.entry.sortKey), ...valuesOf(event.entry) };
+    else if (type === "removed") yield { type, sort_key: encode(event.sortKey) };
+    else {
+      yield type === "synced" ? { type, cursor: encode(event.cursor) } : { type, error: event.error.code };
+      return;
+    }
+  }
+}
+
+async function onConflicts({ conflicts }: Keyspace, command: Command): Promise<object> {
+  const { id, pick, force } = command;
+  const contentsOf = (versions: ({ content?: { value: Buffer } } | undefined)[]): object => ({
+    values: versions.map((version) => encode(version?.content?.value ?? Buffer.alloc(0))),
+  });
+  switch (command.op) {
+    case "conflicts":
+      return { sort_keys: (await collect(conflicts.list())).map(({ sortKey }) => encode(sortKey)) };
+    case "explain":
+      return contentsOf((await conflicts.explain(keyOf(command))).versions);
+    case "conflict_log":
+      return { ids: (await collect(conflicts.log(keyOf(command)))).map((logged) => logged.id) };
+    case "undo": {
+      const { inputs } = await conflicts.entry(id);
+      await conflicts.undo(id, { pick: pick === undefined ? undefined : inputs[pick].dots[0], force });
+      return contentsOf(inputs);
+    }
+    case "resolve": {
+      const { versions, context } = await conflicts.explain(keyOf(command));
+      const given = Object.hasOwn(command, "value") ? { value: decode(command.value) } : ({ delete: true } as const);
+      const choice = pick === undefined ? given : { pick: versions[pick].dots[0] };
+      return conflicts.resolve(keyOf(command), context, choice).then(nothing);
+    }
+    default: {
+      const pages = await collect(conflicts.dryRun(command.file ? await readFile(command.file) : command.name));
+      return contentsOf(pages.flatMap(({ findings }) => findings.map(({ after }) => after)));
+    }
+  }
 }
 
 async function increments(counter: Counter, { count, concurrency }: Command): Promise<object> {

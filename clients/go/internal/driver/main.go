@@ -42,26 +42,28 @@ func (b *blob) UnmarshalJSON(text []byte) error {
 }
 
 type command struct {
-	Op, Keyspace, Mode, Read, Write, Member, Field, Name, Policy, File, TLS, Token string
+	Op, Keyspace, Mode, Read, Write, Member, Field, Name, Policy, File, TLS, Token, ID, Compaction string
 
-	Key, Value, Append, Operation, Path, Prefix, From, To blob
+	Key, Value, Append, Operation, Path, Prefix, From, To, Cursor blob
 
-	Addresses          []string
-	Keys               []blob
-	Items              []command
-	Session, Backwards bool
-	Count, Concurrency int
-	Amount             int64
-	JSON               json.RawMessage
+	Addresses                 []string
+	Keys                      []blob
+	Items                     []command
+	Session, Backwards, Force bool
+	Pick                      *int
+	Count, Concurrency        int
+	Amount                    int64
+	JSON                      json.RawMessage
 
-	SortKey          blob   `json:"sort_key"`
-	ContentType      string `json:"content_type"`
-	TTLMs            *int64 `json:"ttl_ms"`
-	TimeoutMs        int64  `json:"timeout_ms"`
-	AttemptTimeoutMs int64  `json:"attempt_timeout_ms"`
-	AttemptsMax      int    `json:"attempts_max"`
-	PageLimit        uint32 `json:"page_limit"`
-	SiblingsMax      uint32 `json:"siblings_max"`
+	SortKey          blob    `json:"sort_key"`
+	ContentType      string  `json:"content_type"`
+	TTLMs            *int64  `json:"ttl_ms"`
+	TimeoutMs        int64   `json:"timeout_ms"`
+	AttemptTimeoutMs int64   `json:"attempt_timeout_ms"`
+	AttemptsMax      int     `json:"attempts_max"`
+	ConflictLogMs    *uint64 `json:"conflict_log_ms"`
+	PageLimit        uint32  `json:"page_limit"`
+	SiblingsMax      uint32  `json:"siblings_max"`
 }
 
 type object = map[string]any

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"merganser.example/merganser"
+	pb "merganser.example/merganser/merganserv1"
 )
 
 type driver struct {
@@ -20,6 +21,9 @@ type driver struct {
 	sessions  map[string]*merganser.Keyspace
 	entry     *merganser.Entry
 	uncertain *merganser.UncertainError
+	nextEvent func() (merganser.Event, error, bool)
+	stopWatch func()
+	idle      sync.WaitGroup
 }
 
 var (
@@ -92,6 +96,24 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{SiblingsMax: c.SiblingsMax})
 		out["siblings_max"] = keyspace.GetSettings().GetSiblingsMax()
 		return err
+	case "attach":
+		compaction := pb.Compaction(pb.Compaction_value["COMPACTION_"+strings.ToUpper(c.Compaction)])
+		settings := &merganser.KeyspaceSettings{Policy: c.Policy, ConflictLogMs: c.ConflictLogMs, Compaction: compaction}
+		_, err = d.client.ConfigureKeyspace(ctx, c.Name, settings)
+	case "rollback_keyspace":
+		_, err = d.client.RollbackKeyspace(ctx, c.Name)
+	case "watch":
+		d.watch(keys.Watch(ctx, key, []byte(c.Cursor)))
+	case "watch_partition":
+		d.watch(keys.WatchPartition(ctx, rangeOf(c), []byte(c.Cursor)))
+	case "events":
+		out["events"], err = d.events()
+	case "idle_watches":
+		for range c.Count {
+			d.idle.Go(func() { idleWatch(ctx, keys, key) })
+		}
+	case "conflicts", "explain", "conflict_log", "undo", "resolve", "dry_run":
+		return performOnConflicts(ctx, keys.Conflicts(), key, c, out)
 	case "upload_plugin":
 		module, err := os.ReadFile(c.File)
 		if err != nil {
@@ -152,6 +174,7 @@ func (d *driver) connect(ctx context.Context, c *command) (err error) {
 			return err
 		}
 	}
+	d.idle.Wait()
 	var options []merganser.Option
 	addIf := func(given bool, option merganser.Option) {
 		if given {
@@ -190,12 +213,16 @@ func valuesOf(entry *merganser.Entry) []blob {
 	return values
 }
 
-func scan(ctx context.Context, keys *merganser.Keyspace, c *command) ([]object, error) {
-	items := []object{}
-	for entry, err := range keys.Scan(ctx, merganser.Range{
+func rangeOf(c *command) merganser.Range {
+	return merganser.Range{
 		Partition: string(c.Key), Prefix: string(c.Prefix), From: string(c.From), To: string(c.To),
 		Backwards: c.Backwards, PageLimit: c.PageLimit,
-	}) {
+	}
+}
+
+func scan(ctx context.Context, keys *merganser.Keyspace, c *command) ([]object, error) {
+	items := []object{}
+	for entry, err := range keys.Scan(ctx, rangeOf(c)) {
 		if err != nil {
 			return nil, err
 		}

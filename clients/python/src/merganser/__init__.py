@@ -15,13 +15,16 @@ from merganser._admin import Admin, KeyspaceSettings
 from merganser._batch import Apply, Delete, Put
 from merganser._client import Client
 from merganser._cluster import Cluster
+from merganser._conflicts import Conflicts, Listing
 from merganser._data import Data, Key
 from merganser._entry import Entry
+from merganser._events import Interrupted, Removed, Reset, Synced, WatchEvent
 from merganser._keyspace import Keyspace
 from merganser._scan import Page, Scan
 from merganser._scope import KeyspaceOptions, Outcome, Quorum
 from merganser._settings import ConnectOptions, Duration, Settings, Tls
 from merganser._typed import Counter, Document, Map, Set
+from merganser._watch import Watch
 from merganser.errors import (
     AlreadyExists,
     Changed,
@@ -69,6 +72,7 @@ __all__ = [
     "Client",
     "ClockSkew",
     "Conflict",
+    "Conflicts",
     "ConnectOptions",
     "ContextRequired",
     "Counter",
@@ -79,6 +83,7 @@ __all__ = [
     "Duration",
     "Entry",
     "Error",
+    "Interrupted",
     "InvalidArgument",
     "InvalidContext",
     "InvalidValue",
@@ -89,6 +94,7 @@ __all__ = [
     "KeyspaceSettings",
     "Late",
     "LimitReached",
+    "Listing",
     "Map",
     "MissingRight",
     "NoMajority",
@@ -102,12 +108,15 @@ __all__ = [
     "Put",
     "Quorum",
     "Refused",
+    "Removed",
     "RequestIdReused",
+    "Reset",
     "Scan",
     "ServerError",
     "Set",
     "SiblingLimit",
     "Stale",
+    "Synced",
     "Tls",
     "TooLarge",
     "Unavailable",
@@ -116,6 +125,8 @@ __all__ = [
     "UnknownKeyspace",
     "UnknownSeal",
     "Unresolved",
+    "Watch",
+    "WatchEvent",
     "WriteReply",
     "aio",
     "connect",

@@ -34,11 +34,11 @@ _REMOVE = Method("Plugins/Remove", pl.RemovePluginRequest, pl.RemovePluginReply)
 _GET_CHANGE = Method("Cluster/GetChange", cluster_pb2.GetChangeRequest, cluster_pb2.GetChangeReply)
 
 # A change can wait for every node to compile a plugin.
-_TIMEOUT_MIN = 30
+TIMEOUT_MIN = 30
 _MODULE_BYTES_MAX = 8 << 20
 _CHUNK_BYTES = 256 << 10
-_DURATIONS = ("ttl", "write_back_delay")
-_ENUMS = ("delete_semantics", "durability", "quorums", "on_unvalidated")
+_DURATIONS = ("ttl", "write_back_delay", "conflict_log")
+_ENUMS = ("delete_semantics", "durability", "quorums", "on_unvalidated", "compaction")
 # In an update, the zero value of these fields means "unchanged". It is their default, so a reset sets it.
 _ZERO_BY_RESET = ("plugin_config", "plugin_budget", "delete_semantics", "durability", "key_rate_max")
 
@@ -63,6 +63,9 @@ class KeyspaceSettings(TypedDict, total=False):
     plugin_config: Data
     plugin_budget: int
     on_unvalidated: Literal["keep", "refuse"]
+    conflict_log: Duration
+    """How long resolutions are logged. 0 turns the log off."""
+    compaction: Literal["size_tiered", "leveled"]
 
 
 class Admin(Handle[Mode]):
@@ -71,7 +74,7 @@ class Admin(Handle[Mode]):
     def __init__(self, cluster: Cluster) -> None:
         self._blocking = cluster.blocking
         self._cluster = cluster
-        self._timeout = max(cluster.settings.timeout, _TIMEOUT_MIN)
+        self._timeout = max(cluster.settings.timeout, TIMEOUT_MIN)
 
     @operation
     async def create_keyspace(
@@ -123,6 +126,16 @@ class Admin(Handle[Mode]):
         return (await self._change(_UPDATE, request)).keyspace
 
     @operation
+    async def rollback_keyspace(
+        self, name: str, *, if_revision: str = "", allow_unlawful_plugin: bool = False
+    ) -> ks.Keyspace:
+        """Returns a keyspace to its previous policy, with its plugin configuration."""
+        request = ks.UpdateKeyspaceRequest(
+            name=name, rollback=True, if_revision=if_revision, allow_unlawful_plugin=allow_unlawful_plugin
+        )
+        return (await self._change(_UPDATE, request)).keyspace
+
+    @operation
     async def keyspace(self, name: str) -> ks.Keyspace:
         """Returns a keyspace's settings, and which nodes are ready to serve it."""
         return (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
@@ -146,12 +159,7 @@ class Admin(Handle[Mode]):
     @operation
     async def upload_plugin(self, module: bytes | FilePath, *, name: str = "") -> pl.Plugin:
         """Uploads a Wasm module or its file, of at most 8 MiB. `name` defaults to its declared name."""
-        if isinstance(module, str | os.PathLike):
-            data = read_file("module", module, _MODULE_BYTES_MAX)
-        else:
-            data = to_bytes("module", module)
-        if len(data) > _MODULE_BYTES_MAX:
-            raise too_large("module", len(data), _MODULE_BYTES_MAX)
+        data = module_bytes(module)
         header = pl.UploadRequest(header=pl.UploadHeader(name=name, size_bytes=len(data)))
 
         def parts() -> Iterator[pl.UploadRequest]:
@@ -189,6 +197,16 @@ class Admin(Handle[Mode]):
         return await self._cluster.change(
             lambda node, limit: node.transport.call(method, request, limit), self._timeout
         )
+
+
+def module_bytes(module: bytes | FilePath) -> bytes:
+    if isinstance(module, str | os.PathLike):
+        data = read_file("module", module, _MODULE_BYTES_MAX)
+    else:
+        data = to_bytes("module", module)
+    if len(data) > _MODULE_BYTES_MAX:
+        raise too_large("module", len(data), _MODULE_BYTES_MAX)
+    return data
 
 
 def _to_wire(settings: KeyspaceSettings) -> ks.KeyspaceSettings:

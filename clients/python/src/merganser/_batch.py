@@ -93,6 +93,7 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
             failure = most_informative(item.failures)
             if isinstance(failure, errors.TooLarge) and failure.what == "reply":
                 return Entry(scope, key, await scope.get(item.request))
+            scope.record_failure(item.request, failure)
             return failure
         except errors.Error as error:
             return error
@@ -125,6 +126,7 @@ async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteRep
         if isinstance(item.reply, kv.WriteReply):
             scope.record_write(item.request, item.reply)
             return item.reply
+        scope.record_failure(item.request, item.failures[-1])
         return PendingWrite(scope, item.request, item.first_sent, None).attach(write_outcome(item.failures))
 
     items = [_prepare(request_of, write) for write in writes]

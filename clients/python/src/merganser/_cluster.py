@@ -90,8 +90,8 @@ class Cluster:
             except errors.Error as error:
                 if not may_have_had_effect(error):
                     raise
-                self._note_failure(node, error)
-                raise errors.UncertainChange(f"the change may have been applied: {error}") from None
+                self.note_failure(node, error)
+                raise errors.UncertainChange(f"the change may have been applied: {error}") from error
 
         return await self._retry(once, timeout, timeout, most_informative)
 
@@ -99,7 +99,7 @@ class Cluster:
         self, nodes: list[Node], index: int, failures: list[errors.Error], deadline: float
     ) -> Step | None:
         """Records the last of a request's `failures`, at `nodes[index]`, and returns the next step."""
-        self._note_failure(nodes[index], failures[-1])
+        self.note_failure(nodes[index], failures[-1])
         return next_step(
             failures[-1],
             attempts=len(failures),
@@ -146,7 +146,7 @@ class Cluster:
             if step is None or now >= deadline:
                 raise outcome(failures)
 
-    def _note_failure(self, node: Node, error: errors.Error) -> None:
+    def note_failure(self, node: Node, error: errors.Error) -> None:
         # A node that reaches too few replicas may be on the small side of a network partition.
         if isinstance(error, errors.Unavailable | errors.NotServing | errors.NotEnoughReplicas):
             node.failing_until = self._any_failing_until = monotonic() + _FAILING_FOR

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from merganser import errors
 from merganser._batch import Write, batch_get, batch_write
-from merganser._data import Data, Key, key_parts, to_bytes
+from merganser._conflicts import Conflicts
+from merganser._data import Data, Key, key_parts, opaque_bytes, to_bytes
 from merganser._decode import invalid
 from merganser._entry import Change, Entry, call_change, update
 from merganser._modes import Handle, Mode, operation
@@ -16,7 +17,8 @@ from merganser._scope import KeyspaceOptions, Outcome, Scope
 from merganser._session import Session
 from merganser._settings import Duration
 from merganser._typed import Counter, Document, Map, Set
-from merganser.v1.kv_pb2 import ScanRequest, WriteReply
+from merganser._watch import Watch
+from merganser.v1.kv_pb2 import ScanRequest, WatchRequest, WriteReply
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -34,6 +36,11 @@ class Keyspace(Handle[Mode]):
         """The name of the keyspace."""
         return self._scope.name
 
+    @property
+    def conflicts(self) -> Conflicts[Mode]:
+        """The handle for listing, explaining, settling and undoing this keyspace's conflicts."""
+        return Conflicts(self._scope)
+
     def with_options(self, **options: Unpack[KeyspaceOptions]) -> Keyspace[Mode]:
         """Returns a handle with these options changed. It shares this handle's session."""
         scope = self._scope
@@ -43,7 +50,8 @@ class Keyspace(Handle[Mode]):
         """Returns a handle whose reads reflect everything that was read or written through it before.
 
         That holds at any quorum, for the last 8,192 keys, and not for scans of the whole keyspace. A read
-        raises `Stale` if no reachable replica is up to date.
+        raises `Stale` if no reachable replica is up to date. After the keyspace is truncated or restored
+        from a backup, one request raises `InvalidContext`, and the session starts afresh.
         """
         return Keyspace(Scope(self._scope.cluster, self.name, self._scope.options, Session()))
 
@@ -187,6 +195,29 @@ class Keyspace(Handle[Mode]):
         )
         return Scan(self._scope, request)
 
+    def watch(self, key: Key, *, cursor: bytes | None = None) -> Watch[Mode]:
+        """Watches one key. With the `cursor` of a `Synced` event, it continues from there."""
+        partition, sort = key_parts(key)
+        return self._watch(WatchRequest(key=partition, sort_key=sort), cursor)
+
+    def watch_partition(
+        self,
+        partition: Data,
+        *,
+        prefix: Data = b"",
+        start: Data = b"",
+        stop: Data = b"",
+        cursor: bytes | None = None,
+    ) -> Watch[Mode]:
+        """Like `watch`, for the keys of a partition that `scan` would return."""
+        request = WatchRequest(
+            key=key_parts((partition, b""))[0],
+            sort_prefix=to_bytes("prefix", prefix),
+            sort_from=to_bytes("start", start),
+            sort_to=to_bytes("stop", stop),
+        )
+        return self._watch(request, cursor)
+
     def counter(self, key: Key) -> Counter[Mode]:
         """Returns a view of a key in a `lattice:pn-counter` keyspace."""
         return Counter(self._scope, key)
@@ -205,3 +236,8 @@ class Keyspace(Handle[Mode]):
 
     def __repr__(self) -> str:
         return f"<Keyspace {self.name!r}>"
+
+    def _watch(self, request: WatchRequest, cursor: bytes | None) -> Watch[Mode]:
+        cursor = opaque_bytes("cursor", cursor or b"")
+        request.MergeFrom(WatchRequest(keyspace=self.name, cursor=cursor, read=self._scope.read_quorum))
+        return Watch(self._scope, request)

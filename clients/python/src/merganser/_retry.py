@@ -5,6 +5,7 @@ The shared tables in `clients/conformance` define these rules.
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
 from merganser import errors
@@ -57,6 +58,11 @@ def next_step(
     else:
         return None
     return step if step.pause < left else None
+
+
+def is_retryable(error: errors.Error) -> bool:
+    """Returns whether another attempt may have a different result."""
+    return next_step(error, attempts=1, attempts_max=2, node=0, nodes=2, left=math.inf, jitter=0) is not None
 
 
 def may_have_had_effect(error: errors.Error) -> bool:

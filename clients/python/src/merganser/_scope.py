@@ -88,7 +88,7 @@ class Scope:
         self.session = session
         self.timeout = timeout_seconds("timeout", options.get("timeout", cluster.settings.timeout))
         self.read_quorum = _quorum("read", options.get("read"), options.get("strict"))
-        self._write_quorum = _quorum("write", options.get("write"), options.get("strict"))
+        self.write_quorum = _quorum("write", options.get("write"), options.get("strict"))
         ttl = options.get("ttl")
         self._ttl_ms = None if ttl is None else milliseconds("ttl", ttl)
         self._content_type = options.get("content_type")
@@ -123,7 +123,7 @@ class Scope:
             key=key[0],
             sort_key=key[1],
             value=value_bytes("value", value),
-            write=self._write_quorum,
+            write=self.write_quorum,
             ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
             content_type=self._content_type if content_type is None else content_type,
         )
@@ -156,7 +156,7 @@ class Scope:
             context=None if if_unchanged else context,
             if_unchanged_since=context if if_unchanged else None,
             blind=blind,
-            write=self._write_quorum,
+            write=self.write_quorum,
             request_id=self.cluster.request_id(),
         )
 
@@ -169,12 +169,16 @@ class Scope:
             sort_key=key[1],
             op=value_bytes("operation", op),
             context=opaque_bytes("after", after) if after else None,
-            write=self._write_quorum,
+            write=self.write_quorum,
             request_id=self.cluster.request_id(),
         )
 
     async def get(self, request: kv.GetRequest) -> kv.GetReply:
-        reply = await self.cluster.read(lambda node, limit: node.get(request, limit), self.timeout)
+        try:
+            reply = await self.cluster.read(lambda node, limit: node.get(request, limit), self.timeout)
+        except errors.Error as error:
+            self.record_failure(request, error)
+            raise
         if self.session is not None or request.at_least:
             self.record_read((request.key, request.sort_key), request.at_least, reply)
         return reply
@@ -192,7 +196,11 @@ class Scope:
             read=self.read_quorum,
             at_least=at_least,
         )
-        reply = await self.read(_QUERY, request)
+        try:
+            reply = await self.read(_QUERY, request)
+        except errors.Error as error:
+            self.record_failure(request, error)
+            raise
         self.record_read(key, at_least, reply)
         return reply.result if reply.state == kv.STATE_FOUND else None
 
@@ -211,7 +219,8 @@ class Scope:
         began = monotonic()
         try:
             reply = await self.cluster.write(request, self.timeout, None)
-        except errors.Uncertain as error:
+        except errors.Error as error:
+            self.record_failure(request, error)
             PendingWrite(self, request, began, on_written).attach(error)
             raise
         self.record_write(request, reply)
@@ -229,14 +238,24 @@ class Scope:
 
     def record_write(self, request: WriteRequest, reply: kv.WriteReply) -> None:
         if self.session is not None:
-            covered: tuple[bytes, ...] = ()
-            if not isinstance(request, kv.ApplyRequest):
-                covered = (request.context, request.if_unchanged_since)
-            self.session.record((request.key, request.sort_key), covered, reply.context)
+            self.session.record((request.key, request.sort_key), _covered_by(request), reply.context)
+
+    def record_failure(
+        self, request: kv.GetRequest | kv.QueryRequest | WriteRequest, error: errors.Error
+    ) -> None:
+        if self.session is not None and isinstance(error, errors.InvalidContext):
+            self.session.record_invalid((request.key, request.sort_key), _covered_by(request))
 
     def _at_least(self, key: KeyParts, after: bytes) -> list[bytes]:
         known = [] if self.session is None else self.session.known(key)
         return [*known, opaque_bytes("after", after)][-CONTEXTS_MAX:] if after else known
+
+
+def _covered_by(request: kv.GetRequest | kv.QueryRequest | WriteRequest) -> Sequence[bytes]:
+    """Returns the contexts of a request that the context of its reply covers."""
+    if isinstance(request, kv.PutRequest | kv.DeleteRequest):
+        return request.context, request.if_unchanged_since
+    return () if isinstance(request, kv.ApplyRequest) else request.at_least
 
 
 def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum | None:

@@ -39,3 +39,12 @@ class Session:
             self._known[key] = [*kept, context][-CONTEXTS_MAX:]
             if len(self._known) > KEYS_MAX:
                 self._known.popitem(last=False)
+
+    def record_invalid(self, key: KeyParts, refused: Container[bytes]) -> None:
+        """Forgets all keys if the `refused` contexts include a known one.
+
+        What invalidates one context, such as truncating the keyspace, invalidates those of all keys.
+        """
+        with self._lock:
+            if any(known in refused for known in self._known.get(key, [])):
+                self._known.clear()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -19,6 +20,8 @@ Reply = TypeVar("Reply", bound=Message)
 
 # Longer than the deadline of any call.
 _CLOSE_GRACE = 50 * 86_400
+# The most polls of watches on one connection. HTTP/2 recommends that servers allow at least this many calls.
+_POLLS_MAX = 100
 
 
 @dataclass(frozen=True, eq=False)
@@ -39,15 +42,13 @@ class Transport:
         self.address = address
         self._blocking = blocking
         self._closed = False
-        self._headers = settings.headers
+        self._settings = settings
         self._stubs: dict[Method[Any], tuple[Any, Any]] = {}
-        # The two APIs of gRPC differ only in which results must be awaited.
-        api: Any = grpc if blocking else grpc.aio
-        target, options = f"dns:///{address}", settings.channel_options
-        if settings.credentials is None:
-            self._channel = api.insecure_channel(target, options)
-        else:
-            self._channel = api.secure_channel(target, settings.credentials, options)
+        self._channel = self._open_channel()
+        # Further channels for watches, each with its polls in flight. On the first channel, those would use
+        # up the concurrent calls that a node allows.
+        self._polls: dict[Any, set[Any]] = {}
+        self._polls_lock = threading.Lock()
 
     async def call(
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
@@ -86,13 +87,56 @@ class Transport:
         finally:
             call.cancel()
 
+    async def poll(
+        self,
+        method: Method[Reply],
+        request: Message,
+        timeout: float,
+        on_sent: Callable[[Callable[[], object]], None],
+    ) -> Reply:
+        """Makes a call that may wait long. `on_sent` gets a function that makes it raise `Refused`."""
+        with self._polls_lock:
+            self._check_open()
+            free = (channel for channel, polls in self._polls.items() if len(polls) < _POLLS_MAX)
+            channel = next(free, None) or self._open_channel()
+            stub, headers = self._stub(channel, method)
+            call = (stub.future if self._blocking else stub)(request, timeout=timeout, metadata=headers)
+            self._polls.setdefault(channel, set()).add(call)
+        try:
+            on_sent(call.cancel)
+            if not self._blocking:
+                # Awaiting the call itself would not tell its cancellation from that of this task.
+                ended = asyncio.Event()
+                call.add_done_callback(lambda _: ended.set())
+                await ended.wait()
+                if call.cancelled():
+                    raise grpc.FutureCancelledError
+            reply: Reply = call.result() if self._blocking else await call
+        except grpc.FutureCancelledError:
+            self._check_open()
+            raise errors.Refused("the poll was cancelled") from None
+        except grpc.RpcError as error:
+            raise from_call(self.address, cast("FailedCall", error)) from None
+        finally:
+            call.cancel()
+            with self._polls_lock:
+                self._polls[channel].remove(call)
+        return reply
+
     async def close(self) -> None:
-        """Closes the connection."""
-        self._closed = True
+        """Closes the connections."""
+        with self._polls_lock:
+            self._closed = True
+            for polls in self._polls.values():
+                for call in polls:
+                    call.cancel()
         self._stubs.clear()
         if self._blocking:
-            self._channel.close()
+            for channel in (self._channel, *self._polls):
+                channel.close()
         else:
+            for channel in self._polls:
+                await channel.close()
             # Cancelling the calls would raise `CancelledError` in tasks that nobody has cancelled.
             await self._channel.close(_CLOSE_GRACE)
 
@@ -100,15 +144,26 @@ class Transport:
         if self._closed:
             raise errors.Refused("the client is closed") from None
 
+    def _open_channel(self) -> Any:
+        # The two APIs of gRPC differ only in which results must be awaited.
+        api: Any = grpc if self._blocking else grpc.aio
+        target, settings = f"dns:///{self.address}", self._settings
+        if settings.credentials is None:
+            return api.insecure_channel(target, settings.channel_options)
+        return api.secure_channel(target, settings.credentials, settings.channel_options)
+
     def _add_stub(self, method: Method[Any]) -> tuple[Any, Any]:
         self._check_open()
-        create = getattr(self._channel, method.kind)
+        added = self._stubs[method] = self._stub(self._channel, method)
+        return added
+
+    def _stub(self, channel: Any, method: Method[Any]) -> tuple[Any, Any]:
+        create = getattr(channel, method.kind)
         stub = create(
             f"/merganser.v1.{method.name}", method.request.SerializeToString, method.reply.FromString
         )
-        headers = self._headers + method.headers
-        added = self._stubs[method] = (stub, headers if self._blocking else grpc.aio.Metadata(*headers))
-        return added
+        headers = self._settings.headers + method.headers
+        return stub, headers if self._blocking else grpc.aio.Metadata(*headers)
 
 
 async def sleep(seconds: float, *, blocking: bool) -> None:

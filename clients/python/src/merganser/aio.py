@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from merganser import _admin, _client, _entry, _keyspace, _scan, _typed
+from merganser import _admin, _client, _conflicts, _entry, _events, _keyspace, _scan, _typed, _watch
 from merganser._cluster import Cluster
 from merganser._modes import Asyncio
 from merganser._settings import ConnectOptions, Settings
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     Admin = _admin.Admin[Asyncio]
     Client = _client.Client[Asyncio]
+    Conflicts = _conflicts.Conflicts[Asyncio]
     Counter = _typed.Counter[Asyncio]
     Document = _typed.Document[Asyncio]
     Entry = _entry.Entry[Asyncio]
@@ -27,14 +28,18 @@ if TYPE_CHECKING:
     Page = _scan.Page[Asyncio]
     Scan = _scan.Scan[Asyncio]
     Set = _typed.Set[Asyncio]
+    Watch = _watch.Watch[Asyncio]
+    WatchEvent = _events.WatchEvent[Asyncio]
 else:
     Admin, Client, Entry, Keyspace = _admin.Admin, _client.Client, _entry.Entry, _keyspace.Keyspace
     Counter, Document, Map, Set = _typed.Counter, _typed.Document, _typed.Map, _typed.Set
     Page, Scan = _scan.Page, _scan.Scan
+    Conflicts, Watch, WatchEvent = _conflicts.Conflicts, _watch.Watch, _events.WatchEvent
 
 __all__ = [
     "Admin",
     "Client",
+    "Conflicts",
     "Counter",
     "Document",
     "Entry",
@@ -43,6 +48,8 @@ __all__ = [
     "Page",
     "Scan",
     "Set",
+    "Watch",
+    "WatchEvent",
     "connect",
 ]
 

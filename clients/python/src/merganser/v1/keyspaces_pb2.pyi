@@ -18,6 +18,12 @@ class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DURABILITY_INTERVAL: _ClassVar[Durability]
     DURABILITY_NONE: _ClassVar[Durability]
 
+class Compaction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    COMPACTION_UNSPECIFIED: _ClassVar[Compaction]
+    COMPACTION_SIZE_TIERED: _ClassVar[Compaction]
+    COMPACTION_LEVELED: _ClassVar[Compaction]
+
 class OnUnvalidated(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     ON_UNVALIDATED_UNSPECIFIED: _ClassVar[OnUnvalidated]
@@ -35,6 +41,9 @@ DELETE_SEMANTICS_PLUGIN_DECIDES: DeleteSemantics
 DURABILITY_SYNC: Durability
 DURABILITY_INTERVAL: Durability
 DURABILITY_NONE: Durability
+COMPACTION_UNSPECIFIED: Compaction
+COMPACTION_SIZE_TIERED: Compaction
+COMPACTION_LEVELED: Compaction
 ON_UNVALIDATED_UNSPECIFIED: OnUnvalidated
 ON_UNVALIDATED_KEEP: OnUnvalidated
 ON_UNVALIDATED_REFUSE: OnUnvalidated
@@ -43,7 +52,7 @@ QUORUMS_SLOPPY: Quorums
 QUORUMS_STRICT: Quorums
 
 class KeyspaceSettings(_message.Message):
-    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors")
+    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors", "conflict_log_ms", "compaction")
     N_FIELD_NUMBER: _ClassVar[int]
     R_FIELD_NUMBER: _ClassVar[int]
     W_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +69,8 @@ class KeyspaceSettings(_message.Message):
     ON_UNVALIDATED_FIELD_NUMBER: _ClassVar[int]
     PLUGIN_BUDGET_FIELD_NUMBER: _ClassVar[int]
     ANCESTORS_FIELD_NUMBER: _ClassVar[int]
+    CONFLICT_LOG_MS_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_FIELD_NUMBER: _ClassVar[int]
     n: int
     r: int
     w: int
@@ -76,10 +87,12 @@ class KeyspaceSettings(_message.Message):
     on_unvalidated: OnUnvalidated
     plugin_budget: int
     ancestors: int
-    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ...) -> None: ...
+    conflict_log_ms: int
+    compaction: Compaction
+    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms")
+    __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms", "former_plugins", "restoring", "previous_policy")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     POLICY_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +102,9 @@ class Keyspace(_message.Message):
     THIN_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     RESTORABLE_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    FORMER_PLUGINS_FIELD_NUMBER: _ClassVar[int]
+    RESTORING_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_POLICY_FIELD_NUMBER: _ClassVar[int]
     name: str
     settings: KeyspaceSettings
     policy_epoch: int
@@ -98,7 +114,18 @@ class Keyspace(_message.Message):
     thin: bool
     warnings: _containers.RepeatedScalarFieldContainer[str]
     restorable_until_ms: int
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., policy_epoch: _Optional[int] = ..., plugin_hash: _Optional[bytes] = ..., prepared: _Optional[_Union[Prepared, _Mapping]] = ..., revision: _Optional[str] = ..., thin: bool = ..., warnings: _Optional[_Iterable[str]] = ..., restorable_until_ms: _Optional[int] = ...) -> None: ...
+    former_plugins: _containers.RepeatedCompositeFieldContainer[FormerPlugin]
+    restoring: str
+    previous_policy: str
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., policy_epoch: _Optional[int] = ..., plugin_hash: _Optional[bytes] = ..., prepared: _Optional[_Union[Prepared, _Mapping]] = ..., revision: _Optional[str] = ..., thin: bool = ..., warnings: _Optional[_Iterable[str]] = ..., restorable_until_ms: _Optional[int] = ..., former_plugins: _Optional[_Iterable[_Union[FormerPlugin, _Mapping]]] = ..., restoring: _Optional[str] = ..., previous_policy: _Optional[str] = ...) -> None: ...
+
+class FormerPlugin(_message.Message):
+    __slots__ = ("name", "hash")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    HASH_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    hash: bytes
+    def __init__(self, name: _Optional[str] = ..., hash: _Optional[bytes] = ...) -> None: ...
 
 class Prepared(_message.Message):
     __slots__ = ("ready", "waiting")
@@ -119,7 +146,7 @@ class CreateKeyspaceRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., allow_unlawful_plugin: bool = ...) -> None: ...
 
 class UpdateKeyspaceRequest(_message.Message):
-    __slots__ = ("name", "settings", "reset", "if_revision", "force_lattice_change", "forget_former_plugins", "allow_unlawful_plugin")
+    __slots__ = ("name", "settings", "reset", "if_revision", "force_lattice_change", "forget_former_plugins", "allow_unlawful_plugin", "rollback")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +154,7 @@ class UpdateKeyspaceRequest(_message.Message):
     FORCE_LATTICE_CHANGE_FIELD_NUMBER: _ClassVar[int]
     FORGET_FORMER_PLUGINS_FIELD_NUMBER: _ClassVar[int]
     ALLOW_UNLAWFUL_PLUGIN_FIELD_NUMBER: _ClassVar[int]
+    ROLLBACK_FIELD_NUMBER: _ClassVar[int]
     name: str
     settings: KeyspaceSettings
     reset: _containers.RepeatedScalarFieldContainer[str]
@@ -134,7 +162,8 @@ class UpdateKeyspaceRequest(_message.Message):
     force_lattice_change: bool
     forget_former_plugins: bool
     allow_unlawful_plugin: bool
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., reset: _Optional[_Iterable[str]] = ..., if_revision: _Optional[str] = ..., force_lattice_change: bool = ..., forget_former_plugins: bool = ..., allow_unlawful_plugin: bool = ...) -> None: ...
+    rollback: bool
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., reset: _Optional[_Iterable[str]] = ..., if_revision: _Optional[str] = ..., force_lattice_change: bool = ..., forget_former_plugins: bool = ..., allow_unlawful_plugin: bool = ..., rollback: bool = ...) -> None: ...
 
 class GetKeyspaceRequest(_message.Message):
     __slots__ = ("name",)
@@ -143,10 +172,12 @@ class GetKeyspaceRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ...) -> None: ...
 
 class ListKeyspacesRequest(_message.Message):
-    __slots__ = ("dropped",)
+    __slots__ = ("dropped", "restoring")
     DROPPED_FIELD_NUMBER: _ClassVar[int]
+    RESTORING_FIELD_NUMBER: _ClassVar[int]
     dropped: bool
-    def __init__(self, dropped: bool = ...) -> None: ...
+    restoring: bool
+    def __init__(self, dropped: bool = ..., restoring: bool = ...) -> None: ...
 
 class DropKeyspaceRequest(_message.Message):
     __slots__ = ("name", "keep_ms")

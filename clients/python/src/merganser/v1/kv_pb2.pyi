@@ -409,18 +409,56 @@ class Counts(_message.Message):
     def __init__(self, keys: _Optional[int] = ..., versions: _Optional[int] = ..., value_bytes: _Optional[int] = ..., conflicts: _Optional[int] = ..., oldest_conflict_ms: _Optional[int] = ..., approximate: bool = ...) -> None: ...
 
 class ScanItem(_message.Message):
-    __slots__ = ("key", "sort_key", "reply", "problem", "value")
+    __slots__ = ("key", "sort_key", "reply", "problem", "value", "context")
     KEY_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
     REPLY_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    CONTEXT_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     sort_key: bytes
     reply: GetReply
     problem: Problem
     value: bytes
-    def __init__(self, key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., reply: _Optional[_Union[GetReply, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., value: _Optional[bytes] = ...) -> None: ...
+    context: bytes
+    def __init__(self, key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., reply: _Optional[_Union[GetReply, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ...) -> None: ...
+
+class WatchRequest(_message.Message):
+    __slots__ = ("keyspace", "key", "sort_key", "sort_from", "sort_to", "sort_prefix", "cursor", "read", "wait_ms", "timeout_ms")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    SORT_FROM_FIELD_NUMBER: _ClassVar[int]
+    SORT_TO_FIELD_NUMBER: _ClassVar[int]
+    SORT_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    key: bytes
+    sort_key: bytes
+    sort_from: bytes
+    sort_to: bytes
+    sort_prefix: bytes
+    cursor: bytes
+    read: Quorum
+    wait_ms: int
+    timeout_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+
+class WatchReply(_message.Message):
+    __slots__ = ("items", "cursor", "reset", "listing_done")
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    LISTING_DONE_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[ScanItem]
+    cursor: bytes
+    reset: bool
+    listing_done: bool
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ...) -> None: ...
 
 class WriteReply(_message.Message):
     __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability")

@@ -54,6 +54,11 @@ class KvStub(object):
                 request_serializer=merganser_dot_v1_dot_kv__pb2.ScanRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_kv__pb2.ScanReply.FromString,
                 )
+        self.Watch = channel.unary_unary(
+                '/merganser.v1.Kv/Watch',
+                request_serializer=merganser_dot_v1_dot_kv__pb2.WatchRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_kv__pb2.WatchReply.FromString,
+                )
         self.GetOutcome = channel.unary_unary(
                 '/merganser.v1.Kv/GetOutcome',
                 request_serializer=merganser_dot_v1_dot_kv__pb2.OutcomeRequest.SerializeToString,
@@ -139,6 +144,14 @@ class KvServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Watch(self, request, context):
+        """Waits for changes to a key, a partition or a range of its sort keys. Call it again with each reply's
+        cursor, and with the same cursor after an error.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetOutcome(self, request, context):
         """Looks up the outcome of a write that failed with `Uncertain` or got no response.
         """
@@ -212,6 +225,11 @@ def add_KvServicer_to_server(servicer, server):
                     servicer.Scan,
                     request_deserializer=merganser_dot_v1_dot_kv__pb2.ScanRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_kv__pb2.ScanReply.SerializeToString,
+            ),
+            'Watch': grpc.unary_unary_rpc_method_handler(
+                    servicer.Watch,
+                    request_deserializer=merganser_dot_v1_dot_kv__pb2.WatchRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_kv__pb2.WatchReply.SerializeToString,
             ),
             'GetOutcome': grpc.unary_unary_rpc_method_handler(
                     servicer.GetOutcome,
@@ -376,6 +394,23 @@ class Kv(object):
         return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Scan',
             merganser_dot_v1_dot_kv__pb2.ScanRequest.SerializeToString,
             merganser_dot_v1_dot_kv__pb2.ScanReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Watch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Watch',
+            merganser_dot_v1_dot_kv__pb2.WatchRequest.SerializeToString,
+            merganser_dot_v1_dot_kv__pb2.WatchReply.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

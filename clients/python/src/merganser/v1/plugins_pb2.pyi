@@ -134,7 +134,7 @@ class PluginLogsReply(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[PluginLogEntry, _Mapping]]] = ...) -> None: ...
 
 class PluginLogEntry(_message.Message):
-    __slots__ = ("at_ms", "level", "keyspace", "key", "function", "message", "backtrace")
+    __slots__ = ("at_ms", "level", "keyspace", "key", "function", "message", "backtrace", "input_id")
     AT_MS_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
@@ -142,6 +142,7 @@ class PluginLogEntry(_message.Message):
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     BACKTRACE_FIELD_NUMBER: _ClassVar[int]
+    INPUT_ID_FIELD_NUMBER: _ClassVar[int]
     at_ms: int
     level: str
     keyspace: str
@@ -149,4 +150,59 @@ class PluginLogEntry(_message.Message):
     function: str
     message: str
     backtrace: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, at_ms: _Optional[int] = ..., level: _Optional[str] = ..., keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., function: _Optional[str] = ..., message: _Optional[str] = ..., backtrace: _Optional[_Iterable[str]] = ...) -> None: ...
+    input_id: str
+    def __init__(self, at_ms: _Optional[int] = ..., level: _Optional[str] = ..., keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., function: _Optional[str] = ..., message: _Optional[str] = ..., backtrace: _Optional[_Iterable[str]] = ..., input_id: _Optional[str] = ...) -> None: ...
+
+class PluginStatsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PluginStatsReply(_message.Message):
+    __slots__ = ("stats", "node")
+    STATS_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    stats: _containers.RepeatedCompositeFieldContainer[PluginStats]
+    node: str
+    def __init__(self, stats: _Optional[_Iterable[_Union[PluginStats, _Mapping]]] = ..., node: _Optional[str] = ...) -> None: ...
+
+class PluginStats(_message.Message):
+    __slots__ = ("keyspace", "plugin_hash", "calls", "failures", "fuel", "micros", "suspended")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    FUEL_FIELD_NUMBER: _ClassVar[int]
+    MICROS_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    plugin_hash: bytes
+    calls: int
+    failures: int
+    fuel: int
+    micros: int
+    suspended: bool
+    def __init__(self, keyspace: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., calls: _Optional[int] = ..., failures: _Optional[int] = ..., fuel: _Optional[int] = ..., micros: _Optional[int] = ..., suspended: bool = ...) -> None: ...
+
+class GetPluginInputRequest(_message.Message):
+    __slots__ = ("id", "offset")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    offset: int
+    def __init__(self, id: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class DownloadPluginRequest(_message.Message):
+    __slots__ = ("plugin", "offset")
+    PLUGIN_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    plugin: str
+    offset: int
+    def __init__(self, plugin: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class FileChunk(_message.Message):
+    __slots__ = ("chunk", "size_bytes")
+    CHUNK_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    chunk: bytes
+    size_bytes: int
+    def __init__(self, chunk: _Optional[bytes] = ..., size_bytes: _Optional[int] = ...) -> None: ...

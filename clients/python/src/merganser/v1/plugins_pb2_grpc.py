@@ -39,6 +39,21 @@ class PluginsStub(object):
                 request_serializer=merganser_dot_v1_dot_plugins__pb2.PluginLogsRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_plugins__pb2.PluginLogsReply.FromString,
                 )
+        self.Stats = channel.unary_unary(
+                '/merganser.v1.Plugins/Stats',
+                request_serializer=merganser_dot_v1_dot_plugins__pb2.PluginStatsRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_plugins__pb2.PluginStatsReply.FromString,
+                )
+        self.GetInput = channel.unary_unary(
+                '/merganser.v1.Plugins/GetInput',
+                request_serializer=merganser_dot_v1_dot_plugins__pb2.GetPluginInputRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_plugins__pb2.FileChunk.FromString,
+                )
+        self.Download = channel.unary_unary(
+                '/merganser.v1.Plugins/Download',
+                request_serializer=merganser_dot_v1_dot_plugins__pb2.DownloadPluginRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_plugins__pb2.FileChunk.FromString,
+                )
 
 
 class PluginsServicer(object):
@@ -80,6 +95,30 @@ class PluginsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Stats(self, request, context):
+        """Returns the numbers of calls and failures of each attached plugin on this node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetInput(self, request, context):
+        """Returns the input of a failed call as a file that `merganser plugin run --replay` takes. The node that made
+        the call keeps the most recent inputs in memory, and answers NOT_FOUND for others. Requires the `read`
+        right in the call's keyspace.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Download(self, request, context):
+        """Returns the bytes of a module, built-in or uploaded. Requires the `publish` right, or the `read` right in a
+        keyspace that uses the plugin or retains it for rollback.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PluginsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -107,6 +146,21 @@ def add_PluginsServicer_to_server(servicer, server):
                     servicer.Logs,
                     request_deserializer=merganser_dot_v1_dot_plugins__pb2.PluginLogsRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_plugins__pb2.PluginLogsReply.SerializeToString,
+            ),
+            'Stats': grpc.unary_unary_rpc_method_handler(
+                    servicer.Stats,
+                    request_deserializer=merganser_dot_v1_dot_plugins__pb2.PluginStatsRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_plugins__pb2.PluginStatsReply.SerializeToString,
+            ),
+            'GetInput': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetInput,
+                    request_deserializer=merganser_dot_v1_dot_plugins__pb2.GetPluginInputRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_plugins__pb2.FileChunk.SerializeToString,
+            ),
+            'Download': grpc.unary_unary_rpc_method_handler(
+                    servicer.Download,
+                    request_deserializer=merganser_dot_v1_dot_plugins__pb2.DownloadPluginRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_plugins__pb2.FileChunk.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -200,5 +254,56 @@ class Plugins(object):
         return grpc.experimental.unary_unary(request, target, '/merganser.v1.Plugins/Logs',
             merganser_dot_v1_dot_plugins__pb2.PluginLogsRequest.SerializeToString,
             merganser_dot_v1_dot_plugins__pb2.PluginLogsReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Stats(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Plugins/Stats',
+            merganser_dot_v1_dot_plugins__pb2.PluginStatsRequest.SerializeToString,
+            merganser_dot_v1_dot_plugins__pb2.PluginStatsReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def GetInput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Plugins/GetInput',
+            merganser_dot_v1_dot_plugins__pb2.GetPluginInputRequest.SerializeToString,
+            merganser_dot_v1_dot_plugins__pb2.FileChunk.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Download(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Plugins/Download',
+            merganser_dot_v1_dot_plugins__pb2.DownloadPluginRequest.SerializeToString,
+            merganser_dot_v1_dot_plugins__pb2.FileChunk.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

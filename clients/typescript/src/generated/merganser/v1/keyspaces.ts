@@ -30,6 +30,13 @@ export enum Durability {
   UNRECOGNIZED = -1,
 }
 
+export enum Compaction {
+  COMPACTION_UNSPECIFIED = 0,
+  COMPACTION_SIZE_TIERED = 1,
+  COMPACTION_LEVELED = 2,
+  UNRECOGNIZED = -1,
+}
+
 export enum OnUnvalidated {
   ON_UNVALIDATED_UNSPECIFIED = 0,
   ON_UNVALIDATED_KEEP = 1,
@@ -61,6 +68,8 @@ export interface KeyspaceSettings {
   onUnvalidated: OnUnvalidated;
   pluginBudget: number;
   ancestors?: number | undefined;
+  conflictLogMs?: bigint | undefined;
+  compaction: Compaction;
 }
 
 export interface Keyspace {
@@ -73,6 +82,14 @@ export interface Keyspace {
   thin: boolean;
   warnings: string[];
   restorableUntilMs: bigint;
+  formerPlugins: FormerPlugin[];
+  restoring: string;
+  previousPolicy: string;
+}
+
+export interface FormerPlugin {
+  name: string;
+  hash: Buffer;
 }
 
 export interface Prepared {
@@ -94,6 +111,7 @@ export interface UpdateKeyspaceRequest {
   forceLatticeChange: boolean;
   forgetFormerPlugins: boolean;
   allowUnlawfulPlugin: boolean;
+  rollback: boolean;
 }
 
 export interface GetKeyspaceRequest {
@@ -102,6 +120,7 @@ export interface GetKeyspaceRequest {
 
 export interface ListKeyspacesRequest {
   dropped: boolean;
+  restoring: boolean;
 }
 
 export interface DropKeyspaceRequest {
@@ -143,6 +162,8 @@ function createBaseKeyspaceSettings(): KeyspaceSettings {
     onUnvalidated: 0,
     pluginBudget: 0,
     ancestors: undefined,
+    conflictLogMs: undefined,
+    compaction: 0,
   };
 }
 
@@ -198,6 +219,15 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     }
     if (message.ancestors !== undefined) {
       writer.uint32(176).uint32(message.ancestors);
+    }
+    if (message.conflictLogMs !== undefined) {
+      if (BigInt.asUintN(64, message.conflictLogMs) !== message.conflictLogMs) {
+        throw new globalThis.Error("value provided for field message.conflictLogMs of type uint64 too large");
+      }
+      writer.uint32(184).uint64(message.conflictLogMs);
+    }
+    if (message.compaction !== 0) {
+      writer.uint32(192).int32(message.compaction);
     }
     return writer;
   },
@@ -343,6 +373,22 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
             message.ancestors = reader.uint32();
             continue;
           }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.conflictLogMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.compaction = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -376,6 +422,10 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     message.onUnvalidated = object.onUnvalidated ?? 0;
     message.pluginBudget = object.pluginBudget ?? 0;
     message.ancestors = object.ancestors ?? undefined;
+    message.conflictLogMs = (object.conflictLogMs !== undefined && object.conflictLogMs !== null)
+      ? BigInt(object.conflictLogMs)
+      : undefined;
+    message.compaction = object.compaction ?? 0;
     return message;
   },
 };
@@ -391,6 +441,9 @@ function createBaseKeyspace(): Keyspace {
     thin: false,
     warnings: [],
     restorableUntilMs: 0n,
+    formerPlugins: [],
+    restoring: "",
+    previousPolicy: "",
   };
 }
 
@@ -428,6 +481,15 @@ export const Keyspace: MessageFns<Keyspace> = {
         throw new globalThis.Error("value provided for field message.restorableUntilMs of type uint64 too large");
       }
       writer.uint32(72).uint64(message.restorableUntilMs);
+    }
+    for (const v of message.formerPlugins) {
+      FormerPlugin.encode(v!, writer.uint32(82).fork()).join();
+    }
+    if (message.restoring !== "") {
+      writer.uint32(90).string(message.restoring);
+    }
+    if (message.previousPolicy !== "") {
+      writer.uint32(98).string(message.previousPolicy);
     }
     return writer;
   },
@@ -517,6 +579,30 @@ export const Keyspace: MessageFns<Keyspace> = {
             message.restorableUntilMs = reader.uint64() as bigint;
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.formerPlugins.push(FormerPlugin.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.restoring = reader.string();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.previousPolicy = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -551,6 +637,76 @@ export const Keyspace: MessageFns<Keyspace> = {
     message.restorableUntilMs = (object.restorableUntilMs !== undefined && object.restorableUntilMs !== null)
       ? BigInt(object.restorableUntilMs)
       : 0n;
+    message.formerPlugins = object.formerPlugins?.map((e) => FormerPlugin.fromPartial(e)) || [];
+    message.restoring = object.restoring ?? "";
+    message.previousPolicy = object.previousPolicy ?? "";
+    return message;
+  },
+};
+
+function createBaseFormerPlugin(): FormerPlugin {
+  return { name: "", hash: Buffer.alloc(0) };
+}
+
+export const FormerPlugin: MessageFns<FormerPlugin> = {
+  encode(message: FormerPlugin, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.hash.length !== 0) {
+      writer.uint32(18).bytes(message.hash);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FormerPlugin {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFormerPlugin();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hash = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FormerPlugin>): FormerPlugin {
+    return FormerPlugin.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FormerPlugin>): FormerPlugin {
+    const message = createBaseFormerPlugin();
+    message.name = object.name ?? "";
+    message.hash = object.hash ?? Buffer.alloc(0);
     return message;
   },
 };
@@ -712,6 +868,7 @@ function createBaseUpdateKeyspaceRequest(): UpdateKeyspaceRequest {
     forceLatticeChange: false,
     forgetFormerPlugins: false,
     allowUnlawfulPlugin: false,
+    rollback: false,
   };
 }
 
@@ -737,6 +894,9 @@ export const UpdateKeyspaceRequest: MessageFns<UpdateKeyspaceRequest> = {
     }
     if (message.allowUnlawfulPlugin !== false) {
       writer.uint32(56).bool(message.allowUnlawfulPlugin);
+    }
+    if (message.rollback !== false) {
+      writer.uint32(64).bool(message.rollback);
     }
     return writer;
   },
@@ -810,6 +970,14 @@ export const UpdateKeyspaceRequest: MessageFns<UpdateKeyspaceRequest> = {
             message.allowUnlawfulPlugin = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.rollback = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -836,6 +1004,7 @@ export const UpdateKeyspaceRequest: MessageFns<UpdateKeyspaceRequest> = {
     message.forceLatticeChange = object.forceLatticeChange ?? false;
     message.forgetFormerPlugins = object.forgetFormerPlugins ?? false;
     message.allowUnlawfulPlugin = object.allowUnlawfulPlugin ?? false;
+    message.rollback = object.rollback ?? false;
     return message;
   },
 };
@@ -896,13 +1065,16 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
 };
 
 function createBaseListKeyspacesRequest(): ListKeyspacesRequest {
-  return { dropped: false };
+  return { dropped: false, restoring: false };
 }
 
 export const ListKeyspacesRequest: MessageFns<ListKeyspacesRequest> = {
   encode(message: ListKeyspacesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.dropped !== false) {
       writer.uint32(8).bool(message.dropped);
+    }
+    if (message.restoring !== false) {
+      writer.uint32(16).bool(message.restoring);
     }
     return writer;
   },
@@ -928,6 +1100,14 @@ export const ListKeyspacesRequest: MessageFns<ListKeyspacesRequest> = {
             message.dropped = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.restoring = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -946,6 +1126,7 @@ export const ListKeyspacesRequest: MessageFns<ListKeyspacesRequest> = {
   fromPartial(object: DeepPartial<ListKeyspacesRequest>): ListKeyspacesRequest {
     const message = createBaseListKeyspacesRequest();
     message.dropped = object.dropped ?? false;
+    message.restoring = object.restoring ?? false;
     return message;
   },
 };

@@ -268,6 +268,27 @@ export interface ScanItem {
   reply?: GetReply | undefined;
   problem?: Problem | undefined;
   value?: Buffer | undefined;
+  context: Buffer;
+}
+
+export interface WatchRequest {
+  keyspace: string;
+  key: Buffer;
+  sortKey?: Buffer | undefined;
+  sortFrom: Buffer;
+  sortTo: Buffer;
+  sortPrefix: Buffer;
+  cursor: Buffer;
+  read: Quorum | undefined;
+  waitMs?: number | undefined;
+  timeoutMs: number;
+}
+
+export interface WatchReply {
+  items: ScanItem[];
+  cursor: Buffer;
+  reset: boolean;
+  listingDone: boolean;
 }
 
 export interface WriteReply {
@@ -3233,7 +3254,14 @@ export const Counts: MessageFns<Counts> = {
 };
 
 function createBaseScanItem(): ScanItem {
-  return { key: Buffer.alloc(0), sortKey: Buffer.alloc(0), reply: undefined, problem: undefined, value: undefined };
+  return {
+    key: Buffer.alloc(0),
+    sortKey: Buffer.alloc(0),
+    reply: undefined,
+    problem: undefined,
+    value: undefined,
+    context: Buffer.alloc(0),
+  };
 }
 
 export const ScanItem: MessageFns<ScanItem> = {
@@ -3252,6 +3280,9 @@ export const ScanItem: MessageFns<ScanItem> = {
     }
     if (message.value !== undefined) {
       writer.uint32(42).bytes(message.value);
+    }
+    if (message.context.length !== 0) {
+      writer.uint32(50).bytes(message.context);
     }
     return writer;
   },
@@ -3309,6 +3340,14 @@ export const ScanItem: MessageFns<ScanItem> = {
             message.value = Buffer.from(reader.bytes());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.context = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3335,6 +3374,272 @@ export const ScanItem: MessageFns<ScanItem> = {
       ? Problem.fromPartial(object.problem)
       : undefined;
     message.value = object.value ?? undefined;
+    message.context = object.context ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseWatchRequest(): WatchRequest {
+  return {
+    keyspace: "",
+    key: Buffer.alloc(0),
+    sortKey: undefined,
+    sortFrom: Buffer.alloc(0),
+    sortTo: Buffer.alloc(0),
+    sortPrefix: Buffer.alloc(0),
+    cursor: Buffer.alloc(0),
+    read: undefined,
+    waitMs: undefined,
+    timeoutMs: 0,
+  };
+}
+
+export const WatchRequest: MessageFns<WatchRequest> = {
+  encode(message: WatchRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== "") {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.sortKey !== undefined) {
+      writer.uint32(26).bytes(message.sortKey);
+    }
+    if (message.sortFrom.length !== 0) {
+      writer.uint32(34).bytes(message.sortFrom);
+    }
+    if (message.sortTo.length !== 0) {
+      writer.uint32(42).bytes(message.sortTo);
+    }
+    if (message.sortPrefix.length !== 0) {
+      writer.uint32(50).bytes(message.sortPrefix);
+    }
+    if (message.cursor.length !== 0) {
+      writer.uint32(58).bytes(message.cursor);
+    }
+    if (message.read !== undefined) {
+      Quorum.encode(message.read, writer.uint32(66).fork()).join();
+    }
+    if (message.waitMs !== undefined) {
+      writer.uint32(72).uint32(message.waitMs);
+    }
+    if (message.timeoutMs !== 0) {
+      writer.uint32(80).uint32(message.timeoutMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sortKey = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.sortFrom = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.sortTo = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.sortPrefix = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.cursor = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.read = Quorum.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchRequest>): WatchRequest {
+    return WatchRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchRequest>): WatchRequest {
+    const message = createBaseWatchRequest();
+    message.keyspace = object.keyspace ?? "";
+    message.key = object.key ?? Buffer.alloc(0);
+    message.sortKey = object.sortKey ?? undefined;
+    message.sortFrom = object.sortFrom ?? Buffer.alloc(0);
+    message.sortTo = object.sortTo ?? Buffer.alloc(0);
+    message.sortPrefix = object.sortPrefix ?? Buffer.alloc(0);
+    message.cursor = object.cursor ?? Buffer.alloc(0);
+    message.read = (object.read !== undefined && object.read !== null) ? Quorum.fromPartial(object.read) : undefined;
+    message.waitMs = object.waitMs ?? undefined;
+    message.timeoutMs = object.timeoutMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseWatchReply(): WatchReply {
+  return { items: [], cursor: Buffer.alloc(0), reset: false, listingDone: false };
+}
+
+export const WatchReply: MessageFns<WatchReply> = {
+  encode(message: WatchReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      ScanItem.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.cursor.length !== 0) {
+      writer.uint32(18).bytes(message.cursor);
+    }
+    if (message.reset !== false) {
+      writer.uint32(24).bool(message.reset);
+    }
+    if (message.listingDone !== false) {
+      writer.uint32(32).bool(message.listingDone);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(ScanItem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cursor = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.reset = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.listingDone = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchReply>): WatchReply {
+    return WatchReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchReply>): WatchReply {
+    const message = createBaseWatchReply();
+    message.items = object.items?.map((e) => ScanItem.fromPartial(e)) || [];
+    message.cursor = object.cursor ?? Buffer.alloc(0);
+    message.reset = object.reset ?? false;
+    message.listingDone = object.listingDone ?? false;
     return message;
   },
 };
@@ -6499,6 +6804,15 @@ export const KvService = {
     responseSerialize: (value: ScanReply): Buffer => Buffer.from(ScanReply.encode(value).finish()),
     responseDeserialize: (value: Buffer): ScanReply => ScanReply.decode(value),
   },
+  watch: {
+    path: "/merganser.v1.Kv/Watch" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: WatchRequest): Buffer => Buffer.from(WatchRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WatchRequest => WatchRequest.decode(value),
+    responseSerialize: (value: WatchReply): Buffer => Buffer.from(WatchReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WatchReply => WatchReply.decode(value),
+  },
   getOutcome: {
     path: "/merganser.v1.Kv/GetOutcome" as const,
     requestStream: false as const,
@@ -6546,6 +6860,7 @@ export interface KvServer extends UntypedServiceImplementation {
   apply: handleUnaryCall<ApplyRequest, WriteReply>;
   query: handleUnaryCall<QueryRequest, QueryReply>;
   scan: handleUnaryCall<ScanRequest, ScanReply>;
+  watch: handleUnaryCall<WatchRequest, WatchReply>;
   getOutcome: handleUnaryCall<OutcomeRequest, OutcomeReply>;
   batchGet: handleUnaryCall<BatchGetRequest, BatchGetReply>;
   batchWrite: handleUnaryCall<BatchWriteRequest, BatchWriteReply>;
@@ -6638,6 +6953,18 @@ export interface KvClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ScanReply) => void,
+  ): ClientUnaryCall;
+  watch(request: WatchRequest, callback: (error: ServiceError | null, response: WatchReply) => void): ClientUnaryCall;
+  watch(
+    request: WatchRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: WatchReply) => void,
+  ): ClientUnaryCall;
+  watch(
+    request: WatchRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: WatchReply) => void,
   ): ClientUnaryCall;
   getOutcome(
     request: OutcomeRequest,

@@ -108,6 +108,40 @@ export interface PluginLogEntry {
   function: string;
   message: string;
   backtrace: string[];
+  inputId: string;
+}
+
+export interface PluginStatsRequest {
+}
+
+export interface PluginStatsReply {
+  stats: PluginStats[];
+  node: string;
+}
+
+export interface PluginStats {
+  keyspace: string;
+  pluginHash: Buffer;
+  calls: bigint;
+  failures: bigint;
+  fuel: bigint;
+  micros: bigint;
+  suspended: boolean;
+}
+
+export interface GetPluginInputRequest {
+  id: string;
+  offset: bigint;
+}
+
+export interface DownloadPluginRequest {
+  plugin: string;
+  offset: bigint;
+}
+
+export interface FileChunk {
+  chunk: Buffer;
+  sizeBytes: bigint;
 }
 
 function createBasePlugin(): Plugin {
@@ -1009,7 +1043,16 @@ export const PluginLogsReply: MessageFns<PluginLogsReply> = {
 };
 
 function createBasePluginLogEntry(): PluginLogEntry {
-  return { atMs: 0n, level: "", keyspace: "", key: Buffer.alloc(0), function: "", message: "", backtrace: [] };
+  return {
+    atMs: 0n,
+    level: "",
+    keyspace: "",
+    key: Buffer.alloc(0),
+    function: "",
+    message: "",
+    backtrace: [],
+    inputId: "",
+  };
 }
 
 export const PluginLogEntry: MessageFns<PluginLogEntry> = {
@@ -1037,6 +1080,9 @@ export const PluginLogEntry: MessageFns<PluginLogEntry> = {
     }
     for (const v of message.backtrace) {
       writer.uint32(58).string(v!);
+    }
+    if (message.inputId !== "") {
+      writer.uint32(66).string(message.inputId);
     }
     return writer;
   },
@@ -1110,6 +1156,14 @@ export const PluginLogEntry: MessageFns<PluginLogEntry> = {
             message.backtrace.push(reader.string());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.inputId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1134,6 +1188,466 @@ export const PluginLogEntry: MessageFns<PluginLogEntry> = {
     message.function = object.function ?? "";
     message.message = object.message ?? "";
     message.backtrace = object.backtrace?.map((e) => e) || [];
+    message.inputId = object.inputId ?? "";
+    return message;
+  },
+};
+
+function createBasePluginStatsRequest(): PluginStatsRequest {
+  return {};
+}
+
+export const PluginStatsRequest: MessageFns<PluginStatsRequest> = {
+  encode(_: PluginStatsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PluginStatsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePluginStatsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PluginStatsRequest>): PluginStatsRequest {
+    return PluginStatsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<PluginStatsRequest>): PluginStatsRequest {
+    const message = createBasePluginStatsRequest();
+    return message;
+  },
+};
+
+function createBasePluginStatsReply(): PluginStatsReply {
+  return { stats: [], node: "" };
+}
+
+export const PluginStatsReply: MessageFns<PluginStatsReply> = {
+  encode(message: PluginStatsReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.stats) {
+      PluginStats.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.node !== "") {
+      writer.uint32(18).string(message.node);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PluginStatsReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePluginStatsReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.stats.push(PluginStats.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PluginStatsReply>): PluginStatsReply {
+    return PluginStatsReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PluginStatsReply>): PluginStatsReply {
+    const message = createBasePluginStatsReply();
+    message.stats = object.stats?.map((e) => PluginStats.fromPartial(e)) || [];
+    message.node = object.node ?? "";
+    return message;
+  },
+};
+
+function createBasePluginStats(): PluginStats {
+  return { keyspace: "", pluginHash: Buffer.alloc(0), calls: 0n, failures: 0n, fuel: 0n, micros: 0n, suspended: false };
+}
+
+export const PluginStats: MessageFns<PluginStats> = {
+  encode(message: PluginStats, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== "") {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.pluginHash.length !== 0) {
+      writer.uint32(18).bytes(message.pluginHash);
+    }
+    if (message.calls !== 0n) {
+      if (BigInt.asUintN(64, message.calls) !== message.calls) {
+        throw new globalThis.Error("value provided for field message.calls of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.calls);
+    }
+    if (message.failures !== 0n) {
+      if (BigInt.asUintN(64, message.failures) !== message.failures) {
+        throw new globalThis.Error("value provided for field message.failures of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.failures);
+    }
+    if (message.fuel !== 0n) {
+      if (BigInt.asUintN(64, message.fuel) !== message.fuel) {
+        throw new globalThis.Error("value provided for field message.fuel of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.fuel);
+    }
+    if (message.micros !== 0n) {
+      if (BigInt.asUintN(64, message.micros) !== message.micros) {
+        throw new globalThis.Error("value provided for field message.micros of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.micros);
+    }
+    if (message.suspended !== false) {
+      writer.uint32(56).bool(message.suspended);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PluginStats {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePluginStats();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pluginHash = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.calls = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.failures = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.fuel = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.micros = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.suspended = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PluginStats>): PluginStats {
+    return PluginStats.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PluginStats>): PluginStats {
+    const message = createBasePluginStats();
+    message.keyspace = object.keyspace ?? "";
+    message.pluginHash = object.pluginHash ?? Buffer.alloc(0);
+    message.calls = (object.calls !== undefined && object.calls !== null) ? BigInt(object.calls) : 0n;
+    message.failures = (object.failures !== undefined && object.failures !== null) ? BigInt(object.failures) : 0n;
+    message.fuel = (object.fuel !== undefined && object.fuel !== null) ? BigInt(object.fuel) : 0n;
+    message.micros = (object.micros !== undefined && object.micros !== null) ? BigInt(object.micros) : 0n;
+    message.suspended = object.suspended ?? false;
+    return message;
+  },
+};
+
+function createBaseGetPluginInputRequest(): GetPluginInputRequest {
+  return { id: "", offset: 0n };
+}
+
+export const GetPluginInputRequest: MessageFns<GetPluginInputRequest> = {
+  encode(message: GetPluginInputRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.offset !== 0n) {
+      if (BigInt.asUintN(64, message.offset) !== message.offset) {
+        throw new globalThis.Error("value provided for field message.offset of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.offset);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetPluginInputRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetPluginInputRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.offset = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetPluginInputRequest>): GetPluginInputRequest {
+    return GetPluginInputRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetPluginInputRequest>): GetPluginInputRequest {
+    const message = createBaseGetPluginInputRequest();
+    message.id = object.id ?? "";
+    message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : 0n;
+    return message;
+  },
+};
+
+function createBaseDownloadPluginRequest(): DownloadPluginRequest {
+  return { plugin: "", offset: 0n };
+}
+
+export const DownloadPluginRequest: MessageFns<DownloadPluginRequest> = {
+  encode(message: DownloadPluginRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.plugin !== "") {
+      writer.uint32(10).string(message.plugin);
+    }
+    if (message.offset !== 0n) {
+      if (BigInt.asUintN(64, message.offset) !== message.offset) {
+        throw new globalThis.Error("value provided for field message.offset of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.offset);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DownloadPluginRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDownloadPluginRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.plugin = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.offset = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DownloadPluginRequest>): DownloadPluginRequest {
+    return DownloadPluginRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DownloadPluginRequest>): DownloadPluginRequest {
+    const message = createBaseDownloadPluginRequest();
+    message.plugin = object.plugin ?? "";
+    message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : 0n;
+    return message;
+  },
+};
+
+function createBaseFileChunk(): FileChunk {
+  return { chunk: Buffer.alloc(0), sizeBytes: 0n };
+}
+
+export const FileChunk: MessageFns<FileChunk> = {
+  encode(message: FileChunk, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.chunk.length !== 0) {
+      writer.uint32(10).bytes(message.chunk);
+    }
+    if (message.sizeBytes !== 0n) {
+      if (BigInt.asUintN(64, message.sizeBytes) !== message.sizeBytes) {
+        throw new globalThis.Error("value provided for field message.sizeBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.sizeBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FileChunk {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFileChunk();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.chunk = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sizeBytes = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FileChunk>): FileChunk {
+    return FileChunk.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FileChunk>): FileChunk {
+    const message = createBaseFileChunk();
+    message.chunk = object.chunk ?? Buffer.alloc(0);
+    message.sizeBytes = (object.sizeBytes !== undefined && object.sizeBytes !== null) ? BigInt(object.sizeBytes) : 0n;
     return message;
   },
 };
@@ -1185,6 +1699,35 @@ export const PluginsService = {
     responseSerialize: (value: PluginLogsReply): Buffer => Buffer.from(PluginLogsReply.encode(value).finish()),
     responseDeserialize: (value: Buffer): PluginLogsReply => PluginLogsReply.decode(value),
   },
+  stats: {
+    path: "/merganser.v1.Plugins/Stats" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PluginStatsRequest): Buffer => Buffer.from(PluginStatsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PluginStatsRequest => PluginStatsRequest.decode(value),
+    responseSerialize: (value: PluginStatsReply): Buffer => Buffer.from(PluginStatsReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PluginStatsReply => PluginStatsReply.decode(value),
+  },
+  getInput: {
+    path: "/merganser.v1.Plugins/GetInput" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetPluginInputRequest): Buffer =>
+      Buffer.from(GetPluginInputRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetPluginInputRequest => GetPluginInputRequest.decode(value),
+    responseSerialize: (value: FileChunk): Buffer => Buffer.from(FileChunk.encode(value).finish()),
+    responseDeserialize: (value: Buffer): FileChunk => FileChunk.decode(value),
+  },
+  download: {
+    path: "/merganser.v1.Plugins/Download" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DownloadPluginRequest): Buffer =>
+      Buffer.from(DownloadPluginRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DownloadPluginRequest => DownloadPluginRequest.decode(value),
+    responseSerialize: (value: FileChunk): Buffer => Buffer.from(FileChunk.encode(value).finish()),
+    responseDeserialize: (value: Buffer): FileChunk => FileChunk.decode(value),
+  },
 } as const;
 
 export interface PluginsServer extends UntypedServiceImplementation {
@@ -1193,6 +1736,9 @@ export interface PluginsServer extends UntypedServiceImplementation {
   list: handleUnaryCall<ListPluginsRequest, ListPluginsReply>;
   remove: handleUnaryCall<RemovePluginRequest, RemovePluginReply>;
   logs: handleUnaryCall<PluginLogsRequest, PluginLogsReply>;
+  stats: handleUnaryCall<PluginStatsRequest, PluginStatsReply>;
+  getInput: handleUnaryCall<GetPluginInputRequest, FileChunk>;
+  download: handleUnaryCall<DownloadPluginRequest, FileChunk>;
 }
 
 export interface PluginsClient extends Client {
@@ -1269,6 +1815,51 @@ export interface PluginsClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PluginLogsReply) => void,
+  ): ClientUnaryCall;
+  stats(
+    request: PluginStatsRequest,
+    callback: (error: ServiceError | null, response: PluginStatsReply) => void,
+  ): ClientUnaryCall;
+  stats(
+    request: PluginStatsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PluginStatsReply) => void,
+  ): ClientUnaryCall;
+  stats(
+    request: PluginStatsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PluginStatsReply) => void,
+  ): ClientUnaryCall;
+  getInput(
+    request: GetPluginInputRequest,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
+  ): ClientUnaryCall;
+  getInput(
+    request: GetPluginInputRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
+  ): ClientUnaryCall;
+  getInput(
+    request: GetPluginInputRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
+  ): ClientUnaryCall;
+  download(
+    request: DownloadPluginRequest,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
+  ): ClientUnaryCall;
+  download(
+    request: DownloadPluginRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
+  ): ClientUnaryCall;
+  download(
+    request: DownloadPluginRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: FileChunk) => void,
   ): ClientUnaryCall;
 }
 

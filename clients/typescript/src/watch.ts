@@ -1,0 +1,157 @@
+// Watches of one key or of a range of one partition. A watch finds a node with a poll that returns at once, and which
+// is retried like any read. It then makes long polls at that node until one fails. HTTP/2 keepalives fail the poll of
+// a node that has stopped responding.
+
+import { createHash } from "node:crypto";
+import { abortError, wait } from "./abort.js";
+import type { Entry } from "./entry.js";
+import type { MerganserError } from "./errors.js";
+import { typed } from "./failures.js";
+import * as wire from "./generated/merganser/v1/kv.js";
+import { type KeyParts, orEmpty } from "./input.js";
+import { type Attempt, type Link, nodeTimeoutMs } from "./link.js";
+import type { WatchPartitionOptions } from "./options.js";
+import { quorum } from "./requests.js";
+import { isRetryable } from "./retry.js";
+import type { Store } from "./store.js";
+
+/** How long a node may hold a poll while nothing changes. */
+const WAIT_MS = 60_000;
+const KEYS_MAX = 65_536;
+
+/** A caller that applies all events holds a copy of the watched keys. */
+export type WatchEvent =
+  /**
+   * Discard all keys and the saved cursor; the current keys follow. A watch without a cursor begins with this. It
+   * occurs again only if the watch was resumed or has more than 65,536 keys.
+   */
+  | { type: "reset" }
+  /** A key has this value, or these siblings. */
+  | { type: "changed"; entry: Entry }
+  /** A key was deleted or has expired. */
+  | ({ type: "removed" } & KeyParts)
+  /** The events so far cover the whole range; save `cursor` together with the keys. Repeated once a minute if idle. */
+  | { type: "synced"; cursor: Buffer }
+  /** No node can serve the watch, so the keys may be outdated until the next `synced`. The watch goes on. */
+  | { type: "interrupted"; error: MerganserError };
+
+export async function* watch(
+  store: Store,
+  target: { key: Buffer; sortKey?: Buffer },
+  options: WatchPartitionOptions,
+): AsyncGenerator<WatchEvent, never> {
+  const request = wire.WatchRequest.create({
+    keyspace: store.name,
+    ...target,
+    sortFrom: orEmpty("from", options.from),
+    sortTo: orEmpty("to", options.to),
+    sortPrefix: orEmpty("prefix", options.prefix),
+    cursor: orEmpty("cursor", options.cursor),
+    read: quorum(options.read, options.strict),
+  });
+  const { cluster } = store;
+  const { signal, traceparent } = options;
+  const differences = new Differences(target.key);
+  let node: Link | undefined;
+  let hasStarted = false;
+
+  const send = async (link: Link, attempt: Attempt, waitMs: number): Promise<wire.WatchReply> => {
+    const timed = { ...request, waitMs, timeoutMs: nodeTimeoutMs(attempt) };
+    const reply = await link.poll(timed, { ...attempt, deadline: attempt.deadline + waitMs });
+    node = link;
+    return reply;
+  };
+  const poll = async (): Promise<wire.WatchReply> => {
+    if (node) {
+      const attempt = cluster.attempt({ deadline: Infinity, signal, traceparent });
+      try {
+        return await send(node, attempt, WAIT_MS);
+      } catch (error) {
+        cluster.report(node, typed(error), attempt);
+      }
+    }
+    // The watches of a failed node should not all move at once.
+    if (hasStarted) await wait(100 + 400 * Math.random(), signal);
+    return cluster.run({
+      kind: "read",
+      limits: cluster.begin(options),
+      send: (link, attempt) => send(link, attempt, 0),
+    });
+  };
+  const fetch = async (item: wire.ScanItem): Promise<wire.GetReply> => {
+    // Without the item's context, the get could miss a write that only the watched node has yet.
+    const get = { ...store.getRequest(item, options), atLeast: item.context.length > 0 ? [item.context] : [] };
+    return { ...(await store.getReply(get, cluster.begin(options))), acks: undefined };
+  };
+
+  for (;;) {
+    try {
+      const { items, cursor, reset, listingDone } = await poll();
+      const readAt = performance.now();
+      hasStarted = true;
+      // If an item cannot be read, the range is listed again.
+      request.cursor = Buffer.alloc(0);
+      if (reset) yield* differences.beginListing();
+      for (const item of items) {
+        if (signal?.aborted) throw abortError(signal);
+        const reply = item.reply ?? (await fetch(item));
+        yield* differences.record(store.checkedEntry(item, reply, readAt), wire.GetReply.encode(reply).finish());
+      }
+      request.cursor = Buffer.from(cursor);
+      yield* differences.endReply(listingDone, cursor);
+    } catch (error) {
+      if (!hasStarted || !isRetryable(typed(error))) throw error;
+      node = undefined;
+      yield { type: "interrupted", error: typed(error) };
+    }
+  }
+}
+
+/** Reports only how a repeated listing differs from what the caller holds, as far as that is known. */
+class Differences {
+  readonly #partition: Buffer;
+  /** By sort key in Latin-1, a hash of each state that the caller holds. Undefined if they are unknown or too many. */
+  #held: Map<string, string> | undefined;
+  /** During a listing, the held keys that it has not named yet. */
+  #unlisted: Set<string> | undefined;
+
+  constructor(partition: Buffer) {
+    this.#partition = partition;
+  }
+
+  *beginListing(): Generator<WatchEvent> {
+    if (!this.#held) yield { type: "reset" };
+    this.#held ??= new Map();
+    this.#unlisted = new Set(this.#held.keys());
+  }
+
+  /** Records an item of a reply. `state` is its encoding. */
+  *record(entry: Entry, state: Uint8Array): Generator<WatchEvent> {
+    const sortKey = entry.sortKey.toString("latin1");
+    this.#unlisted?.delete(sortKey);
+    if (!entry.exists) {
+      yield* this.#remove(sortKey);
+      return;
+    }
+    if (this.#held) {
+      const hash = createHash("sha256").update(state).digest("binary");
+      if (this.#held.get(sortKey) === hash) return;
+      if (this.#held.set(sortKey, hash).size > KEYS_MAX) this.#held = undefined;
+    }
+    yield { type: "changed", entry };
+  }
+
+  *endReply(listingDone: boolean, cursor: Buffer): Generator<WatchEvent> {
+    if (listingDone) {
+      for (const sortKey of [...(this.#unlisted ?? [])].sort()) yield* this.#remove(sortKey);
+      this.#unlisted = undefined;
+    }
+    // A watch that resumed in the middle of a listing could not tell which keys are gone.
+    if (!this.#unlisted) yield { type: "synced", cursor };
+  }
+
+  *#remove(sortKey: string): Generator<WatchEvent> {
+    if (this.#held?.delete(sortKey) === false) return;
+    yield { type: "removed", key: Buffer.from(this.#partition), sortKey: Buffer.from(sortKey, "latin1") };
+  }
+}
