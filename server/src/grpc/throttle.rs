@@ -1,10 +1,10 @@
-//! Throttles plugin uploads and scans of whole keyspaces in favor of ordinary reads and writes.
+//! Throttles plugin uploads, backups and scans of whole keyspaces in favor of ordinary reads and writes.
 //!
 //! Compiling a module or building a page occupies a CPU for milliseconds, and delays any get that arrives
 //! meanwhile. While clients are active, pages are therefore smaller, and each upload and page is followed by
 //! a pause (`docs/decisions/anti-entropy.md`). Scans of one partition count as ordinary requests.
 
-use merganser_core::model::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show};
+use merganser_core::model::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show, Want};
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -16,8 +16,8 @@ const UPLOAD_PAUSE: (u32, Duration) = (50, Duration::from_secs(8));
 /// The pause before a page is returned: a multiple of the time taken to build it, and a maximum.
 const PAGE_PAUSE: (u32, Duration) = (2, Duration::from_millis(20));
 /// Page size limits while clients are active.
-const PAGE_KEYS_MAX: u32 = 128;
-const PAGE_BYTES_MAX: u32 = 32 << 10;
+pub(super) const PAGE_KEYS_MAX: u32 = 128;
+pub(super) const PAGE_BYTES_MAX: u32 = 32 << 10;
 
 /// Tracks client activity and delays uploads and full scans.
 #[derive(Default)]
@@ -25,23 +25,30 @@ pub(crate) struct Throttle {
     last_request: Mutex<Option<Instant>>,
     /// When the next upload may start. The lock also serializes uploads.
     next_upload_at: tokio::sync::Mutex<Option<Instant>>,
+    /// Serializes the reads of backups, each of which asks for several pages at once.
+    backup: tokio::sync::Mutex<()>,
 }
 
 impl Throttle {
     /// Returns whether `request` must be throttled with [`Throttle::page`], and if so reduces its page size.
-    /// Any request other than a full scan counts as client activity.
+    /// Any request other than a full scan, a watch or part of a backup counts as client activity.
     pub(super) fn applies_to(&self, request: &mut Request) -> bool {
+        if matches!(
+            request.operation,
+            Operation::Watch(_) | Operation::Import { .. } | Operation::Get { want: Want::State, .. }
+        ) {
+            return false;
+        }
         let (Operation::Scan(scan), true) = (&mut request.operation, request.key.is_empty()) else {
             *self.last_request.lock() = Some(Instant::now());
             return false;
         };
-        let is_refused = scan.limit > SCAN_KEYS_MAX
-            || matches!(scan.show, Show::Values { bytes_max } if bytes_max > SCAN_BYTES_MAX);
+        let is_refused = scan.limit > SCAN_KEYS_MAX || scan.show.bytes_max() > Some(SCAN_BYTES_MAX);
         if is_refused || !self.clients_are_active() {
             return false;
         }
         scan.limit = scan.limit.min(PAGE_KEYS_MAX);
-        if let Show::Values { bytes_max } = &mut scan.show {
+        if let Show::Values { bytes_max } | Show::States { bytes_max } = &mut scan.show {
             *bytes_max = PAGE_BYTES_MAX.min(*bytes_max);
         }
         true
@@ -53,6 +60,15 @@ impl Throttle {
         let page = work.await;
         sleep(pause(began, PAGE_PAUSE)).await;
         page
+    }
+
+    /// Performs a read for a backup. `work` is told whether to keep it small.
+    pub(super) async fn backup<F: Future>(&self, work: impl FnOnce(bool) -> F) -> F::Output {
+        if !self.clients_are_active() {
+            return work(false).await;
+        }
+        let _alone = self.backup.lock().await;
+        Throttle::page(work(true)).await
     }
 
     /// Processes an upload once the pause after the previous one is over.

@@ -1,0 +1,60 @@
+//! Why a backup, a verification, a prune or a restore failed.
+
+/// An error of a [`Store`](crate::Store) or a [`Cluster`](crate::Cluster).
+pub type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// A failure. None of them harms a backup that was committed earlier.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The store or the cluster failed at the described step.
+    #[error("failed to {0}")]
+    Failed(String, #[source] Cause),
+    /// The object with this path does not exist.
+    #[error("object {0} is missing")]
+    Missing(String),
+    /// The object with this path is not what was written.
+    #[error("object {0} is damaged: {1}")]
+    Damaged(String, &'static str),
+    /// A later release wrote a backup in this format.
+    #[error("a backup has format {0}, which this release does not know")]
+    UnknownFormat(u32),
+    /// No backup was ever committed.
+    #[error("there is no backup at this location")]
+    NoBackups,
+    /// The backup with this number never existed, or was pruned.
+    #[error("there is no backup {0} at this location")]
+    NoSuchBackup(u64),
+    /// The cluster has no keyspace of this name.
+    #[error("the cluster has no keyspace {0:?}")]
+    NoSuchKeyspace(String),
+    /// The cluster is empty. Backups of it would only displace those that it may be about to be restored from.
+    #[error("the cluster has no keyspaces, so no backup was created")]
+    NoKeyspaces,
+    /// Another process committed the backup with this number first.
+    #[error("another process finished backup {0} first, so this one was discarded")]
+    Overtaken(u64),
+    /// The store replaced an object that it was told only to create.
+    #[error("the store does not support conditional writes")]
+    NoConditionalWrites,
+    /// This keyspace was truncated or got another policy during every attempt.
+    #[error("keyspace {0} kept being truncated or given another policy during the backup")]
+    KeepsChanging(String),
+    /// The cluster sent the described thing.
+    #[error("the cluster sent {0}")]
+    InvalidReply(String),
+    /// The restored keyspace of this name does not equal the backup.
+    #[error("keyspace {0} differs from the backup after the import, and stays hidden")]
+    Differs(String),
+}
+
+impl Error {
+    /// Returns whether an object is missing or damaged.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Error::Missing(_) | Error::Damaged(..))
+    }
+}
+
+/// Returns a function that names the step at which a cause arose.
+pub(crate) fn failed(action: &str, what: &str) -> impl FnOnce(Cause) -> Error {
+    move |cause| Error::Failed(format!("{action} {what}"), cause)
+}

@@ -1,0 +1,191 @@
+//! Saves one segment: compares the cluster's listing with earlier runs, and writes the difference as a new run.
+//!
+//! A deleted key may have left no tombstone, so a key is gone exactly if the listing lacks it. A page that
+//! cannot be read therefore fails the backup.
+
+use crate::error::{Cause, Error, failed};
+use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Page, Replicas, Store};
+use crate::manifest::{Keyspace, Run, Segment, objects};
+use crate::mutant::mutant;
+use crate::repository::Repository;
+use crate::run::{ENTRY_BYTES_MAX, Merge, Parts, Position, RunWriter};
+use bytes::Bytes;
+use std::cell::Cell;
+
+/// Returns the oldest runs of a segment, on which the next run should build. It replaces the others.
+pub(crate) fn reusable(segment: &Segment, runs_max: usize) -> &[Run] {
+    let size = |runs| objects(runs).map(|object| object.plain_bytes).sum::<u64>();
+    let runs = &segment.runs[..];
+    if size(runs) / 2 > segment.bytes + segment.keys * ENTRY_BYTES_MAX {
+        return &[];
+    }
+    if runs.len() < runs_max {
+        return runs;
+    }
+    // A run stays while it outweighs all later ones together, so large runs are seldom uploaded again.
+    let kept = (0..runs_max / 2).take_while(|&at| size(&runs[at..=at]) > size(&runs[at + 1..]));
+    &runs[..kept.count()]
+}
+
+/// What the segments of one keyspace share.
+pub(crate) struct Increment<'a, S, C> {
+    pub(crate) repository: &'a Repository<S>,
+    pub(crate) cluster: &'a C,
+    pub(crate) backup: u64,
+    pub(crate) keyspace: &'a Keyspace,
+    /// Whether the last read had to do with fewer than all replicas.
+    pub(crate) is_degraded: &'a Cell<bool>,
+    pub(crate) replicas_read: Cell<u32>,
+}
+
+/// How a key differs from the earlier runs.
+enum Change {
+    Gone,
+    To(Bytes),
+    /// The new state has yet to be fetched.
+    Unknown,
+}
+
+/// The segment that is being written.
+struct Output<'a, S> {
+    segment: Segment,
+    run: RunWriter<'a, S>,
+    /// Changes that are not in `run` yet, in key order.
+    changes: Vec<(Bytes, Change)>,
+}
+
+impl Segment {
+    fn count(&mut self, key: &[u8], state_bytes: usize) {
+        self.keys += 1;
+        self.bytes += (key.len() + state_bytes) as u64;
+    }
+}
+
+impl<S: Store, C: Cluster> Increment<'_, S, C> {
+    pub(crate) async fn save(&self, segment: u32, base: &[Run]) -> Result<Segment, Error> {
+        let Increment { repository, keyspace, .. } = *self;
+        let mut saved = Merge::open(repository, keyspace, base, Parts::Keys).await?;
+        let mut old = saved.next().await?;
+        let mut output = Output {
+            segment: Segment { runs: base.to_vec(), ..Segment::default() },
+            run: RunWriter::new(repository, self.backup),
+            changes: Vec::new(),
+        };
+        let segments = repository.sizes.segments;
+        let mut listing =
+            Listing { keyspace: &keyspace.name, segments, segment, page: None, digests_only: old.is_some() };
+        let mut last = None;
+        loop {
+            let Page { items, next } = match self.read(|replicas| self.cluster.list(&listing, replicas)).await
+            {
+                Err(_) if mutant!(repository, FailedPageIsEmpty) => Page::default(),
+                page => page?,
+            };
+            let (listed, mut unchanged) = (items.len(), 0);
+            for Listed { key, summary, state } in items {
+                let position = Position::of(keyspace, key);
+                if last.replace(position.clone()).is_some_and(|last| last >= position) {
+                    return Err(Error::InvalidReply(format!("the keys of {} out of order", keyspace.name)));
+                }
+                let mut is_unchanged = false;
+                while let Some(entry) = old.take_if(|entry| entry.position <= position) {
+                    old = saved.next().await?;
+                    if entry.position < position {
+                        self.note(&mut output, entry.position.key, Change::Gone).await?;
+                    } else if entry.digest == summary.digest {
+                        output.segment.count(&position.key, entry.state_bytes);
+                        is_unchanged = true;
+                    }
+                }
+                match is_unchanged {
+                    true => unchanged += 1,
+                    false => {
+                        self.note(&mut output, position.key, state.map_or(Change::Unknown, Change::To))
+                            .await?
+                    }
+                }
+            }
+            self.write(&mut output).await?;
+            repository.progress.advance(listed);
+            if next.is_none() {
+                break;
+            }
+            // Where more than a quarter of the keys changed, listing all states costs less than fetching those.
+            listing = Listing { page: next, digests_only: unchanged * 4 > listed * 3, ..listing };
+        }
+        while let Some(entry) = old {
+            self.note(&mut output, entry.position.key, Change::Gone).await?;
+            old = saved.next().await?;
+        }
+        self.write(&mut output).await?;
+        output.segment.runs.extend(output.run.finish().await?);
+        Ok(output.segment)
+    }
+
+    async fn note(&self, output: &mut Output<'_, S>, key: Bytes, change: Change) -> Result<(), Error> {
+        output.changes.push((key, change));
+        if output.changes.len() < BATCH_KEYS_MAX { Ok(()) } else { self.write(output).await }
+    }
+
+    /// Appends the noted changes to the run, and fetches the states that it lacks.
+    async fn write(&self, output: &mut Output<'_, S>) -> Result<(), Error> {
+        let name = &self.keyspace.name;
+        let unknown = output.changes.iter().filter(|(_, change)| matches!(change, Change::Unknown));
+        let unknown: Vec<Bytes> = unknown.map(|(key, _)| key.clone()).collect();
+        let (mut unknown, mut fetched) = (&unknown[..], Vec::new().into_iter());
+        for (key, change) in output.changes.drain(..) {
+            let invalid = || {
+                Error::InvalidReply(format!("no valid state for key \"{}\" of {name}", key.escape_ascii()))
+            };
+            let state = match change {
+                Change::Gone if mutant!(self.repository, IncrementKeepsGone) => continue,
+                Change::Gone => None,
+                Change::To(state) => Some(state),
+                Change::Unknown => {
+                    if fetched.len() == 0 {
+                        fetched = self
+                            .read(|replicas| self.cluster.get(name, unknown, replicas))
+                            .await?
+                            .into_iter();
+                    }
+                    unknown = &unknown[1..];
+                    fetched.next().ok_or_else(invalid)?
+                }
+            };
+            let Some(state) = state else {
+                output.run.push(&key, None).await?;
+                continue;
+            };
+            // The digest is that of the state itself, which may be newer than the listing.
+            let summary = (self.repository.codec.check)(&state).ok_or_else(invalid)?;
+            output.segment.count(&key, state.len());
+            output.run.push(&key, Some((&state, summary))).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads all replicas, or else the N - W + 1 that overlap every write quorum. It begins with whichever
+    /// worked last, so that a stopped node does not delay every page.
+    async fn read<T, F>(&self, read: impl Fn(Replicas) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Cause>>,
+    {
+        let overlapping = self.keyspace.n.saturating_sub(self.keyspace.w) + 1;
+        let attempt = async |is_degraded: bool| {
+            let replicas = if is_degraded { Replicas::Count(overlapping) } else { Replicas::All };
+            let reply =
+                read(if mutant!(self.repository, BackupAtOne) { Replicas::Count(1) } else { replicas })
+                    .await?;
+            self.is_degraded.set(is_degraded);
+            if is_degraded {
+                self.replicas_read.set(overlapping);
+            }
+            Ok(reply)
+        };
+        let is_degraded = self.is_degraded.get();
+        match attempt(is_degraded).await {
+            Ok(reply) => Ok(reply),
+            Err(_) => attempt(!is_degraded).await.map_err(failed("read keyspace", &self.keyspace.name)),
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Backups: their format, and how they are created, verified, pruned and restored.
+//!
+//! ```text
+//!   Cluster ── create, increment ──▶ run ──▶ repository ──▶ Store ◀── prune
+//!   Cluster ◀─ restore, tally ────── run ◀── repository ◀── Store
+//!                         verify ◀────┘
+//! ```
+//!
+//! This crate has no clock, thread, file or socket, and treats states as opaque bytes. The command line and the
+//! simulator both run it, each with its own [`Cluster`] and [`Store`]. `docs/internals/backup-format.md`
+//! describes what is stored.
+#![forbid(unsafe_code)]
+
+mod create;
+mod error;
+mod increment;
+mod interfaces;
+mod manifest;
+mod mutant;
+mod prune;
+mod repository;
+mod restore;
+mod run;
+mod tally;
+mod verify;
+
+pub use create::{CreateOptions, Created};
+pub use error::{Cause, Error};
+pub use interfaces::{Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
+pub use manifest::{Keyspace, Manifest, SavedKeyspace};
+pub use mutant::Mutant;
+pub use prune::{PrunePlan, Retention};
+pub use repository::{Progress, Repository, Sizes, uploader};
+pub use restore::{Restore, Restored};
+
+#[cfg(test)]
+mod repository_test;

@@ -1,0 +1,109 @@
+//! The manifest, which lists all that one backup consists of. Field names are part of the stored format.
+
+use serde::{Deserialize, Serialize};
+
+/// One backup.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The backup's number, counted from 1.
+    pub id: u64,
+    /// When it began, in Unix milliseconds.
+    pub began_ms: u64,
+    /// When it had read its last key.
+    pub ended_ms: u64,
+    /// The number of hints that awaited replay when it began, if known.
+    pub pending_hints: Option<u64>,
+    /// Its keyspaces.
+    pub keyspaces: Vec<SavedKeyspace>,
+}
+
+/// A keyspace's identity and settings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Keyspace {
+    /// Its name.
+    pub name: String,
+    /// Its id, which determines the order of its keys.
+    pub id: u32,
+    /// Its policy epoch.
+    pub epoch: u64,
+    /// The number of replicas.
+    pub n: u32,
+    /// The write quorum.
+    pub w: u32,
+    /// All settings, as the [`Cluster`](crate::Cluster) encodes them.
+    pub settings: String,
+    /// The hexadecimal hash of its plugin's module.
+    pub plugin: Option<String>,
+}
+
+/// A keyspace in a backup.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SavedKeyspace {
+    /// Its identity and settings.
+    pub keyspace: Keyspace,
+    /// The lowest number of replicas that a read required. N stands for all that there were.
+    pub replicas_read: u32,
+    pub(crate) module: Option<Object>,
+    pub(crate) segments: Vec<Segment>,
+}
+
+/// One of several equal parts of the ring.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Segment {
+    /// The number of live keys.
+    pub(crate) keys: u64,
+    /// The size of those keys and their states.
+    pub(crate) bytes: u64,
+    /// Oldest first. The last run that names a key decides about it.
+    pub(crate) runs: Vec<Run>,
+}
+
+/// The changes that one backup found in a segment, in key order.
+pub(crate) type Run = Vec<Block>;
+
+/// Consecutive keys of a run. An increment reads only `keys`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Block {
+    pub(crate) keys: Object,
+    pub(crate) states: Object,
+}
+
+/// A reference to an immutable, compressed object.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Object {
+    /// The backup that uploaded it.
+    pub(crate) backup: u64,
+    /// The hexadecimal BLAKE3 hash of the stored bytes.
+    pub(crate) hash: String,
+    pub(crate) stored_bytes: u64,
+    pub(crate) plain_bytes: u64,
+}
+
+impl Manifest {
+    /// Returns the stored size of the keys, states and modules that this backup did not take from earlier ones.
+    pub fn added_bytes(&self) -> u64 {
+        self.objects().filter(|object| object.backup == self.id).map(|object| object.stored_bytes).sum()
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        let keyspaces = self.keyspaces.iter();
+        keyspaces
+            .flat_map(|saved| saved.segments.iter().flat_map(|it| objects(&it.runs)).chain(&saved.module))
+    }
+}
+
+impl SavedKeyspace {
+    /// Returns the number of live keys.
+    pub fn keys(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.keys).sum()
+    }
+
+    /// Returns the uncompressed size of those keys and their states.
+    pub fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+}
+
+pub(crate) fn objects(runs: &[Run]) -> impl Iterator<Item = &Object> {
+    runs.iter().flatten().flat_map(|block| [&block.keys, &block.states])
+}

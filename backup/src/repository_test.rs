@@ -1,0 +1,261 @@
+//! Tests with a cluster and a store in memory. The simulator adds concurrency and real nodes.
+
+use crate::repository::with_checksum;
+use crate::run::Position;
+use crate::*;
+use bytes::Bytes;
+use futures::FutureExt as _;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+type Keys = BTreeMap<Bytes, Bytes>;
+
+#[derive(Default)]
+struct Fake {
+    objects: RefCell<BTreeMap<String, Bytes>>,
+    source: RefCell<Keys>,
+    restored: RefCell<Keys>,
+    is_open: Cell<bool>,
+    /// The number of writes, to the store or the cluster, after which all fail.
+    writes_left: Cell<Option<usize>>,
+    /// Every listing of the source truncates it, this many times.
+    truncations_left: Cell<u32>,
+    ignores_conditions: bool,
+}
+
+fn check(state: &Bytes) -> Option<Summary> {
+    Some(Summary { digest: *blake3::hash(state).as_bytes().first_chunk()?, expires_at_ms: None })
+}
+
+fn now<T>(work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    std::iter::repeat_with(|| work.as_mut().now_or_never()).flatten().next().unwrap()
+}
+
+impl Fake {
+    fn repository(&self) -> Repository<&Fake> {
+        let mut repository = Repository::new(self, Codec { check, extend_ttl: |_, _| None });
+        repository.sizes = Sizes { segments: 2, block_bytes: 1_000, runs_max: 4 };
+        repository
+    }
+
+    fn keyspace(&self) -> Keyspace {
+        let id = self.truncations_left.get();
+        Keyspace { name: "source".into(), id, epoch: 1, n: 3, w: 2, settings: String::new(), plugin: None }
+    }
+
+    fn write(&self) -> Result<(), Cause> {
+        let left = self.writes_left.get().map(|left| left.checked_sub(1).ok_or("stopped")).transpose()?;
+        self.writes_left.set(left);
+        Ok(())
+    }
+
+    fn back_up(&self, changed: std::ops::Range<u32>, version: u32) -> Result<Created, Error> {
+        let entry = |key: u32| (key.to_string().into(), format!("{key:50}{version:50}").into());
+        self.source.borrow_mut().extend(changed.map(entry));
+        now(self.repository().create(self, &CreateOptions::default()))
+    }
+
+    fn prune(&self) -> Result<(), Error> {
+        let repository = self.repository();
+        now(repository.prune(&now(repository.plan_prune(Retention { count: 1, since_ms: None }))?))
+    }
+
+    fn contents(&self, id: u64) -> Result<Keys, Error> {
+        let keys = RefCell::new(Keys::new());
+        now(self.repository().verify(id, |_, key, state| drop(keys.borrow_mut().insert(key, state))))?;
+        Ok(keys.take())
+    }
+
+    fn restore(&self, manifest: &Manifest) -> Result<Option<Restored>, Error> {
+        let saved = &manifest.keyspaces[0];
+        let restore =
+            Restore { manifest, saved, name: "restored", n: 3, extend_ttl_ms: 0, replicas: Replicas::All };
+        now(self.repository().restore(self, &restore))
+    }
+}
+
+impl Store for &Fake {
+    async fn get(&self, path: &str) -> Result<Option<Bytes>, Cause> {
+        Ok(self.objects.borrow().get(path).cloned())
+    }
+
+    async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Cause> {
+        self.write().map(|()| drop(self.objects.borrow_mut().insert(path.into(), bytes)))
+    }
+
+    async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Cause> {
+        let is_refused = self.objects.borrow().contains_key(path) && !self.ignores_conditions;
+        if is_refused { Ok(false) } else { self.put(path, bytes).await.map(|()| true) }
+    }
+
+    async fn list(&self, directory: &str) -> Result<Vec<(String, u64)>, Cause> {
+        let objects =
+            self.objects.borrow().clone().into_iter().filter(|(path, _)| path.starts_with(directory));
+        Ok(objects.map(|(path, bytes)| (path, bytes.len() as u64)).collect())
+    }
+
+    async fn delete(&self, path: &str) -> Result<(), Cause> {
+        self.write().map(|()| drop(self.objects.borrow_mut().remove(path)))
+    }
+}
+
+impl Cluster for Fake {
+    fn now_ms(&self) -> u64 {
+        0
+    }
+
+    async fn describe(&self, _: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
+        Ok(vec![self.keyspace()])
+    }
+
+    async fn module(&self, _: &str) -> Result<Bytes, Cause> {
+        Err("no plugins".into())
+    }
+
+    async fn list(&self, listing: &Listing<'_>, _: Replicas) -> Result<Page, Cause> {
+        let position = |key: &Bytes| Position::of(&self.keyspace(), key.clone());
+        let mut keys = Vec::from_iter(
+            if listing.keyspace == "source" { &self.source } else { &self.restored }.borrow().clone(),
+        );
+        keys.retain(|(key, _)| {
+            listing.segments == 1 || position(key).token >> 63 == u64::from(listing.segment)
+        });
+        keys.sort_by_cached_key(|(key, _)| position(key));
+        if let Some(left) = self.truncations_left.get().checked_sub(1) {
+            self.truncations_left.set(left);
+            self.source.take();
+        }
+        let listed = |(key, state)| Listed { key, summary: check(&state).unwrap(), state: None };
+        Ok(Page { items: keys.into_iter().map(listed).collect(), next: None })
+    }
+
+    async fn get(&self, _: &str, keys: &[Bytes], _: Replicas) -> Result<Vec<Option<Bytes>>, Cause> {
+        Ok(keys.iter().take(3).map(|key| self.source.borrow().get(key).cloned()).collect())
+    }
+
+    async fn begin_restore(&self, _: &Keyspace, _: Option<Bytes>, _: &str) -> Result<bool, Cause> {
+        Ok(self.is_open.get())
+    }
+
+    async fn import(&self, _: &str, states: Vec<(Bytes, Bytes)>, _: Replicas) -> Result<(), Cause> {
+        // The keys of a batch arrive in any order.
+        states
+            .into_iter()
+            .rev()
+            .try_for_each(|entry| self.write().map(|()| self.restored.borrow_mut().extend([entry])))
+    }
+
+    async fn finish_restore(&self, _: &str, _: &str) -> Result<(), Cause> {
+        self.write().map(|()| self.is_open.set(true))
+    }
+}
+
+#[test]
+fn runs_and_garbage_stay_bounded_and_a_large_run_is_not_uploaded_again() {
+    let fake = Fake::default();
+    fake.back_up(0..200, 0).unwrap();
+    for round in 1..12 {
+        fake.source.borrow_mut().pop_last();
+        let manifest = fake.back_up(round..round + 5, round).unwrap().manifest;
+        fake.prune().unwrap();
+        assert_eq!(fake.contents(manifest.id).unwrap(), *fake.source.borrow());
+        assert!(
+            manifest.keyspaces[0]
+                .segments
+                .iter()
+                .all(|it| it.runs.len() <= 4 && it.runs[0][0].keys.backup == 1)
+        );
+    }
+    fake.source.take();
+    fake.back_up(0..1, 0).unwrap();
+    assert_eq!(fake.back_up(0..1, 0).unwrap().manifest.objects().count(), 2);
+}
+
+#[test]
+fn stopping_at_any_write_leaves_every_listed_backup_whole() {
+    for writes in 0.. {
+        let fake = Fake::default();
+        fake.back_up(0..20, 1).unwrap();
+        let first = fake.source.borrow().clone();
+        fake.writes_left.set(Some(writes));
+        let is_done = fake.back_up(5..30, 2).and_then(|_| fake.prune()).is_ok();
+        let ids = now(fake.repository().ids()).unwrap();
+        assert!(!ids.is_empty());
+        for id in ids {
+            assert_eq!(fake.contents(id).unwrap(), if id == 1 { first.clone() } else { fake.source.take() });
+        }
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn every_flipped_byte_and_every_missing_object_is_named() {
+    let fake = Fake::default();
+    fake.back_up(0..4, 1).unwrap();
+    let intact = fake.objects.take();
+    for (path, bytes) in intact.iter().filter(|(path, _)| path.contains('/')) {
+        fake.objects.replace(intact.clone());
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.to_vec();
+            flipped[at] ^= 1;
+            fake.objects.borrow_mut().insert(path.clone(), flipped.into());
+            assert!(matches!(fake.contents(1), Err(Error::Damaged(named, _)) if named == *path));
+        }
+        fake.objects.borrow_mut().remove(path);
+        assert!(matches!(fake.contents(1), Err(Error::Missing(named)) if named == *path));
+        assert!(fake.prune().is_err());
+        let next = fake.back_up(0..0, 0).unwrap().manifest.id;
+        assert_eq!(fake.contents(next).unwrap(), *fake.source.borrow());
+    }
+}
+
+#[test]
+fn a_later_format_is_refused_and_left_as_it_is() {
+    let fake = Fake::default();
+    fake.back_up(0..4, 1).unwrap();
+    fake.objects.borrow_mut().insert("commits/0000000002".into(), with_checksum(br#"{"format":2}"#));
+    fake.writes_left.set(Some(0));
+    for result in [fake.back_up(0..4, 2).map(drop), fake.prune(), fake.contents(2).map(drop)] {
+        assert!(matches!(result, Err(Error::UnknownFormat(2))), "{result:?}");
+    }
+}
+
+#[test]
+fn a_store_that_ignores_conditions_needs_a_single_writer() {
+    let fake = Fake { ignores_conditions: true, ..Fake::default() };
+    assert!(matches!(fake.back_up(0..4, 1), Err(Error::NoConditionalWrites)));
+    now(fake.repository().create(&fake, &CreateOptions { is_single_writer: true, ..Default::default() }))
+        .unwrap();
+    assert_eq!(fake.contents(1).unwrap().len(), 4);
+}
+
+#[test]
+fn a_keyspace_that_is_truncated_meanwhile_is_read_again() {
+    let fake = Fake { truncations_left: 1.into(), ..Fake::default() };
+    assert_eq!(fake.back_up(0..20, 1).unwrap().manifest.keyspaces[0].keyspace, fake.keyspace());
+    fake.truncations_left.set(100);
+    assert!(matches!(fake.back_up(0..20, 1), Err(Error::KeepsChanging(_))));
+}
+
+#[test]
+fn a_restore_resumes_at_its_last_batches_and_opens_only_an_equal_keyspace() {
+    let fake = Fake::default();
+    let manifest = fake.back_up(0..60, 1).unwrap().manifest;
+    for writes in 0..=60 {
+        fake.restored.take();
+        fake.writes_left.set(Some(writes));
+        assert!(fake.restore(&manifest).is_err() && !fake.is_open.get());
+        fake.writes_left.set(None);
+        let imported = fake.restore(&manifest).unwrap().unwrap().imported_keys;
+        assert!(imported as usize + writes <= 60 + 2 * 10, "{imported} after {writes}");
+        assert!(fake.is_open.take() && fake.restored == fake.source);
+    }
+    fake.restored.borrow_mut().retain(|key, _| key.len() > 1);
+    assert_eq!(fake.restore(&manifest).unwrap().unwrap().imported_keys, 60);
+    fake.is_open.set(false);
+    fake.restored.borrow_mut().insert("foreign".into(), "state".into());
+    assert!(matches!(fake.restore(&manifest), Err(Error::Differs(_))) && !fake.is_open.get());
+}

@@ -1,0 +1,167 @@
+//! Restores a keyspace: creates it hidden, imports one state for each key, compares, and opens it.
+//!
+//! Each segment is imported in order, one batch at a time. A key in the cluster therefore proves that all
+//! batches before its own were acknowledged, and an interrupted restore resumes there.
+
+use crate::error::{Error, failed};
+use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Replicas, Store};
+use crate::manifest::{Keyspace, Manifest, SavedKeyspace, Segment};
+use crate::repository::{CONCURRENCY, Repository};
+use crate::run::{Merge, Parts, Position};
+use crate::tally::Tally;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use merganser_primitives::ring::RingToken;
+use std::cell::{Cell, RefCell};
+
+/// One keyspace to restore.
+#[derive(Clone, Debug)]
+pub struct Restore<'a> {
+    /// The backup.
+    pub manifest: &'a Manifest,
+    /// One of its keyspaces.
+    pub saved: &'a SavedKeyspace,
+    /// The name of the new keyspace.
+    pub name: &'a str,
+    /// Its number of replicas.
+    pub n: u32,
+    /// By how much to postpone every expiry.
+    pub extend_ttl_ms: u64,
+    /// How many replicas must store each key.
+    pub replicas: Replicas,
+}
+
+/// A finished restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// The keys that were imported now, and not by an interrupted restore.
+    pub imported_keys: u64,
+    /// The keys that had expired when the restore began.
+    pub expired_keys: u64,
+}
+
+impl Restore<'_> {
+    /// Describes all that determines the result. Only a restore with the same source may resume this one.
+    pub fn source(&self) -> String {
+        let Restore { manifest: Manifest { id, began_ms, .. }, saved, n, extend_ttl_ms, .. } = self;
+        format!(
+            "backup {id} of {} (began_ms={began_ms} n={n} extend_ttl_ms={extend_ttl_ms})",
+            saved.keyspace.name
+        )
+    }
+
+    /// Returns the index of the saved segment that holds a key.
+    fn segment_of(&self, position: &Position) -> usize {
+        let slot = usize::from(RingToken(position.token).slot().0);
+        ((slot + 1) * self.saved.segments.len()).saturating_sub(1) >> u16::BITS
+    }
+}
+
+impl<S: Store> Repository<S> {
+    /// Restores a keyspace, or resumes that. Returns `None`, and changes nothing, if it was finished earlier.
+    pub async fn restore(
+        &self,
+        cluster: &impl Cluster,
+        restore: &Restore<'_>,
+    ) -> Result<Option<Restored>, Error> {
+        let Restore { saved, name, n, .. } = *restore;
+        self.progress.begin("creating", name, None);
+        let module = match &saved.module {
+            Some(object) => Some(self.download(object).await?),
+            None => None,
+        };
+        let (keyspace, source) =
+            (Keyspace { name: name.into(), n, ..saved.keyspace.clone() }, restore.source());
+        if cluster.begin_restore(&keyspace, module, &source).await.map_err(failed("create keyspace", name))? {
+            return Ok(None);
+        }
+        let nowhere = vec![None; saved.segments.len()];
+        let mut reached = nowhere.clone();
+        let note = |listed: Listed| {
+            let position = Position::of(&saved.keyspace, listed.key);
+            if let Some(last) = reached.get_mut(restore.segment_of(&position)) {
+                *last = last.take().max(Some(position));
+            }
+        };
+        self.list_restored(cluster, restore, note).await?;
+        let restored = match self.import(cluster, restore, &reached).await {
+            // The cluster may have lost keys since the interruption.
+            Err(Error::Differs(_)) if reached != nowhere => self.import(cluster, restore, &nowhere).await?,
+            other => other?,
+        };
+        cluster.finish_restore(name, &source).await.map_err(failed("open keyspace", name))?;
+        Ok(Some(restored))
+    }
+
+    /// Imports each segment from the batch that it had `reached`, then compares the keyspace with the backup.
+    async fn import(
+        &self,
+        cluster: &impl Cluster,
+        restore: &Restore<'_>,
+        reached: &[Option<Position>],
+    ) -> Result<Restored, Error> {
+        let Restore { saved, name, extend_ttl_ms, replicas, .. } = *restore;
+        self.progress.begin("restoring", name, Some(saved.keys()));
+        let began_ms = cluster.now_ms();
+        let (expected, imported, expired) = (RefCell::new(Tally::new(began_ms)), Cell::new(0), Cell::new(0));
+        let import = async |(segment, reached): (&Segment, &Option<Position>)| {
+            let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, Parts::KeysAndStates).await?;
+            let mut next = merge.next_state(extend_ttl_ms).await?;
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while let Some((position, state, summary)) = next {
+                expected.borrow_mut().add(&position.key, summary);
+                expired
+                    .update(|keys| keys + u64::from(summary.expires_at_ms.is_some_and(|at| at <= began_ms)));
+                bytes += state.len();
+                batch.push((position.key.clone(), state));
+                next = merge.next_state(extend_ttl_ms).await?;
+                let fits =
+                    next.as_ref().is_some_and(|(_, state, _)| bytes + state.len() <= self.sizes.block_bytes);
+                if fits && batch.len() < BATCH_KEYS_MAX {
+                    continue;
+                }
+                let keys = batch.len();
+                if Some(position) >= *reached {
+                    cluster
+                        .import(name, batch, replicas)
+                        .await
+                        .map_err(failed("import into keyspace", name))?;
+                    imported.update(|before| before + keys as u64);
+                }
+                self.progress.advance(keys);
+                (batch, bytes) = (Vec::new(), 0);
+            }
+            Ok::<(), Error>(())
+        };
+        stream::iter(saved.segments.iter().zip(reached))
+            .map(Ok)
+            .try_for_each_concurrent(CONCURRENCY, &import)
+            .await?;
+
+        self.progress.begin("comparing", name, Some(saved.keys()));
+        let mut found = Tally::new(began_ms);
+        self.list_restored(cluster, restore, |listed| found.add(&listed.key, listed.summary)).await?;
+        if !found.equals(&expected.borrow(), cluster.now_ms()) {
+            return Err(Error::Differs(name.into()));
+        }
+        Ok(Restored { imported_keys: imported.get(), expired_keys: expired.get() })
+    }
+
+    /// Visits every live key of the new keyspace.
+    async fn list_restored(
+        &self,
+        cluster: &impl Cluster,
+        &Restore { name, replicas, .. }: &Restore<'_>,
+        mut visit: impl FnMut(Listed),
+    ) -> Result<(), Error> {
+        let mut listing = Listing { keyspace: name, segments: 1, segment: 0, page: None, digests_only: true };
+        loop {
+            let page = cluster.list(&listing, replicas).await.map_err(failed("read keyspace", name))?;
+            self.progress.advance(page.items.len());
+            page.items.into_iter().for_each(&mut visit);
+            listing.page = page.next;
+            if listing.page.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Measures `merganser backup` with a directory as its location: a full backup, an increment and a restore, a
+//! full backup of ten times the data, and the latency of steady clients beside a backup.
+//!
+//! Values are random, so compression gains nothing. The command runs at the lowest priority, as its systemd unit
+//! does.
+
+use crate::{
+    cluster::Cluster,
+    point::Policy,
+    steady::{Clients, PhaseStats, connect},
+};
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
+use merganser_client::Keyspace;
+use rand::RngCore;
+use serde_json::{Value, json};
+use std::{
+    ops::Range,
+    path::Path,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+use tokio::process::Command;
+
+const VALUE_BYTES: usize = 1 << 10;
+/// How often the latency is measured without a backup, and with one.
+const WINDOWS: u32 = 3;
+
+/// Options of the backup benchmark.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Backup {
+    /// Number of 1 KiB values at first. One in twenty is changed for the increment.
+    #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u64).range(20..))]
+    keys: u64,
+    /// Requests per second of the clients whose latency is measured, half of them puts.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
+}
+
+/// A finished command.
+struct Ran {
+    result: Value,
+    seconds: f64,
+    peak_mib: u64,
+}
+
+impl Ran {
+    fn number(&self, field: &str) -> Result<f64> {
+        self.result[field].as_f64().with_context(|| format!("no {field} in {}", self.result))
+    }
+
+    fn full_backup(&self) -> Result<Value> {
+        let mb = self.number("bytes")? / 1e6;
+        Ok(json!({ "mb": mb.round(), "mb_per_s": (mb / self.seconds).round(), "peak_mib": self.peak_mib }))
+    }
+}
+
+/// Runs the benchmark and prints the results as JSON. Each latency window lasts at least `window`.
+pub(crate) async fn run(backup: &Backup, binary: &Path, dir: &Path, window: Duration) -> Result<()> {
+    let cluster = Cluster::start(binary, dir, json!({}), false).await?;
+    let (client, location) = (connect(&cluster.addresses()).await?, tempfile::tempdir_in(dir)?);
+    let keys = client.keyspace(Policy::Siblings.keyspace());
+    let command = async |words: &str| {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19"]).arg(binary).args([
+            "--json",
+            "--tls",
+            "none",
+            "--node",
+            &cluster.addresses().join(","),
+        ]);
+        measure(
+            command
+                .arg("backup")
+                .args(words.split(' '))
+                .arg(location.path())
+                .args(["--keyspace", keys.name()]),
+        )
+        .await
+    };
+
+    write(&keys, 0..backup.keys, false).await?;
+    let full = command("create").await?;
+    let changed = backup.keys / 20;
+    write(&keys, 0..changed, true).await?;
+    let increment = command("create").await?;
+
+    let clients = Clients::start(client.keyspace(Policy::Lww.keyspace()), backup.rate);
+    let (mut alone, mut beside, mut bytes, mut seconds) = (PhaseStats::new(), PhaseStats::new(), 0.0, 0.0);
+    tokio::time::sleep(window / 3).await;
+    drop(clients.phase());
+    for _ in 0..WINDOWS {
+        tokio::time::sleep(window).await;
+        alone.add(clients.phase());
+        let began = Instant::now();
+        while began.elapsed() < window {
+            bytes += command("create --full").await?.number("bytes")?;
+        }
+        seconds += began.elapsed().as_secs_f64();
+        beside.add(clients.phase());
+    }
+    clients.stop();
+
+    let restore = command("restore --as restored").await?;
+    write(&keys, backup.keys..10 * backup.keys, false).await?;
+    let results = json!({
+        "full": full.full_backup()?,
+        "full_of_ten_times": command("create --full").await?.full_backup()?,
+        "increment": {
+            "keys_per_s": (backup.keys as f64 / increment.seconds).round(),
+            "uploaded_per_changed_byte": increment.number("uploaded_bytes")? / (changed as f64 * VALUE_BYTES as f64),
+        },
+        "restore": { "keys_per_s": (backup.keys as f64 / restore.seconds).round(), "peak_mib": restore.peak_mib },
+        "clients": { "alone": alone.json(), "beside": beside.json(), "backup_mb_per_s": bytes / seconds / 1e6 },
+    });
+    println!("{results:#}");
+    Ok(())
+}
+
+/// Stores random values, then waits until the nodes no longer slow backups down for these requests.
+async fn write(keys: &Keyspace, numbers: Range<u64>, replaces: bool) -> Result<()> {
+    let put = async |number: u64| {
+        let (key, mut value) = (format!("key-{number}"), vec![0; VALUE_BYTES]);
+        rand::rng().fill_bytes(&mut value);
+        if replaces { keys.get(key).await?.put(value).await } else { keys.put_blind(key, value).await }
+            .map(drop)
+    };
+    stream::iter(numbers).map(Ok).try_for_each_concurrent(256, &put).await?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    Ok(())
+}
+
+async fn measure(command: &mut Command) -> Result<Ran> {
+    let began = Instant::now();
+    let child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+    let status = format!("/proc/{}/status", child.id().context("the command has no process")?);
+    let read_peak_kib = || {
+        let status = std::fs::read_to_string(&status).ok()?;
+        status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let (mut ended, mut peak_kib) = (std::pin::pin!(child.wait_with_output()), 0);
+    let output = loop {
+        match tokio::time::timeout(Duration::from_millis(50), &mut ended).await {
+            Ok(output) => break output?,
+            Err(_) => peak_kib = read_peak_kib().unwrap_or(peak_kib),
+        }
+    };
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    Ok(Ran {
+        result: serde_json::from_slice(&output.stdout)?,
+        seconds: began.elapsed().as_secs_f64(),
+        peak_mib: peak_kib >> 10,
+    })
+}

@@ -1,0 +1,230 @@
+//! `backup`: creates, lists, verifies, prunes and restores backups.
+//!
+//! The decisions are in the `backup` crate. `store` and `nodes` do its I/O.
+
+mod codec;
+mod nodes;
+mod report;
+mod restore;
+mod store;
+
+use crate::args::{self, Global};
+use crate::failure::{Exit, describe};
+use crate::output::{Output, size, table};
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args, Subcommand};
+use merganser_backup::{CreateOptions, Created, Error, Manifest, Repository, Retention};
+use merganser_client::proto::RecordBackupRequest;
+use nodes::Nodes;
+use report::{backup_json, contents, counted, names, totals, with_progress};
+use serde_json::json;
+use std::time::{Duration, UNIX_EPOCH};
+use store::{LocationArgs, Objects};
+
+const SINGLE_WRITER_HINT: &str = "if only one backup runs at a time, pass --single-writer to `backup create`";
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Back up a running cluster. Uploads the keys that changed since the last backup at the location.
+    Create(CreateArgs),
+    /// List the backups at a location.
+    List(LocationArgs),
+    /// Read a backup completely and check it, without a cluster.
+    Verify(VerifyArgs),
+    /// Remove old backups. The newest always stays.
+    Prune(PruneArgs),
+    /// Create keyspaces from a backup. Repeat the command to resume after an interruption.
+    Restore(restore::RestoreArgs),
+}
+
+#[derive(Debug, Args)]
+struct Rate {
+    /// Exchange at most this many MiB per second with the cluster.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    mb_per_s: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+struct CreateArgs {
+    #[command(flatten)]
+    at: LocationArgs,
+    /// Back up only these keyspaces, separated by commas. Use one location for each selection.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
+    keyspace: Vec<String>,
+    /// Upload every key, so that this backup shares no object with earlier ones.
+    #[arg(long)]
+    full: bool,
+    /// Accept a store without conditional writes. Two backups must then never run at once.
+    #[arg(long)]
+    single_writer: bool,
+    #[command(flatten)]
+    rate: Rate,
+}
+
+#[derive(Debug, Args)]
+struct VerifyArgs {
+    #[command(flatten)]
+    at: LocationArgs,
+    /// The number of the backup [default: the newest].
+    #[arg(long)]
+    id: Option<u64>,
+    /// Verify every backup.
+    #[arg(long, conflicts_with = "id")]
+    all: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("retention").required(true).multiple(true)))]
+struct PruneArgs {
+    #[command(flatten)]
+    at: LocationArgs,
+    /// Keep this many of the newest backups.
+    #[arg(long, value_name = "N", group = "retention", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+    /// Keep all backups that are younger than this, such as 30d.
+    #[arg(long, value_name = "TIME", group = "retention", value_parser = args::duration)]
+    keep_within: Option<Duration>,
+    /// Only show what would be removed.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(args: BackupArgs, global: &Global, output: Output) -> Result<Exit> {
+    let done = match args.action {
+        Action::Create(args) => create(args, global, output).await,
+        Action::List(at) => list(at, output).await,
+        Action::Verify(args) => verify(args, output).await,
+        Action::Prune(args) => prune(args, output).await,
+        Action::Restore(args) => restore::run(args, global, output).await,
+    };
+    done.map_err(report::explain)
+}
+
+async fn open(at: &LocationArgs) -> Result<Repository<Objects>> {
+    Ok(Repository::new(at.open().await?, codec::CODEC))
+}
+
+fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exit> {
+    let nodes = Nodes::new(global.connect().await?, args.rate.mb_per_s);
+    args.at.create()?;
+    let repository = open(&args.at).await?;
+    let options = CreateOptions {
+        keyspaces: args.keyspace,
+        is_full: args.full,
+        is_single_writer: args.single_writer,
+        pending_hints: nodes.pending_hints().await,
+    };
+    let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
+    let hint = "start the nodes that are down, and run the command again";
+    let Created { manifest, earlier_damage } =
+        created.map_err(|error| report::if_nodes_are_down(error, hint))?;
+    for damage in earlier_damage {
+        output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
+    }
+    if manifest.keyspaces.iter().any(|saved| saved.replicas_read < saved.keyspace.n) {
+        output.note(
+            "note: not all replicas answered, but enough to see every write that W primaries acknowledged",
+        );
+    }
+    if let Some(hints) = manifest.pending_hints.filter(|hints| *hints > 0) {
+        let hints = counted(hints, "hint");
+        output.note(format_args!(
+            "note: {hints} awaited replay; writes that only fallback replicas hold are not saved"
+        ));
+    }
+    if let Err(error) =
+        nodes.backups.record(RecordBackupRequest { id: manifest.id, keyspaces: names(&manifest) }).await
+    {
+        output
+            .warn(format_args!("warning: the cluster's metrics will not show this backup: {}", error.what()));
+    }
+    let uploaded_bytes = repository.progress.uploaded_bytes.get();
+    let mut json = backup_json(&manifest);
+    json["uploaded_bytes"] = uploaded_bytes.into();
+    let text = || {
+        format!("created backup {}: {}; uploaded {}", manifest.id, contents(&manifest), size(uploaded_bytes))
+    };
+    output.result(text, || json)?;
+    Ok(Exit::Ok)
+}
+
+/// Prints a table of the backups that `read` returns, and the errors of those that are damaged.
+async fn show_each(
+    ids: Vec<u64>,
+    output: Output,
+    read: impl AsyncFn(u64) -> Result<Manifest, Error>,
+) -> Result<Exit> {
+    let (mut rows, mut backups, mut exit) = (Vec::new(), Vec::new(), Exit::Ok);
+    for id in ids {
+        match read(id).await {
+            Ok(manifest) => {
+                let ((keys, bytes), began) = (totals(&manifest), crate::output::time(manifest.began_ms));
+                let (added, keyspaces) = (size(manifest.added_bytes()), names(&manifest).join(", "));
+                rows.push(vec![id.to_string(), began, keys.to_string(), size(bytes), added, keyspaces]);
+                backups.push(backup_json(&manifest));
+            }
+            Err(error @ Error::Failed(..)) => return Err(error.into()),
+            Err(error) => {
+                let report = describe(&report::explain(error.into()));
+                output.note(format_args!("backup {id} cannot be restored: {}", report.message));
+                backups.push(json!({ "id": id, "error": report.json()["error"] }));
+                exit = Exit::Error;
+            }
+        }
+    }
+    let header = ["id", "began", "keys", "size", "added", "keyspaces"];
+    output.result(|| table(&header, rows), || json!({ "backups": backups }))?;
+    Ok(exit)
+}
+
+async fn list(at: LocationArgs, output: Output) -> Result<Exit> {
+    let repository = open(&at).await?;
+    show_each(repository.ids().await?, output, async |id| repository.manifest(id).await).await
+}
+
+async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
+    let repository = open(&args.at).await?;
+    let id = repository.find(args.id).await?;
+    let verify =
+        async |id| with_progress(output, &repository.progress, repository.verify(id, |_, _, _| {})).await;
+    if args.all {
+        let exit = show_each(repository.ids().await?, output, verify).await?;
+        output.note("the backups in the table are intact");
+        return Ok(exit);
+    }
+    let manifest = verify(id).await.with_context(|| format!("backup {id}"))?;
+    output.result(
+        || format!("backup {id} is intact: {}", contents(&manifest)),
+        || json!({ "backups": [backup_json(&manifest)] }),
+    )?;
+    Ok(Exit::Ok)
+}
+
+async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
+    let repository = open(&args.at).await?;
+    let since_ms = args.keep_within.map(|age| now_ms().saturating_sub(age.as_millis() as u64));
+    let retention = Retention { count: args.keep.unwrap_or(1) as usize, since_ms };
+    let plan = repository.plan_prune(retention).await.context("nothing was removed")?;
+    if !args.dry_run {
+        with_progress(output, &repository.progress, repository.prune(&plan)).await?;
+        let newest = plan.kept.last().copied().unwrap_or(0);
+        args.at.remove_leftovers(newest).context("failed to remove partly written files")?;
+    }
+    let verb = if args.dry_run { "would remove" } else { "removed" };
+    let (removed, kept) = (counted(plan.removed.len() as u64, "backup"), plan.kept.len());
+    output.result(
+        || format!("{verb} {removed} and {}, leaving the newest {kept}", size(plan.freed_bytes)),
+        || json!({ "removed": plan.removed, "kept": plan.kept, "freed_bytes": plan.freed_bytes, "dry_run": args.dry_run }),
+    )?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,193 @@
+//! Connects the backup crate to a real cluster.
+
+use crate::failure::Failure;
+use crate::hex::{from_hex, hex};
+use bytes::Bytes;
+use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
+use merganser_client::proto::{self, quorum};
+use merganser_client::{Admin, Backups, Client};
+use prost::Message as _;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A cluster, reached through its gRPC API.
+pub(super) struct Nodes {
+    client: Client,
+    admin: Admin,
+    pub(super) backups: Backups,
+    pub(super) allows_unlawful_plugin: bool,
+    mb_per_s: Option<u32>,
+    /// When the bytes moved so far are within that rate.
+    due: Cell<Instant>,
+}
+
+impl Nodes {
+    pub(super) fn new(client: Client, mb_per_s: Option<u32>) -> Nodes {
+        let (admin, due) = (client.admin(), Cell::new(Instant::now()));
+        Nodes { backups: admin.backups(), admin, client, allows_unlawful_plugin: false, mb_per_s, due }
+    }
+
+    /// Returns the number of hints on the nodes that are up, unless one does not tell.
+    pub(super) async fn pending_hints(&self) -> Option<u64> {
+        let topology = self.client.topology();
+        let asked =
+            topology.members().filter(|member| member.up).map(|member| self.admin.hints_of(&member.address));
+        let replies = futures::future::try_join_all(asked).await.ok()?;
+        Some(replies.iter().flat_map(|reply| &reply.targets).map(|target| target.count).sum())
+    }
+
+    async fn pace(&self, message: &impl prost::Message) {
+        let Some(mb_per_s) = self.mb_per_s else { return };
+        let time = Duration::from_secs(message.encoded_len() as u64) / mb_per_s / (1 << 20);
+        self.due.update(|due| due.max(Instant::now()) + time);
+        tokio::time::sleep_until(self.due.get()).await;
+    }
+
+    /// Uploads a module unless the cluster has it. A name that is in use keeps pointing to its present module.
+    async fn provide_plugin(&self, name: &str, hash: &str, module: Bytes) -> Result<(), Cause> {
+        let plugins = self.admin.plugins().await?;
+        if plugins.iter().all(|plugin| hex(&plugin.hash) != hash) {
+            let is_taken = plugins.iter().any(|plugin| plugin.name == name);
+            let name = if is_taken { format!("{name:.55}-{hash:.8}") } else { name.into() };
+            self.admin.upload_plugin(&name, module, |_| {}).await?;
+        }
+        Ok(())
+    }
+}
+
+fn quorum(replicas: Replicas) -> Option<proto::Quorum> {
+    let kind = match replicas {
+        Replicas::All => quorum::Kind::Level(quorum::Level::All.into()),
+        Replicas::Majority => quorum::Kind::Level(quorum::Level::Quorum.into()),
+        Replicas::Count(count) => quorum::Kind::Replicas(count),
+    };
+    Some(proto::Quorum { kind: Some(kind), ..proto::Quorum::default() })
+}
+
+fn unless_empty(bytes: Bytes) -> Option<Bytes> {
+    (!bytes.is_empty()).then_some(bytes)
+}
+
+/// Decodes a keyspace's settings. Those of a later release are refused, and not silently left out.
+fn settings(keyspace: &Keyspace) -> Result<proto::KeyspaceSettings, Failure> {
+    let decode = |bytes: Vec<u8>| {
+        proto::KeyspaceSettings::decode(&bytes[..]).ok().filter(|it| it.encoded_len() == bytes.len())
+    };
+    from_hex(&keyspace.settings).and_then(decode).ok_or_else(|| {
+        Failure::new(
+            "backup_format",
+            "it has settings that this release does not know",
+            "use a later release",
+        )
+    })
+}
+
+impl Cluster for Nodes {
+    fn now_ms(&self) -> u64 {
+        super::now_ms()
+    }
+
+    async fn describe(&self, name: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
+        let convert = |described: proto::DescribedKeyspace| {
+            let keyspace = described.keyspace?;
+            let settings = keyspace.settings?;
+            Some(Keyspace {
+                name: keyspace.name,
+                id: described.id,
+                epoch: keyspace.policy_epoch,
+                n: settings.n,
+                w: settings.w,
+                settings: hex(&settings.encode_to_vec()),
+                plugin: unless_empty(keyspace.plugin_hash).map(|hash| hex(&hash)),
+            })
+        };
+        let described = self.backups.describe(name.unwrap_or_default()).await?;
+        Ok(described
+            .into_iter()
+            .map(convert)
+            .collect::<Option<_>>()
+            .ok_or("a keyspace came without settings")?)
+    }
+
+    async fn module(&self, hash: &str) -> Result<Bytes, Cause> {
+        Ok(self.admin.download_plugin(hash).await?)
+    }
+
+    async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
+        let Listing { keyspace, segments, segment, page, digests_only } = listing.clone();
+        let (keyspace, page, read) = (keyspace.into(), page.unwrap_or_default(), quorum(replicas));
+        let request = proto::ListStatesRequest { keyspace, segments, segment, page, read, digests_only };
+        let reply = self.backups.list_states(request).await?;
+        self.pace(&reply).await;
+        let convert = |proto::ListedState { key, digest, expires_at_ms, state }| {
+            let summary = Summary { digest: digest[..].try_into()?, expires_at_ms };
+            Ok(Listed { key, summary, state: unless_empty(state) })
+        };
+        let items = reply.items.into_iter().map(convert).collect::<Result<_, Cause>>()?;
+        Ok(Page { items, next: unless_empty(reply.next) })
+    }
+
+    async fn get(
+        &self,
+        keyspace: &str,
+        keys: &[Bytes],
+        replicas: Replicas,
+    ) -> Result<Vec<Option<Bytes>>, Cause> {
+        let request =
+            proto::GetStatesRequest { keyspace: keyspace.into(), keys: keys.into(), read: quorum(replicas) };
+        let reply = self.backups.get_states(request).await?;
+        self.pace(&reply).await;
+        Ok(reply.states.into_iter().map(unless_empty).collect())
+    }
+
+    async fn begin_restore(
+        &self,
+        keyspace: &Keyspace,
+        module: Option<Bytes>,
+        source: &str,
+    ) -> Result<bool, Cause> {
+        let mut settings = settings(keyspace)?;
+        if settings.n != keyspace.n {
+            // Zero selects a majority.
+            (settings.n, settings.r, settings.w) = (keyspace.n, 0, 0);
+        }
+        if let (Some((kind, name)), Some(hash), Some(module)) =
+            (settings.policy.split_once(':'), &keyspace.plugin, module)
+        {
+            self.provide_plugin(name, hash, module).await?;
+            settings.policy = format!("{kind}:{hash}");
+        }
+        let create = proto::CreateKeyspaceRequest {
+            name: keyspace.name.clone(),
+            settings: Some(settings),
+            allow_unlawful_plugin: self.allows_unlawful_plugin,
+        };
+        let request = proto::BeginRestoreRequest {
+            keyspace: Some(create),
+            source: source.into(),
+            policy_epoch: keyspace.epoch,
+        };
+        Ok(self.backups.begin_restore(request).await?.finished)
+    }
+
+    async fn import(
+        &self,
+        keyspace: &str,
+        states: Vec<(Bytes, Bytes)>,
+        replicas: Replicas,
+    ) -> Result<(), Cause> {
+        let items = states.into_iter().map(|(key, state)| proto::ImportedState { key, state }).collect();
+        let request =
+            proto::ImportStatesRequest { keyspace: keyspace.into(), items, write: quorum(replicas) };
+        self.pace(&request).await;
+        self.backups.import_states(request).await?;
+        Ok(())
+    }
+
+    async fn finish_restore(&self, keyspace: &str, source: &str) -> Result<(), Cause> {
+        let request = proto::FinishRestoreRequest { keyspace: keyspace.into(), source: source.into() };
+        self.backups.finish_restore(request).await?;
+        Ok(())
+    }
+}
