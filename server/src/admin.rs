@@ -32,6 +32,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
+use tonic::Status;
 
 /// The default admin port is the client port plus this offset.
 const PORT_OFFSET: u16 = 200;
@@ -82,8 +83,8 @@ pub(crate) fn listen(config: &Config, clients: SocketAddr) -> Result<TcpListener
 }
 
 /// Serves until the runtime ends.
-pub(crate) async fn serve(listener: tokio::net::TcpListener, admin: Admin) {
-    let (admin, slots) = (Arc::new(admin), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+pub(crate) async fn serve(listener: tokio::net::TcpListener, admin: Arc<Admin>) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let is_local = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
         let (stream, from) = match listener.accept().await {
@@ -155,24 +156,28 @@ impl Admin {
         }
     }
 
-    async fn metrics(&self) -> Response<Full<Bytes>> {
-        let Some(snapshot) = self.driver.snapshot().await else {
-            return text(StatusCode::SERVICE_UNAVAILABLE, "the node has stopped\n");
-        };
+    /// Returns all metrics in Prometheus format.
+    pub(crate) async fn render_metrics(&self) -> Result<String, Status> {
+        let snapshot =
+            self.driver.snapshot().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
         let (directory, metrics) = (Arc::clone(&self.directory), Arc::clone(&self.metrics));
         let (storage, ready) = (self.storage.clone(), self.unready().is_none());
         // Render off the event loop's thread, so that requests are not delayed.
         let rendered = tokio::task::spawn_blocking(move || {
             exposition::render(&snapshot, &metrics, &directory, &Machine::sample(&storage), ready)
         });
-        match rendered.await {
-            Ok(Ok(body)) => {
+        rendered.await.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot render the metrics"))
+    }
+
+    async fn metrics(&self) -> Response<Full<Bytes>> {
+        match self.render_metrics().await {
+            Ok(body) => {
                 let mut response = text(StatusCode::OK, body);
                 let header = CONTENT_TYPE.parse().expect("is a header");
                 response.headers_mut().insert(CONTENT_TYPE_HEADER, header);
                 response
             }
-            _ => text(StatusCode::INTERNAL_SERVER_ERROR, "cannot render the metrics\n"),
+            Err(status) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message())),
         }
     }
 }

@@ -24,6 +24,7 @@ pause a             freeze the node with SIGSTOP
 resume a            continue a paused node
 grow 5              invite, start and add nodes until there are this many
 shrink 3            decommission the last nodes until there are this many
+console             print a new address of the web console
 help                show this list
 quit                stop all nodes and keep the data";
 
@@ -47,6 +48,8 @@ pub(super) enum Command {
     Grow(usize),
     /// Shrinks the cluster to this many nodes.
     Shrink(usize),
+    /// Prints a new address of the web console.
+    Console,
     Help,
     Quit,
 }
@@ -83,6 +86,7 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
         "resume" => node(Command::Resume),
         "grow" => count(Command::Grow, nodes.len() + 1..NODES_MAX + 1),
         "shrink" => count(Command::Shrink, 1..nodes.len()),
+        "console" => alone(Command::Console),
         "help" | "?" => alone(Command::Help),
         "quit" | "exit" => alone(Command::Quit),
         _ => Err(format!("unknown command `{word}`; `help` lists the commands")),

@@ -9,12 +9,13 @@
 //!
 //! The nodes are child processes of this executable, and behave exactly as in production. They reach one
 //! another only through proxies in this process, so a network partition is real and needs no privileges. All
-//! state is in the directory, so the data survives a restart.
+//! state is in the directory, so the data survives a restart. `gateway` serves the web console.
 
 mod connect;
 mod console;
 mod demo;
 mod directory;
+mod gateway;
 mod links;
 mod process;
 mod remote;

@@ -37,6 +37,16 @@ pub(super) enum ProcessState {
     Stopped,
 }
 
+impl ProcessState {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            ProcessState::Running => "running",
+            ProcessState::Paused => "paused",
+            ProcessState::Stopped => "stopped",
+        }
+    }
+}
+
 /// A node's process, which may or may not be running.
 #[derive(Debug)]
 pub(super) struct Process {

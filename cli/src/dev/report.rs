@@ -15,8 +15,8 @@ pub(super) enum Event<'a> {
     PortTaken { what: &'a str, wanted: u16, port: u16 },
     /// A node of an earlier run was still running, and was stopped.
     OrphanEnded { node: &'a str },
-    /// All nodes respond and are connected to one another.
-    Ready { dir: &'a Path, resumed: bool, tls: Option<&'a Path>, nodes: Vec<Node<'a>> },
+    /// All nodes respond and are connected to one another. `console` is the address of the web console.
+    Ready { dir: &'a Path, resumed: bool, tls: Option<&'a Path>, nodes: Vec<Node<'a>>, console: &'a str },
     /// A command succeeded.
     Done { command: &'a str, what: String },
     /// A command failed.
@@ -152,7 +152,7 @@ impl Report {
             Event::OrphanEnded { node } => {
                 format!("Node {node} was still running from an earlier start, and was stopped.")
             }
-            Event::Ready { dir, resumed, tls, nodes } => {
+            Event::Ready { dir, resumed, tls, nodes, console } => {
                 let again = if *resumed { " again, with its existing data" } else { "" };
                 let mut text =
                     self.paint(Tone::Title, &format!("A cluster of {} nodes is up{again}.", nodes.len()));
@@ -174,6 +174,7 @@ impl Report {
                 for (language, code) in connect::lines(&addresses, *tls) {
                     text.push_str(&format!("  {language:<11} {}\n", self.paint(Tone::Command, &code)));
                 }
+                text.push_str(&format!("\nWeb console: {}\n", self.paint(Tone::Title, console)));
                 text
             }
             Event::Done { what, .. } => self.paint(Tone::Good, what),

@@ -1,15 +1,17 @@
-//! The routes of the Keyspaces, Plugins and Cluster services.
+//! The routes of the Keyspaces, Plugins, Principals and Cluster services.
 
 use super::keys::KEYSPACE;
-use super::params::{Kind, Param, Place};
-use super::{Call, grpc_request, json};
+use super::params::{Kind, Param, Place, query};
+use super::{Api, Call, browser, grpc_request, json, response};
 use crate::grpc::Services;
+use crate::metrics::exposition;
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use merganser_proto::v1::cluster_server::Cluster as _;
 use merganser_proto::v1::keyspaces_server::Keyspaces;
 use merganser_proto::v1::plugins_client::PluginsClient;
 use merganser_proto::v1::plugins_server::{Plugins as _, PluginsServer};
+use merganser_proto::v1::principals_server::Principals as _;
 use merganser_proto::v1::{self, upload_request::Part};
 use std::sync::Arc;
 use tonic::Status;
@@ -43,6 +45,10 @@ pub(super) const NAME: &Param = &Param {
     kind: Kind::Text,
     about: "The plugin's name. The default is the name that the module declares.",
 };
+pub(super) const INPUT: &Param =
+    &Param { name: "input", place: Place::Path, kind: Kind::Text, about: "The `input_id` of a failure." };
+pub(super) const IF_REVISION: &Param =
+    &query("if_revision", Kind::Text, "Fails with 409 unless the keyspace has this `revision`.");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -53,15 +59,23 @@ pub(super) enum Action {
     DropKeyspace,
     RestoreKeyspace,
     TruncateKeyspace,
+    RollbackKeyspace,
     ListPlugins,
     UploadPlugin,
     GetPlugin,
     RemovePlugin,
+    PluginLogs,
+    PluginStats,
+    PluginInput,
     Status,
+    Hints,
+    Repair,
+    Metrics,
+    WhoAmI,
 }
 
-pub(super) async fn run(action: Action, services: &Services, call: Call) -> Result<Response<Bytes>, Status> {
-    let Services { keyspaces, plugins, cluster, .. } = services;
+pub(super) async fn run(action: Action, api: &Api, call: Call) -> Result<Response<Bytes>, Status> {
+    let Services { keyspaces, plugins, cluster, principals, .. } = &api.services;
     let Call { head, args, body } = call;
     let (name, plugin) = (args.text(KEYSPACE), args.text(PLUGIN));
     let keyspace = |reply: tonic::Response<v1::KeyspaceReply>| {
@@ -73,19 +87,19 @@ pub(super) async fn run(action: Action, services: &Services, call: Call) -> Resu
     };
     Ok(match action {
         Action::ListKeyspaces => {
-            let request = v1::ListKeyspacesRequest { dropped: args.flag(DROPPED) };
+            let request = v1::ListKeyspacesRequest { dropped: args.flag(DROPPED), restoring: false };
             json::response("ListKeyspacesReply", keyspaces.list(grpc_request(head, request)).await?.get_ref())
         }
         Action::GetKeyspace => {
             keyspace(keyspaces.get(grpc_request(head, v1::GetKeyspaceRequest { name })).await?)
         }
         Action::CreateKeyspace => {
-            let (request, _) = json::read_settings("CreateKeyspaceRequest", &body)?;
+            let (request, _) = json::read("CreateKeyspaceRequest", &body)?;
             let request = v1::CreateKeyspaceRequest { name, ..request };
             created(keyspace(keyspaces.create(grpc_request(head, request)).await?))
         }
         Action::UpdateKeyspace => {
-            let (request, reset) = json::read_settings("UpdateKeyspaceRequest", &body)?;
+            let (request, reset) = json::read("UpdateKeyspaceRequest", &body)?;
             let request = v1::UpdateKeyspaceRequest { name, reset, ..request };
             keyspace(keyspaces.update(grpc_request(head, request)).await?)
         }
@@ -98,6 +112,12 @@ pub(super) async fn run(action: Action, services: &Services, call: Call) -> Resu
         }
         Action::TruncateKeyspace => {
             keyspace(keyspaces.truncate(grpc_request(head, v1::TruncateKeyspaceRequest { name })).await?)
+        }
+        Action::RollbackKeyspace => {
+            let if_revision = args.text(IF_REVISION);
+            let request =
+                v1::UpdateKeyspaceRequest { name, if_revision, rollback: true, ..Default::default() };
+            keyspace(keyspaces.update(grpc_request(head, request)).await?)
         }
         Action::ListPlugins => {
             let reply = plugins.list(grpc_request(head, v1::ListPluginsRequest {})).await?;
@@ -122,6 +142,38 @@ pub(super) async fn run(action: Action, services: &Services, call: Call) -> Resu
             let reply = plugins.remove(grpc_request(head, v1::RemovePluginRequest { plugin })).await?;
             json::response("Plugin", &reply.into_inner().plugin.unwrap_or_default())
         }
+        Action::PluginLogs => {
+            let reply = plugins.logs(grpc_request(head, v1::PluginLogsRequest { plugin })).await?;
+            json::response("PluginLogsReply", reply.get_ref())
+        }
+        Action::PluginStats => {
+            let reply = plugins.stats(grpc_request(head, v1::PluginStatsRequest {})).await?;
+            json::response("PluginStatsReply", reply.get_ref())
+        }
+        Action::PluginInput => {
+            let mut file = Vec::new();
+            loop {
+                let request = v1::GetPluginInputRequest { id: args.text(INPUT), offset: file.len() as u64 };
+                let reply = plugins.get_input(grpc_request(head.clone(), request)).await?.into_inner();
+                file.extend_from_slice(&reply.chunk);
+                if reply.chunk.is_empty() || file.len() as u64 >= reply.size_bytes {
+                    break response(browser::BINARY, file);
+                }
+            }
+        }
+        Action::Hints => json::response(
+            "HintsReply",
+            cluster.hints(grpc_request(head, v1::HintsRequest {})).await?.get_ref(),
+        ),
+        Action::Repair => json::response(
+            "RepairReply",
+            cluster.repair(grpc_request(head, v1::RepairRequest {})).await?.get_ref(),
+        ),
+        Action::Metrics => response(exposition::CONTENT_TYPE, api.admin.render_metrics().await?),
+        Action::WhoAmI => json::response(
+            "WhoAmIReply",
+            principals.who_am_i(grpc_request(head, v1::WhoAmIRequest {})).await?.get_ref(),
+        ),
         Action::Status => json::response(
             "StatusReply",
             cluster.status(grpc_request(head, v1::StatusRequest {})).await?.get_ref(),

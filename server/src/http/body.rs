@@ -29,6 +29,7 @@ pub(super) const LINGER: Duration = Duration::from_secs(2);
 pub(super) const LINGER_BYTES_MAX: usize = 64 << 20;
 
 /// The memory budget of all HTTP bodies that are being received or sent.
+#[derive(Clone)]
 pub(super) struct Buffers {
     /// One permit for each byte.
     budget: Arc<Semaphore>,

@@ -79,7 +79,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     while connections.join_next().await.is_some() {}
 }
 
-async fn stopped(mut stopping: watch::Receiver<bool>) {
+pub(super) async fn stopped(mut stopping: watch::Receiver<bool>) {
     // An error means that the node has ended.
     let _ = stopping.wait_for(|stopping| *stopping).await;
 }

@@ -1,7 +1,7 @@
 //! The routes of the Kv service. Values travel as raw bodies, and contexts in headers.
 
 use super::ids::{self, Ids};
-use super::params::{Args, Kind, Param, Place, unquoted};
+use super::params::{Args, Kind, Param, Place, header, query, unquoted};
 use super::{Call, browser, failure, grpc_request, hex, json, response};
 use crate::grpc::KvService;
 use crate::grpc::problem::invalid;
@@ -12,17 +12,10 @@ use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv as _;
 use merganser_proto::v1::quorum::{self, Level, Strictness};
 use merganser_proto::v1::{self, State, Want, resolution, sibling};
+use std::hash::Hash;
 use tonic::Status;
 
 static CONTEXT_HEADER: HeaderName = HeaderName::from_static("merganser-context");
-
-const fn query(name: &'static str, kind: Kind, about: &'static str) -> Param {
-    Param { name, place: Place::Query, kind, about }
-}
-
-const fn header(name: &'static str, kind: Kind, about: &'static str) -> Param {
-    Param { name, place: Place::Header, kind, about }
-}
 
 pub(super) const KEYSPACE: &Param =
     &Param { name: "keyspace", place: Place::Path, kind: Kind::Text, about: "The keyspace's name." };
@@ -142,7 +135,7 @@ pub(super) async fn run(
     }
 }
 
-fn key(args: &Args) -> Result<Bytes, Status> {
+pub(super) fn key(args: &Args) -> Result<Bytes, Status> {
     if !args.flag(KEY_HEX) {
         return Ok(args.bytes(KEY));
     }
@@ -150,7 +143,7 @@ fn key(args: &Args) -> Result<Bytes, Status> {
     key.ok_or_else(|| invalid("key", "must be pairs of hexadecimal digits, because `key_hex` is set"))
 }
 
-fn quorum(args: &Args, param: &Param) -> Option<v1::Quorum> {
+pub(super) fn quorum(args: &Args, param: &Param) -> Option<v1::Quorum> {
     let level = |level: Level| Some(quorum::Kind::Level(level.into()));
     let kind = match &args.bytes(param)[..] {
         b"one" => level(Level::One),
@@ -286,12 +279,8 @@ async fn scan(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<
 async fn write(kind: Write, kv: &KvService, ids: &Ids, call: Call) -> Result<Response<Bytes>, Status> {
     let Call { head, args, body } = call;
     let (keyspace, key, sort_key) = (args.text(KEYSPACE), key(&args)?, args.bytes(SORT_KEY));
-    let id = match args.all(IDEMPOTENCY_KEY).next().as_deref().map(unquoted) {
-        None => ids.next((&keyspace, &key, &sort_key)),
-        Some([]) => return Err(invalid(IDEMPOTENCY_KEY.name, "must not be empty")),
-        Some(given) => ids::of_idempotency_key(given),
-    };
-    let (request_id, context) = (Bytes::copy_from_slice(&id), args.bytes(CONTEXT));
+    let id = request_id(&args, ids, (&keyspace, &key, &sort_key))?;
+    let (request_id, context) = (id.clone(), args.bytes(CONTEXT));
     let (write, timeout_ms) = (quorum(&args, WRITE), args.small(TIMEOUT));
     let (blind, if_unchanged_since) = (args.flag(BLIND), args.bytes(IF_MATCH));
     let retry_of_ms_ago = args.number(RETRY_OF).unwrap_or(0);
@@ -350,7 +339,23 @@ async fn write(kind: Write, kv: &KvService, ids: &Ids, call: Call) -> Result<Res
             kv.apply(grpc_request(head, apply)).await
         }
     };
-    let id = unique_value(hex::encode(&id).into());
+    write_response(&id, written)
+}
+
+/// Returns the id of a write to `target`.
+pub(super) fn request_id(args: &Args, ids: &Ids, target: impl Hash) -> Result<Bytes, Status> {
+    Ok(Bytes::copy_from_slice(&match args.all(IDEMPOTENCY_KEY).next().as_deref().map(unquoted) {
+        None => ids.next(target),
+        Some([]) => return Err(invalid(IDEMPOTENCY_KEY.name, "must not be empty")),
+        Some(given) => ids::of_idempotency_key(given),
+    }))
+}
+
+pub(super) fn write_response(
+    id: &[u8],
+    written: Result<tonic::Response<v1::WriteReply>, Status>,
+) -> Result<Response<Bytes>, Status> {
+    let id = unique_value(hex::encode(id).into());
     let written = written.map_err(|mut status| {
         status.metadata_mut().as_mut().insert(&ids::HEADER, id.clone());
         status

@@ -8,12 +8,14 @@
 //!
 //! Each route calls one method of a gRPC service, so rights, deadlines, limits, metrics and the audit log are
 //! those of that method. Every failure is a [`Status`], which `failure` turns into `application/problem+json`.
-//! JSON bodies and the OpenAPI document are derived from the `.proto` files.
+//! JSON bodies and the OpenAPI document are derived from the `.proto` files. `console` serves the web console.
 
 mod admin;
 mod body;
 mod browser;
+mod conflicts;
 mod connection;
+mod console;
 mod failure;
 mod hex;
 mod ids;
@@ -23,11 +25,14 @@ mod openapi;
 mod params;
 mod routes;
 mod split;
+mod watch;
 
 pub(crate) use connection::serve;
+pub use console::console_file;
 pub(crate) use split::SplitLayer;
 
 use crate::access::Access;
+use crate::admin::Admin;
 use crate::config::Config;
 use crate::grpc::{Services, Shared};
 use body::Buffers;
@@ -47,6 +52,7 @@ use tonic::metadata::MetadataMap;
 /// The HTTP API of a node.
 pub(crate) struct Api {
     services: Services,
+    admin: Arc<Admin>,
     access: Arc<Access>,
     hosts: Hosts,
     buffers: Buffers,
@@ -75,9 +81,16 @@ fn response(content_type: &'static str, body: impl Into<Bytes>) -> Response<Byte
 
 impl Api {
     /// `seed` seeds the ids of writes that arrive without one.
-    pub(crate) fn new(config: &Config, shared: &Shared, services: Services, seed: [u8; 32]) -> Arc<Api> {
+    pub(crate) fn new(
+        config: &Config,
+        shared: &Shared,
+        services: Services,
+        admin: Arc<Admin>,
+        seed: [u8; 32],
+    ) -> Arc<Api> {
         Arc::new(Api {
             services,
+            admin,
             access: Arc::clone(&shared.access),
             hosts: Hosts::new(config, Arc::clone(&shared.directory)),
             buffers: Buffers::new((config.limits.in_flight_mb << 20) as usize, Arc::clone(&shared.metrics)),
@@ -87,8 +100,22 @@ impl Api {
 
     /// Answers a request, whose extensions hold its [`Caller`](crate::accept::Caller).
     async fn answer(&self, request: Request<Body>) -> Response<Body> {
+        let is_head = request.method() == Method::HEAD;
+        let mut response = match console_file(request.method(), request.uri().path()) {
+            Some(file) => file,
+            None => self.answer_api(request).await,
+        };
+        if is_head
+            && let Some(length) = http_body::Body::size_hint(&std::mem::take(response.body_mut())).exact()
+        {
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+        }
+        response
+    }
+
+    async fn answer_api(&self, request: Request<Body>) -> Response<Body> {
         let (head, mut body) = request.into_parts();
-        let (is_head, is_http2) = (head.method == Method::HEAD, head.version == Version::HTTP_2);
+        let is_http2 = head.version == Version::HTTP_2;
         let mut response = match self.try_answer(head, &mut body).await {
             Ok(response) => response,
             Err(status) => {
@@ -100,10 +127,6 @@ impl Api {
         };
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         browser::confine(response.headers_mut());
-        if is_head {
-            let length = http_body::Body::size_hint(&std::mem::take(response.body_mut())).lower();
-            response.headers_mut().insert(CONTENT_LENGTH, length.into());
-        }
         response
     }
 
@@ -120,8 +143,10 @@ impl Api {
         let call = Call { head, args, body };
         let response = match route.action {
             Action::Key(action) => keys::run(action, &self.services.kv, &self.ids, call).await?,
-            // Boxed, so that its size does not add to the cost of a get.
-            Action::Admin(action) => Box::pin(admin::run(action, &self.services, call)).await?,
+            // Boxed, so that their sizes do not add to the cost of a get.
+            Action::Admin(action) => Box::pin(admin::run(action, self, call)).await?,
+            Action::Conflict(action) => Box::pin(conflicts::run(action, self, call)).await?,
+            Action::Watch(scope) => return Box::pin(watch::run(scope, self, call)).await,
             Action::Describe => response(json::CONTENT_TYPE, openapi::document()),
         };
         // The reply to a write is small, and must not be refused once the write is done.

@@ -2,8 +2,8 @@
 
 use super::json::{self, Field, HEX_SUFFIX};
 use super::params::{Kind, Param, Place, QUORUM_LEVELS};
-use super::routes::{Body, ROUTES, Reply, Route};
-use super::{browser, failure};
+use super::routes::{self, Body, Reply, Route};
+use super::{browser, failure, watch};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
@@ -22,7 +22,7 @@ pub(super) fn document() -> Bytes {
 fn build() -> Value {
     let mut schemas = Schemas::default();
     let mut paths = json!({});
-    for route in ROUTES {
+    for route in routes::all() {
         paths[route.path][route.method.to_lowercase()] = operation(route, &mut schemas);
     }
     let error = error_schema(&mut schemas);
@@ -55,11 +55,14 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
                 "content": { browser::BINARY: binary() },
             });
         }
-        Body::Settings(request) => {
+        Body::Json(request, _) => {
             let mut properties = Map::new();
-            for (field, _) in json::settings_fields(request) {
+            for (field, _) in json::body_fields(request) {
                 schemas.add_property(&mut properties, field);
                 let schema = &mut properties[&field.name];
+                if schema.get("$ref").is_some() {
+                    continue;
+                }
                 schema["nullable"] = true.into();
                 if let Some(Value::Array(names)) = schema.get_mut("enum") {
                     names.retain(|name| name != "unspecified");
@@ -165,6 +168,13 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
         }
         Reply::Json(name) => json!({ "200": { "description": "Done.", "content": content(name) } }),
         Reply::Created(name) => json!({ "201": { "description": "Created.", "content": content(name) } }),
+        Reply::Events => {
+            schemas.reference("WatchReply");
+            let about = "Server-sent events. The data of each is a `WatchReply`, and its id is the cursor. A \
+                failure ends the stream with an event of the type `problem`, whose data is an `Error`.";
+            json!({ "200": { "description": about, "content": { watch::CONTENT_TYPE: {} } } })
+        }
+        Reply::File(kind) => json!({ "200": { "description": "The file.", "content": { kind: {} } } }),
         Reply::Document => {
             json!({ "200": { "description": "This document.", "content": { json::CONTENT_TYPE: {} } } })
         }

@@ -27,6 +27,14 @@ pub(super) struct Param {
     pub(super) about: &'static str,
 }
 
+pub(super) const fn query(name: &'static str, kind: Kind, about: &'static str) -> Param {
+    Param { name, place: Place::Query, kind, about }
+}
+
+pub(super) const fn header(name: &'static str, kind: Kind, about: &'static str) -> Param {
+    Param { name, place: Place::Header, kind, about }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Path,
@@ -93,6 +101,11 @@ impl Args {
         }
 
         if head.method == Method::GET || head.method == Method::HEAD {
+            for param in params.iter().filter(|param| param.place == Place::Header) {
+                for value in head.headers.get_all(param.name) {
+                    args.add(param, value.as_bytes().to_vec())?;
+                }
+            }
             return Ok(args);
         }
         for name in WRITE_HEADERS {

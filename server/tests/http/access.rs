@@ -2,7 +2,7 @@
 
 use super::client::{Http, key, node};
 use crate::cluster::Cluster;
-use merganser_client::{Client, Token};
+use merganser_client::{Admin, Client, Token};
 use merganser_proto::v1::AddPrincipalRequest;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
 use serde_json::{Value, json};
@@ -13,22 +13,31 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 /// The operations that any authenticated user may perform, without any rights.
-const FOR_PRINCIPALS: [&str; 4] = ["list_keyspaces", "get_keyspace", "list_plugins", "get_plugin"];
+const FOR_PRINCIPALS: [&str; 7] = [
+    "who_am_i",
+    "plugin_logs",
+    "plugin_stats",
+    "list_keyspaces",
+    "get_keyspace",
+    "list_plugins",
+    "get_plugin",
+];
 
 fn principal(name: &str, rights: &[&str]) -> AddPrincipalRequest {
     let rights = rights.iter().map(|right| right.to_string()).collect();
     AddPrincipalRequest { name: name.into(), rights, ..Default::default() }
 }
 
-/// Adds the user `ada` with these rights and `bob` with none, and returns their `Authorization` headers.
-async fn add_users(cluster: &Cluster, rights: &[&str]) -> [String; 2] {
+/// Adds the user `ada` with these rights and `bob` with none. Returns an operator's client, and their
+/// `Authorization` headers.
+pub(super) async fn add_users(cluster: &Cluster, rights: &[&str]) -> (Admin, [String; 2]) {
     let address = [&cluster.members[0].client_address];
     let anyone = Client::connect(address).await.unwrap().admin();
     let ada = anyone.add_principal(principal("ada", rights)).await.unwrap();
     let token = Token::new(&std::fs::read_to_string(&ada.operator_token_file).unwrap()).unwrap();
     let operator = Client::builder().token(token).connect(address).await.unwrap().admin();
     let bob = operator.add_principal(principal("bob", &[])).await.unwrap();
-    [ada.token, bob.token].map(|token| format!("Bearer {token}"))
+    (operator, [ada.token, bob.token].map(|token| format!("Bearer {token}")))
 }
 
 /// Stops the node, and returns the lines of its audit log that name `who`.
@@ -42,12 +51,20 @@ fn audited(cluster: &mut Cluster, who: &str) -> Vec<Value> {
 #[tokio::test]
 async fn every_operation_refuses_callers_without_authentication_or_the_required_right() {
     let (cluster, http) = node("siblings").await;
-    let [_, bob] = add_users(&cluster, &[]).await;
+    let (_, [_, bob]) = add_users(&cluster, &[]).await;
     for (template, operations) in http.document["paths"].as_object().unwrap() {
         let path = template.replace("{keyspace}", "k").replace("{key}", "a").replace("{plugin}", "lww");
+        let path = path.replace("{entry}", "00").replace("{input}", "00");
         for (method, operation) in operations.as_object().unwrap() {
             let (method, id) = (method.to_uppercase(), operation["operationId"].as_str().unwrap());
-            let path = if id == "drop_keyspace" { format!("{path}?keep_ms=0") } else { path.clone() };
+            let (query, status) = match id {
+                "drop_keyspace" => ("?keep_ms=0", 403),
+                "watch_partition" => ("?key=a", 403),
+                // The right depends on the input's keyspace.
+                "plugin_input" => ("", 404),
+                _ => ("", if FOR_PRINCIPALS.contains(&id) { 200 } else { 403 }),
+            };
+            let path = format!("{path}{query}");
             for http in http.versions().iter().filter(|_| id != "describe") {
                 for headers in [&[][..], &[("authorization", "Bearer wrong")]] {
                     let refused = http.send(&method, &path, headers, "").await;
@@ -55,7 +72,7 @@ async fn every_operation_refuses_callers_without_authentication_or_the_required_
                     assert_eq!(refused.header("www-authenticate"), "Bearer");
                 }
                 let reply = http.send(&method, &path, &[("authorization", &bob)], "").await;
-                assert_eq!(reply.status, if FOR_PRINCIPALS.contains(&id) { 200 } else { 403 }, "{id}");
+                assert_eq!(reply.status, status, "{id}");
             }
         }
     }
@@ -65,7 +82,7 @@ async fn every_operation_refuses_callers_without_authentication_or_the_required_
 #[tokio::test]
 async fn a_user_does_what_was_granted_and_changes_and_refusals_are_audited() {
     let (mut cluster, http) = node("siblings").await;
-    let [ada, _] = add_users(&cluster, &["read:k", "write:k", "admin:x", "publish"]).await;
+    let (_, [ada, _]) = add_users(&cluster, &["read:k", "write:k", "admin:x", "publish"]).await;
     let ada = [("authorization", &*ada)];
     http.send("PUT", &key("a?blind"), &ada, "milk").await.is(200);
     assert_eq!(http.send("GET", &key("a"), &ada, "").await.is(200).body, "milk");

@@ -107,3 +107,17 @@ async fn no_content_type_makes_a_value_run_or_adds_a_header() {
         http.send("GET", &key("a"), &[("sec-fetch-dest", wanted)], "").await.refused(403, "active_use");
     }
 }
+
+#[tokio::test]
+async fn the_console_serves_only_its_own_files_under_a_strict_policy() {
+    let (_cluster, http) = node("lww").await;
+    for http in http.versions() {
+        let get = async |path| http.try_send("GET", path, &[("sec-fetch-dest", "script")], "").await.unwrap();
+        assert_eq!(get("/").await.is(302).header("location"), "console/");
+        assert!(get("/console/main.js").await.is(200).header("content-type").starts_with("text/javascript"));
+        let page = get("/console/").await.is(200);
+        let policy = page.header("content-security-policy");
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
+        get("/console/../Cargo.toml").await.refused(404, "unknown_path");
+    }
+}

@@ -82,6 +82,22 @@ impl Http {
         headers: Headers<'_>,
         body: impl Into<Bytes>,
     ) -> anyhow::Result<Reply> {
+        let (head, body) = self.start(method, path, headers, body).await?.into_parts();
+        Ok(Reply {
+            status: head.status.into(),
+            headers: head.headers,
+            body: body.collect().await?.to_bytes(),
+        })
+    }
+
+    /// Like `try_send`, but returns as soon as the response begins.
+    pub(super) async fn start(
+        &self,
+        method: &str,
+        path: &str,
+        headers: Headers<'_>,
+        body: impl Into<Bytes>,
+    ) -> anyhow::Result<hyper::Response<hyper::body::Incoming>> {
         let is_http2 = self.version == Version::HTTP_2;
         let host = headers.iter().find(|(name, _)| *name == "host").map_or(&*self.address, |(_, host)| host);
         let scheme = if self.tls.is_some() { "https" } else { "http" };
@@ -105,7 +121,7 @@ impl Http {
                 )
             }
         });
-        let response = if is_http2 {
+        Ok(if is_http2 {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), socket).await?;
             tokio::spawn(connection);
             sender.send_request(request).await?
@@ -113,12 +129,6 @@ impl Http {
             let (mut sender, connection) = http1::handshake(socket).await?;
             tokio::spawn(connection);
             sender.send_request(request).await?
-        };
-        let (head, body) = response.into_parts();
-        Ok(Reply {
-            status: head.status.into(),
-            headers: head.headers,
-            body: body.collect().await?.to_bytes(),
         })
     }
 }

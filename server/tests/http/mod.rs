@@ -4,6 +4,8 @@ mod access;
 mod admin;
 mod browser;
 mod client;
+mod conflicts;
 mod keys;
 mod limits;
 mod openapi;
+mod watch;

@@ -17,7 +17,6 @@ const ACCEPTED_EXIT_CODES: [i32; 2] = [0, 4];
 const LINES_MAX: usize = 24;
 
 /// Prints the demo's text and runs its commands.
-#[derive(Debug)]
 pub(super) struct Presenter<'a> {
     supervisor: &'a mut Supervisor,
     /// The directory for the demo's files.

@@ -5,10 +5,12 @@
 //! deliberately not restarted, because a developer wants to see the crash.
 
 mod resize;
+mod web;
 
 use super::{
     console::{self, Command},
     directory::{Directory, NodeSpec},
+    gateway::{Gateway, WebCommand},
     links::{Links, Traffic},
     process::{Process, ProcessState, Signals},
     remote,
@@ -18,7 +20,7 @@ use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
 use merganser_server::has_left;
 use std::{
-    collections::BTreeSet, io::BufRead as _, ops::ControlFlow, path::PathBuf, process::ExitStatus,
+    collections::BTreeSet, io::BufRead as _, ops::ControlFlow, path::PathBuf, process::ExitStatus, sync::Arc,
     task::Poll, time::Duration,
 };
 use tokio::{sync::mpsc, time::Instant};
@@ -30,7 +32,6 @@ const POLL: Duration = Duration::from_millis(50);
 const LINES: usize = 256;
 
 /// Runs a cluster.
-#[derive(Debug)]
 pub(super) struct Supervisor {
     directory: Directory,
     executable: PathBuf,
@@ -40,6 +41,8 @@ pub(super) struct Supervisor {
     tls: Option<Tls>,
     nodes: Vec<(NodeSpec, Process)>,
     partition: Option<String>,
+    gateway: Arc<Gateway>,
+    web_commands: mpsc::Receiver<WebCommand>,
 }
 
 impl Supervisor {
@@ -55,7 +58,19 @@ impl Supervisor {
         let process = |place: &NodeSpec| (place.clone(), Process::new(directory.node_dir(&place.name)));
         let nodes = directory.specs().iter().map(process).collect();
         let tls = directory.client_tls_dir().map(Tls::read).transpose()?;
-        Ok(Supervisor { directory, executable, report, links, tls, nodes, partition: None })
+        let (gateway, web_commands) =
+            Gateway::open(tls.clone()).await.context("failed to open a port for the web console")?;
+        Ok(Supervisor {
+            directory,
+            executable,
+            report,
+            links,
+            tls,
+            nodes,
+            partition: None,
+            gateway,
+            web_commands,
+        })
     }
 
     /// Starts all nodes, and returns when they respond and are connected to one another.
@@ -88,11 +103,19 @@ impl Supervisor {
         });
         let (dir, resumed) = (self.directory.path(), self.directory.resumed());
         let tls = self.directory.client_tls_dir();
-        self.report.event(&Event::Ready { dir, resumed, tls: tls.as_deref(), nodes: nodes.collect() });
+        self.publish();
+        let console = &self.gateway.new_address();
+        self.report.event(&Event::Ready {
+            dir,
+            resumed,
+            tls: tls.as_deref(),
+            nodes: nodes.collect(),
+            console,
+        });
         Ok(())
     }
 
-    /// Executes commands from standard input and the console socket until `quit`.
+    /// Executes commands from standard input, the console socket and the web console until `quit`.
     ///
     /// In text mode, it keeps running after standard input is closed. In JSON mode, it returns then, because
     /// a controlling program that has exited sends no signal.
@@ -107,7 +130,9 @@ impl Supervisor {
             mpsc::channel(1).1
         });
         loop {
+            self.publish();
             tokio::select! {
+                Some(command) = self.web_commands.recv() => self.handle_web_command(command).await,
                 Some((order, terminal)) = orders.recv() => {
                     self.report.remote = Some((terminal, order.json));
                     // Keep the connection open after `quit`, so that the sender waits until the nodes have
@@ -152,6 +177,18 @@ impl Supervisor {
         let done = match command {
             Command::Help => return self.report.event(&Event::Help { text: console::HELP }),
             Command::Status => return self.report_status().await,
+            Command::Console => Ok(self.gateway.new_address()),
+            change => self.perform(change).await,
+        };
+        match done {
+            Ok(what) => self.report.event(&Event::Done { command: line, what }),
+            Err(error) => self.report.event(&Event::Failed { command: line, error: format!("{error:#}") }),
+        }
+    }
+
+    /// Executes a command that changes the cluster, and returns what it did.
+    async fn perform(&mut self, command: Command) -> anyhow::Result<String> {
+        match command {
             Command::Partition { groups, silent } => Ok(self.partition(&groups, silent)),
             Command::Heal => Ok(self.heal()),
             Command::Kill(name) => self.kill(&name).await,
@@ -162,11 +199,9 @@ impl Supervisor {
             Command::Resume(name) => self.resume(&name),
             Command::Grow(count) => self.grow(count).await,
             Command::Shrink(count) => self.shrink(count).await,
-            Command::Quit => return,
-        };
-        match done {
-            Ok(what) => self.report.event(&Event::Done { command: line, what }),
-            Err(error) => self.report.event(&Event::Failed { command: line, error: format!("{error:#}") }),
+            Command::Help | Command::Status | Command::Console | Command::Quit => {
+                bail!("this command works only in a terminal")
+            }
         }
     }
 
@@ -251,11 +286,7 @@ impl Supervisor {
     async fn report_status(&self) {
         let mut nodes = Vec::new();
         for (place, process) in &self.nodes {
-            let (condition, asked) = match process.state() {
-                ProcessState::Running => ("running", true),
-                ProcessState::Paused => ("paused", false),
-                ProcessState::Stopped => ("stopped", false),
-            };
+            let (condition, asked) = (process.state().name(), process.state() == ProcessState::Running);
             let sees = if asked { peer_links(self.client(), place).await.ok() } else { None };
             let (client, pid) = (place.client().to_string(), process.pid());
             nodes.push(NodeSummary { name: &place.name, client, condition, pid, sees });

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 const PACKAGE: &str = "merganser.v1";
 /// The `bytes` fields that only the cluster interprets.
-const OPAQUE: [&str; 4] = ["context", "hash", "plugin_hash", "next"];
+const OPAQUE: [&str; 6] = ["context", "hash", "plugin_hash", "next", "page", "cursor"];
 /// Fields that only matter to gRPC clients.
 const HIDDEN: [&str; 2] = ["heeds_at_least", "accepts_base"];
 /// The numbers of `message_type` and `field` in `descriptor.proto`, by which comments are located.
@@ -28,6 +28,8 @@ pub(crate) struct Field {
     pub(crate) is_repeated: bool,
     /// Whether the field can be absent, as opposed to having its default value.
     pub(crate) is_optional: bool,
+    /// Fields with the same number here exclude one another.
+    pub(crate) oneof: Option<i32>,
 }
 
 pub(crate) enum Kind {
@@ -85,6 +87,7 @@ fn load() -> BTreeMap<String, Message> {
                     kind: kind(field, &enums)?,
                     is_repeated: field.label() == Label::Repeated,
                     is_optional: field.oneof_index.is_some() || field.r#type() == Type::Message,
+                    oneof: field.oneof_index,
                 })
             });
             let message = Message { about: about(&[MESSAGE_TYPE, at]), fields: fields.collect() };
@@ -100,9 +103,9 @@ fn kind(field: &FieldDescriptorProto, enums: &BTreeMap<String, &EnumDescriptorPr
     Some(match field.r#type() {
         Type::String => Kind::Text,
         Type::Message if !type_name.contains('.') => Kind::Message(type_name.into()),
+        Type::Uint32 => Kind::Unsigned(u32::MAX.into()),
         _ if field.label() == Label::Repeated => return None,
         Type::Bool => Kind::Bool,
-        Type::Uint32 => Kind::Unsigned(u32::MAX.into()),
         Type::Uint64 => Kind::Unsigned(u64::MAX),
         Type::Sint64 => Kind::Signed,
         Type::Double => Kind::Double,

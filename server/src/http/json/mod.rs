@@ -12,7 +12,7 @@ mod read;
 mod write;
 
 pub(super) use messages::{Field, Kind, message};
-pub(super) use read::{read_settings, settings_fields};
+pub(super) use read::{body_fields, read};
 pub(super) use write::{as_text, response, to_bytes, to_object};
 
 pub(super) const CONTENT_TYPE: &str = "application/json";

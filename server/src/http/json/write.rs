@@ -64,12 +64,18 @@ fn split(mut rest: &[u8]) -> Option<Vec<(u32, Raw<'_>)>> {
     Some(values)
 }
 
-impl Serialize for Encoded<'_> {
+impl<'a> Serialize for Encoded<'a> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let values = split(self.1).ok_or_else(|| S::Error::custom("malformed message"))?;
         let mut object = serializer.serialize_map(None)?;
         for field in &message(self.0).fields {
             let mut given = values.iter().filter(|(number, _)| *number == field.number).map(|(_, raw)| *raw);
+            if field.is_repeated && matches!(field.kind, Kind::Unsigned(_)) {
+                let unpack =
+                    |mut raw: Raw<'a>| std::iter::from_fn(move || decode_varint(&mut raw.bytes).ok());
+                object.serialize_entry(&field.name, &given.flat_map(unpack).collect::<Vec<_>>())?;
+                continue;
+            }
             if field.is_repeated {
                 object
                     .serialize_entry(&field.name, &given.map(|raw| Typed(field, raw)).collect::<Vec<_>>())?;

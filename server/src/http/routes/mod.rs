@@ -1,14 +1,16 @@
 //! Routes, from which requests are dispatched and the OpenAPI document is built.
 
-mod table;
-
-pub(super) use table::ROUTES;
+mod admin;
+mod conflicts;
+mod keys;
 
 use super::admin::Action as Admin;
 use super::body::Limit;
+use super::conflicts::Action as Conflict;
 use super::failure;
 use super::keys::Action as Key;
 use super::params::Param;
+use super::watch::Scope;
 use hyper::Method;
 use hyper::header::ALLOW;
 use tonic::Status;
@@ -37,6 +39,8 @@ pub(super) struct Route {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Key(Key),
+    Watch(Scope),
+    Conflict(Conflict),
     Admin(Admin),
     Describe,
 }
@@ -47,8 +51,8 @@ pub(super) enum Body {
     None,
     /// Raw bytes, with their name and size limit.
     Raw(&'static str, usize),
-    /// A JSON object with keyspace settings and the options of this request message.
-    Settings(&'static str),
+    /// A JSON object with the fields of this request message, and its size limit.
+    Json(&'static str, usize),
 }
 
 /// The body of a successful response.
@@ -64,6 +68,10 @@ pub(super) enum Reply {
     Json(&'static str),
     /// This message, with status 201.
     Created(&'static str),
+    /// Server-sent events.
+    Events,
+    /// A file with this content type.
+    File(&'static str),
     /// The OpenAPI document.
     Document,
 }
@@ -73,14 +81,15 @@ impl Body {
         match self {
             Body::None => None,
             Body::Raw(what, bytes_max) => Some((what, bytes_max)),
-            Body::Settings(_) => Some(("body", JSON_BYTES_MAX)),
+            Body::Json(_, bytes_max) => Some(("body", bytes_max)),
         }
     }
 }
 
 impl Route {
     pub(super) fn is_read(&self) -> bool {
-        self.method == "GET" || self.action == Action::Key(Key::Query)
+        self.method == "GET"
+            || matches!(self.action, Action::Key(Key::Query) | Action::Conflict(Conflict::DryRun))
     }
 
     fn matches(&self, path: &str) -> bool {
@@ -94,20 +103,25 @@ impl Route {
     }
 }
 
+pub(super) fn all() -> impl Iterator<Item = &'static Route> {
+    [keys::ROUTES, conflicts::ROUTES, admin::ROUTES].into_iter().flatten()
+}
+
 pub(super) fn find(method: &Method, path: &str) -> Result<&'static Route, Status> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    if let Some(route) = ROUTES.iter().find(|route| route.method == method && route.matches(path)) {
+    if let Some(route) = all().find(|route| route.method == method && route.matches(path)) {
         return Ok(route);
     }
-    let others = ROUTES.iter().filter(|route| route.matches(path));
+    let others = all().filter(|route| route.matches(path));
     let allowed: Vec<_> =
         others.map(|route| if route.method == "GET" { "GET, HEAD" } else { route.method }).collect();
     if allowed.is_empty() {
         let message = if path.starts_with(PREFIX) {
             "no such path; /v1/openapi.json lists them all. In a key, write a slash as %2F"
         } else {
-            "this is the client port of Merganser, which serves gRPC, and the HTTP API that /v1/openapi.json \
-             describes. /metrics, /livez and /readyz are on the admin port (`listen.admin`)"
+            "this is the client port of Merganser, which serves gRPC, the web console at /console/, and the \
+             HTTP API that /v1/openapi.json describes. /metrics, /livez and /readyz are on the admin port \
+             (`listen.admin`)"
         };
         return Err(failure::refusal(failure::UNKNOWN_PATH, message));
     }

@@ -1,0 +1,32 @@
+//! The supervisor's side of the web console.
+
+use super::Supervisor;
+use crate::dev::console;
+use crate::dev::gateway::{Target, WebCommand};
+use crate::dev::report::Event;
+
+impl Supervisor {
+    /// Tells the gateway the current nodes and network partition.
+    pub(super) fn publish(&self) {
+        let nodes = self.nodes.iter().map(|(place, process)| Target {
+            name: place.name.clone(),
+            client: place.client(),
+            condition: process.state().name(),
+        });
+        self.gateway.publish(nodes, self.partition.clone());
+    }
+
+    pub(super) async fn handle_web_command(&mut self, (line, outcome): WebCommand) {
+        let done = match console::parse(&line, &self.names()) {
+            Ok(Some(command)) => self.perform(command).await.map_err(|error| format!("{error:#}")),
+            Ok(None) => Err("the command is empty".into()),
+            Err(error) => Err(error),
+        };
+        if let Ok(line) = &done {
+            self.report.event(&Event::Story { line });
+        }
+        self.publish();
+        // The browser may have left.
+        let _ = outcome.send(done);
+    }
+}

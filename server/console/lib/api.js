@@ -1,0 +1,117 @@
+// The calls of the HTTP API. tests/console/check generates the `Api` types from its OpenAPI document.
+
+import { dev } from "./dev.js";
+import { call, send } from "./http.js";
+/** @import { Key } from "./bytes.js" */
+/** @import { Options } from "./http.js" */
+
+export const PAGE_ITEMS = 50;
+
+/** Under `merganser dev`, each side of a partition stays usable. */
+const quorum = () => (dev?.partition ? "one" : undefined);
+
+/** @param {string} name */
+const space = (name) => `v1/keyspaces/${encodeURIComponent(name)}`;
+/** @type {(keyspace: string, id: string) => string} */
+const logged = (keyspace, id) => `${space(keyspace)}/conflicts/log/${encodeURIComponent(id)}`;
+/** @param {Api["Dot"]} [dot] */
+const whole = (dot) => ({ query: { whole: dot && `${dot.actor}:${dot.counter}` } });
+
+/** @type {(key: Key, suffix: string, options?: Options) => [string, Options]} */
+const at = ({ keyspace, key, sort }, suffix, options) => [
+  `${space(keyspace)}/keys/${encodeURIComponent(key)}${suffix}`,
+  { ...options, query: { key_hex: true, sort_key: { hex: sort }, ...options?.query } },
+];
+
+/** @type {(options?: Options) => Promise<Api["WhoAmIReply"]>} */
+export const whoAmI = (options) => call("GET", "v1/whoami", options);
+/** @type {() => Promise<Api["StatusReply"]>} */
+export const status = () => call("GET", "v1/cluster");
+/** @type {(node?: string) => Promise<Api["HintsReply"]>} */
+export const hints = (node) => call("GET", "v1/cluster/hints", { node });
+/** @type {() => Promise<Api["RepairReply"]>} */
+export const repair = () => call("GET", "v1/cluster/repair");
+/** @param {string} [node] */
+export const metrics = async (node) => (await send("GET", "v1/metrics", { node })).text();
+
+/** @type {() => Promise<Api["ListKeyspacesReply"]>} */
+export const keyspaces = () => call("GET", "v1/keyspaces");
+/** @type {(name: string) => Promise<Api["Keyspace"]>} */
+export const keyspace = (name) => call("GET", space(name));
+/** @type {(name: string, json: object) => Promise<Api["Keyspace"]>} */
+export const createKeyspace = (name, json) => call("PUT", space(name), { json });
+/** @type {(keyspace: Api["Keyspace"], json: object) => Promise<Api["Keyspace"]>} */
+export const updateKeyspace = ({ name, revision }, json) =>
+  call("PATCH", space(name), { json: { ...json, if_revision: revision } });
+/** @type {(keyspace: Api["Keyspace"]) => Promise<Api["Keyspace"]>} */
+export const rollBack = ({ name, revision }) =>
+  call("POST", `${space(name)}/rollback`, { query: { if_revision: revision } });
+
+/** @type {(keyspace: string, query: Options["query"]) => Promise<Api["ScanReply"]>} */
+export const scan = (keyspace, query) =>
+  call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: quorum() } });
+/** @type {(key: Key, read?: string) => Promise<Api["GetReply"]>} */
+export const get = (key, read) => call("GET", ...at(key, "", { query: { json: true, read } }));
+/** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
+export const put = (key, options) => call("PUT", ...at(key, "", { query: { write: quorum() }, ...options }));
+/** @type {(key: Key, headers: Options["headers"]) => Promise<Api["WriteReply"]>} */
+export const remove = (key, headers) => call("DELETE", ...at(key, "", { headers, query: { write: quorum() } }));
+/** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
+export const apply = (key, body) => call("POST", ...at(key, "/apply", { body, query: { write: quorum() } }));
+/** @param {Key} key */
+export const query = (key) => send("GET", ...at(key, "/query", { query: { read: quorum() } }));
+/** @type {(key: Key, signal: AbortSignal) => Promise<Response>} */
+export const watch = (key, signal) => send("GET", ...at(key, "/watch", { signal, query: { read: quorum() } }));
+
+/** @type {(keyspace: string, page: string) => Promise<Api["ListConflictsReply"]>} */
+export const conflicts = (keyspace, page) =>
+  call("GET", `${space(keyspace)}/conflicts`, { query: { read: quorum(), page, limit: PAGE_ITEMS } });
+/** @type {(key: Key, dot?: Api["Dot"]) => Promise<Api["ExplainReply"]>} */
+export const explain = (key, dot) => call("GET", ...at(key, "/explain", whole(dot)));
+/** @type {(key: Key, json: object) => Promise<Api["WriteReply"]>} */
+export const resolve = (key, json) => call("POST", ...at(key, "/resolve", { json, query: { write: quorum() } }));
+/** @type {(keyspace: string, page: string) => Promise<Api["ConflictLogReply"]>} */
+export const log = (keyspace, page) =>
+  call("GET", `${space(keyspace)}/conflicts/log`, { query: { page, limit: PAGE_ITEMS } });
+/** @type {(keyspace: string, id: string, dot?: Api["Dot"]) => Promise<Api["ConflictEntry"]>} */
+export const entry = (keyspace, id, dot) => call("GET", logged(keyspace, id), whole(dot));
+/** @type {(keyspace: string, id: string, json: object) => Promise<Api["WriteReply"]>} */
+export const undo = (keyspace, id, json) => call("POST", `${logged(keyspace, id)}/undo`, { json });
+/** @type {(keyspace: string, json: object, page: string) => Promise<Api["DryRunReply"]>} */
+export const dryRun = (keyspace, json, page) =>
+  call("POST", `${space(keyspace)}/conflicts/dry-run`, { json: { ...json, page } });
+
+/** @type {() => Promise<Api["ListPluginsReply"]>} */
+export const plugins = () => call("GET", "v1/plugins");
+/** @type {(hash: string) => Promise<Api["Plugin"]>} */
+export const plugin = (hash) => call("GET", `v1/plugins/${encodeURIComponent(hash)}`);
+/** Compiling and checking a module can take minutes. @type {(name: string, body: Blob) => Promise<Api["UploadReply"]>} */
+export const upload = (name, body) =>
+  call("POST", "v1/plugins", { query: { name }, body, signal: AbortSignal.timeout(600_000) });
+/** @type {(hash: string, node?: string) => Promise<Api["PluginLogsReply"]>} */
+export const pluginLogs = (hash, node) => call("GET", `v1/plugins/${hash}/logs`, { node });
+/** @type {(node?: string) => Promise<Api["PluginStatsReply"]>} */
+export const pluginStats = (node) => call("GET", "v1/plugin-stats", { node });
+/** @type {(id: string, node?: string) => Promise<Blob>} */
+export const pluginInput = async (id, node) =>
+  (await send("GET", `v1/plugin-inputs/${encodeURIComponent(id)}`, { node })).blob();
+
+/**
+ * Reads pages, which may be short or empty, until they fill a screen or have taken a few seconds.
+ * @template {{next: string}} Reply
+ * @template Item
+ * @param {string | undefined} first
+ * @param {(page: string) => Promise<Reply>} read
+ * @param {(reply: Reply) => Item[]} itemsOf
+ */
+export async function collect(first, read, itemsOf) {
+  const deadline = performance.now() + 3000;
+  const items = [];
+  let next = first ?? "";
+  do {
+    const reply = await read(next);
+    items.push(...itemsOf(reply));
+    next = reply.next;
+  } while (next && items.length < PAGE_ITEMS && performance.now() < deadline);
+  return { items, next };
+}

@@ -1,0 +1,49 @@
+// Keys and values are any bytes. The API gives them as text, or else in hexadecimal.
+
+/** A key, with both parts in hexadecimal. @typedef {{keyspace: string, key: string, sort: string}} Key */
+/** @typedef {{value?: string, value_hex?: string}} Value */
+/** @typedef {{key?: string, key_hex?: string, sort_key?: string, sort_key_hex?: string}} Keyed */
+
+/** @param {Uint8Array} bytes */
+export const toHex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+
+/** @param {string} text */
+export const textToHex = (text) => toHex(new TextEncoder().encode(text));
+
+/** @param {string} text */
+export function fromHex(text) {
+  const digits = text.replace(/\s/g, "");
+  if (digits.length % 2 || /[^0-9a-f]/i.test(digits)) throw new Error("Expected pairs of hexadecimal digits.");
+  return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+/** @param {Value} content */
+export const bytesOf = ({ value, value_hex }) => (value_hex ? fromHex(value_hex) : new TextEncoder().encode(value));
+
+/** @param {Value} content */
+export const sizeOf = (content) => (content.value_hex ? content.value_hex.length / 2 : bytesOf(content).length);
+
+/** @type {(keyspace: string, item: Keyed) => Key} */
+export const keyOf = (keyspace, item) => ({
+  keyspace,
+  key: item.key_hex ?? textToHex(item.key ?? ""),
+  sort: item.sort_key_hex ?? textToHex(item.sort_key ?? ""),
+});
+
+/** Spells out the characters that are invisible or that reorder the text around them. @param {string} text */
+export const visible = (text) =>
+  text.replace(/(?!\t)[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (character) =>
+    character === "\r" ? "␍" : `\\u{${character.charCodeAt(0).toString(16)}}`,
+  );
+
+/** @param {Key} key */
+export function keyName({ key, sort }) {
+  const names = [key, sort].filter(Boolean).map((hex) => {
+    try {
+      return visible(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(fromHex(hex)));
+    } catch {
+      return `0x${hex}`;
+    }
+  });
+  return names.join(" › ");
+}

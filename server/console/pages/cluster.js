@@ -1,0 +1,175 @@
+// The cluster: nodes, ring, traffic, hints, repair and membership changes.
+
+import * as api from "../lib/api.js";
+import { askAll, command, dev, scope } from "../lib/dev.js";
+import { h } from "../lib/dom.js";
+import { duration, number, percent, size, time } from "../lib/format.js";
+import { reload } from "../lib/router.js";
+import * as traffic from "../lib/traffic.js";
+import { SAMPLES_MAX, chart } from "../ui/chart.js";
+import { ring } from "../ui/ring.js";
+import { badge, button, card, empty, heading, link, live, muted, notice, row, table, toneOf } from "../ui/widgets.js";
+/** @import { Page } from "../lib/router.js" */
+
+const PERIOD_MS = 2000;
+
+/** @param {Api["NodeStatus"]} node */
+function health({ health, link, joining, forgotten }) {
+  if (forgotten) return badge("forgotten", "bad");
+  if (health === "down" || link === "down") return badge("unreachable", "bad");
+  if (joining || health === "suspect") return badge(joining ? "joining" : "suspect", "warn");
+  return badge("up", "good");
+}
+
+/** @param {string} name */
+function faults(name) {
+  /** @type {(label: string, word: string) => Node} */
+  const run = (label, word) => {
+    const control = button(label, () => command(`${word} ${name}`).then(reload), "small");
+    control.ariaLabel = `${label} ${name}`;
+    return control;
+  };
+  const condition = dev?.nodes.find((node) => node.name === name)?.condition;
+  if (condition !== "running") return condition === "paused" ? run("Resume", "resume") : run("Start", "restart");
+  return dev?.nodes.length !== 1 && row(run("Isolate", "cut"), run("Kill", "kill"));
+}
+
+/** @param {Api["StatusReply"]} status */
+function nodes(status) {
+  const members = status.nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  const rows = members.map((node, index) => [
+    h("strong", `dot ${toneOf(index)}`, node.name),
+    row(health(node), node.link === "self" && status.drained && badge("drained", "warn"), node.link_refused),
+    h("code", "", node.client_address),
+    node.zone || "–",
+    percent(node.share),
+    dev && faults(node.name),
+  ]);
+  const columns = ["Node", "Health", "Address", "Zone", "Share", ...(dev ? ["Faults"] : [])];
+  return h(
+    "div",
+    "split",
+    card("Ring", "share of the keys", ring(members)),
+    card("Nodes", `as ${status.node} sees them`, table(columns, rows)),
+  );
+}
+
+/** Returns a function that takes one more sample and draws all recent ones. */
+function charts() {
+  /** @type {traffic.Sample[]} */
+  let samples = [];
+  /** @type {{nodes: number, reading: traffic.Reading} | undefined} */
+  let last;
+  /** @type {(name: string, key: keyof traffic.Sample, tone: string) => Parameters<typeof chart>[0][0]} */
+  const series = (name, key, tone) => ({ name, tone, values: samples.map((sample) => sample[key]) });
+  return async () => {
+    const texts = await askAll(api.metrics);
+    const reading = traffic.read(texts.join(""), performance.now());
+    const isConsecutive = last?.nodes === texts.length && reading.at - last.reading.at < 5 * PERIOD_MS;
+    const sample = last && isConsecutive && traffic.between(last.reading, reading);
+    samples = sample ? [...samples, sample].slice(-SAMPLES_MAX) : [];
+    last = { nodes: texts.length, reading };
+    const span = `${scope()}, last ${duration(SAMPLES_MAX * PERIOD_MS)}`;
+    const rates = [
+      series("Reads", "reads", "tone-1"),
+      series("Writes", "writes", "tone-answer"),
+      series("Failed", "failed", "bad"),
+    ];
+    const times = [series("Median", "p50", "tone-1"), series("99th percentile", "p99", "tone-2")];
+    return h(
+      "div",
+      "halves",
+      card(
+        "Throughput",
+        span,
+        chart(rates, (rate) => `${number(rate)}/s`),
+      ),
+      card("Latency", span, chart(times, duration)),
+    );
+  };
+}
+
+async function hints() {
+  const all = await askAll(async (node) => (await api.hints(node)).targets.map((it) => ({ ...it, node })));
+  const waiting = all.flat().filter((it) => it.count || it.dropped);
+  const rows = waiting.map((it) => [
+    row(
+      h("strong", "", it.target),
+      it.node && muted(`held by ${it.node}`),
+      it.going_home && badge("replaying", "good"),
+    ),
+    number(it.count),
+    size(it.bytes),
+    duration(it.oldest_ms),
+    number(it.dropped),
+  ]);
+  return table(
+    ["For", "Writes", "Size", "Oldest", "Dropped"],
+    rows,
+    empty("No hints", "No writes are waiting for an unreachable node."),
+  );
+}
+
+async function repair() {
+  const { equalities, scrub } = await api.repair();
+  const rows = equalities.map((it) => [
+    [it.peer, muted(` N=${it.replicas}`)],
+    it.proven_equal_ms_ago === undefined ? muted("not yet") : `${duration(it.proven_equal_ms_ago)} ago`,
+    badge(`${it.ranges_differing} of ${it.ranges}`, it.ranges_differing ? "warn" : ""),
+    number(it.keys_sent),
+  ]);
+  return [
+    table(
+      ["Peer", "In sync", "Ranges differing", "Keys sent"],
+      rows,
+      empty("Nothing to compare", "This node shares no keyspace with another."),
+    ),
+    scrub &&
+      h(
+        "footer",
+        "muted",
+        `Scrub: ${size(scrub.bytes)} verified, ${scrub.rot_found} corrupt, ${scrub.damaged} awaiting repair`,
+      ),
+  ];
+}
+
+/** @param {Api["StatusReply"]} status */
+function moves({ members, transfer }) {
+  const { moving, queued = [], ended = [] } = members ?? {};
+  const rows = [...(moving ? [moving] : []), ...queued, ...ended].map((move) => [
+    move.summary,
+    move.aborted || move.paused
+      ? badge(move.aborted ? "aborted" : "paused", "warn")
+      : badge(move.phase, move === moving ? "tone-1" : ""),
+    time(move.began_ms),
+    move === moving
+      ? row(
+          h("progress", { value: move.arrived_share, "aria-label": "Ring moved" }),
+          `${size(transfer?.bytes_per_s ?? 0)}/s`,
+          transfer?.last_error,
+        )
+      : move.refusal,
+  ]);
+  const none = empty("No data is moving", "Adding, removing or replacing a node shows up here.");
+  return card("Membership changes", null, table(["Change", "Phase", "Started", "Progress"], rows, none));
+}
+
+/** @type {Page} */
+export async function cluster(_, signal) {
+  let status = await api.status();
+  const draws = [async () => nodes((status = await api.status())), charts(), hints, repair, async () => moves(status)];
+  const [members, load, hinted, repaired, moved] = await Promise.all(
+    draws.map((draw) => live(PERIOD_MS, signal, draw)),
+  );
+  const about = [`${status.cluster} · Merganser ${status.version}`, status.insecure && badge("no TLS", "warn")];
+  const isUnfinalized = status.protocol > 0 && status.protocol < status.protocol_newest;
+  return [
+    heading({ title: "Cluster", about }, dev && link("Try a conflict", "tour", {}, "button primary")),
+    isUnfinalized &&
+      notice("warn", "Some pages work only after the upgrade is finalized with `merganser cluster finalize`."),
+    members,
+    load,
+    h("div", "halves", card("Hints", scope(), hinted), card("Repair", `on ${status.node}`, repaired)),
+    moved,
+  ];
+}

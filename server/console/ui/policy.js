@@ -1,0 +1,149 @@
+// Shows and changes a keyspace's policy and settings.
+
+import * as api from "../lib/api.js";
+import { fill, h } from "../lib/dom.js";
+import { duration, shortHash } from "../lib/format.js";
+import { go, reload } from "../lib/router.js";
+import { checkbox, dialog, field, input, select, textarea } from "./forms.js";
+import { badge, button, link, toast } from "./widgets.js";
+
+export const DAY_MS = 86_400_000;
+/** @type {Record<Api["Plugin"]["world"], string>} */
+export const KINDS = {
+  unspecified: "plugin",
+  resolver: "resolver",
+  three_way: "three-way merge",
+  lattice: "lattice",
+  replicated_type: "replicated type",
+};
+const NATIVE = [
+  { policy: "siblings", label: "siblings", about: "Keeps all concurrent versions until a client merges them." },
+  { policy: "lww", label: "lww (last writer wins)", about: "Keeps the latest write, and no record of the others." },
+];
+
+/** @param {Api["Plugin"]} plugin */
+export const policyFor = ({ world, hash }) =>
+  `${world === "resolver" || world === "three_way" ? "resolver" : "lattice"}:${hash}`;
+
+/** Whether concurrent writes are kept as siblings. */
+export const hasConflicts = (policy = "") => /^(siblings|resolver:)/.test(policy);
+
+export const isLattice = (policy = "") => policy.startsWith("lattice:");
+
+/** Whether a keyspace is written by operations and read by queries. @param {Api["Keyspace"]} keyspace */
+export const isReplicatedType = async ({ settings, plugin_hash }) =>
+  isLattice(settings?.policy) && (await api.plugin(plugin_hash)).world === "replicated_type";
+
+/** @param {Api["Keyspace"]} keyspace */
+export function policyBadge({ settings, plugin_hash }) {
+  const policy = (settings?.policy ?? "").replace(/[0-9a-f]{64}/, shortHash);
+  return plugin_hash ? link(policy, "plugin", { hash: plugin_hash }, "badge tone-answer") : badge(policy);
+}
+
+/** @param {Api["Keyspace"]} keyspace */
+export function rollbackButton(keyspace) {
+  const former = keyspace.previous_policy.replace(/[0-9a-f]{64}/, shortHash);
+  const confirm = () => {
+    const text = `${keyspace.name} returns to ${former} and the configuration that it had. Stored resolutions stay.`;
+    dialog("Roll back the policy", h("p", "", text), "Roll back", async () => {
+      await api.rollBack(keyspace);
+      toast(`Rolled ${keyspace.name} back.`);
+      reload();
+    });
+  };
+  return former && button("Roll back", confirm);
+}
+
+/**
+ * Creates a keyspace, or changes one.
+ * @param {Api["Keyspace"]} [keyspace]
+ * @param {{plugin: Api["Plugin"], config?: string}} [attach] What to propose instead of the current policy.
+ */
+export async function settingsDialog(keyspace, attach) {
+  const { plugins } = await api.plugins();
+  const now = keyspace?.settings;
+  const policyNow = keyspace?.plugin_hash ? `${now?.policy.split(":")[0]}:${keyspace.plugin_hash}` : now?.policy;
+  const all = plugins.map((it) => ({
+    policy: policyFor(it),
+    label: `${it.name} (${KINDS[it.world]}${it.built_in ? "" : `, ${shortHash(it.hash)}`})`,
+    about: it.summary,
+  }));
+  const choices = [...NATIVE, ...all];
+  if (policyNow && !choices.some((it) => it.policy === policyNow))
+    choices.push({ policy: policyNow, label: now?.policy ?? "", about: "" });
+
+  const name = input({ required: true, maxlength: 64, placeholder: "carts" });
+  const policy = select(
+    choices.map((it) => [it.policy, it.label]),
+    attach ? policyFor(attach.plugin) : policyNow,
+    adapt,
+  );
+  const config = textarea(now?.plugin_config, 3);
+  const configNow = config.value;
+  config.value = attach?.config ?? configNow;
+  const logNow = now?.conflict_log_ms ?? 0;
+  const periods = [...new Set([0, DAY_MS, 7 * DAY_MS, 30 * DAY_MS, logNow])];
+  const log = select(
+    periods.map((ms) => [`${ms}`, ms ? `Keep for ${duration(ms)}` : "Off"]),
+    `${logNow}`,
+  );
+  const [n, r, w] = [now?.n, now?.r, now?.w].map((value) =>
+    input({ type: "number", min: 1, value, placeholder: "default" }),
+  );
+  n.disabled = Boolean(keyspace);
+  const [about, unlawful] = [h("span", ""), checkbox("Attach this plugin although it failed its law check")];
+  const configField = field(
+    "Plugin configuration",
+    config,
+    now?.plugin_config_hex ? "It is binary. Leave this empty to keep it." : "Optional.",
+  );
+  const logField = field(
+    "Conflict log",
+    log,
+    "Keeps the inputs of each resolution for undo, even after the key is deleted.",
+  );
+
+  function adapt() {
+    fill(about, choices.find((it) => it.policy === policy.value)?.about);
+    configField.hidden = !policy.value.includes(":");
+    logField.hidden = !hasConflicts(policy.value);
+    const plugin = plugins.find((it) => policyFor(it) === policy.value);
+    unlawful.view.hidden = policy.value === policyNow || plugin?.law_check?.outcome !== "failed";
+  }
+  adapt();
+
+  const quorums = h("div", "columns", field("Replicas", n), field("Read quorum", r), field("Write quorum", w));
+  const body = [
+    !keyspace && field("Name", name),
+    field("Policy", policy, about),
+    unlawful.view,
+    configField,
+    logField,
+    quorums,
+  ];
+  /** Only changes are sent, so that other settings stay exactly as they are. @type {<T>(value: T, former: T) => T | undefined} */
+  const changed = (value, former) => (value === former ? undefined : value);
+  dialog(
+    keyspace ? `Settings of ${keyspace.name}` : "New keyspace",
+    body,
+    attach ? "Attach" : keyspace ? "Save" : "Create",
+    async () => {
+      const settings = {
+        policy: changed(policy.value, policyNow),
+        plugin_config: changed(configField.hidden ? "" : config.value, configNow),
+        conflict_log_ms: changed(logField.hidden ? 0 : Number(log.value), logNow),
+        n: changed(Number(n.value), now?.n ?? 0),
+        r: changed(Number(r.value), now?.r ?? 0),
+        w: changed(Number(w.value), now?.w ?? 0),
+        allow_unlawful_plugin: changed(!unlawful.view.hidden && unlawful.box.checked, false),
+      };
+      if (Object.values(settings).every((value) => value === undefined)) return;
+      const saved = await (keyspace
+        ? api.updateKeyspace(keyspace, settings)
+        : api.createKeyspace(name.value.trim(), settings));
+      toast(`${keyspace ? "Saved" : "Created"} ${saved.name}.`);
+      if (keyspace) reload();
+      else go("keyspace", { keyspace: saved.name });
+    },
+  );
+}

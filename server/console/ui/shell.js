@@ -1,0 +1,105 @@
+// What surrounds every page: the navigation, the user, the theme and the controls of `merganser dev`.
+
+import { command, dev } from "../lib/dev.js";
+import { h, svg, update } from "../lib/dom.js";
+import { gateway } from "../lib/http.js";
+import { href, reload } from "../lib/router.js";
+import { signOut } from "../pages/sign-in.js";
+import { field, select } from "./forms.js";
+import { button, link, muted, notice, toasts } from "./widgets.js";
+
+/** The first of a section's pages is its link. The icon is an SVG path. */
+const SECTIONS = [
+  {
+    name: "Cluster",
+    pages: ["cluster"],
+    icon: "M6 1.5h4v4H6zM1 10.5h4v4H1zM11 10.5h4v4h-4zM6.5 5.5l-3 5M9.5 5.5l3 5M5 12.5h6",
+  },
+  {
+    name: "Keyspaces",
+    pages: ["keyspaces", "keyspace", "key"],
+    icon: "M2 4c0-3 12-3 12 0S2 7 2 4v8c0 3 12 3 12 0V4M2 8c0 3 12 3 12 0",
+  },
+  { name: "Conflicts", pages: ["conflicts", "resolution"], icon: "M1 3c6 0 3 5 9 5h5M1 13c6 0 3-5 9-5M12 5l3 3-3 3" },
+  { name: "Plugins", pages: ["plugins", "plugin"], icon: "M5.5 1v4M10.5 1v4M3 5h10v2a5 5 0 0 1-10 0zM8 12v3" },
+  { name: "Try a conflict", pages: ["tour"], icon: "M4 2l10 6-10 6z", needsDev: true },
+];
+
+export const main = h("main", { tabindex: -1 });
+const [nav, user, node, banner] = [
+  h("nav", { "aria-label": "Sections" }),
+  h("div", "row spread"),
+  h("div", ""),
+  h("div", "banner"),
+];
+
+/** @param {string} theme */
+function setTheme(theme) {
+  document.documentElement.dataset.theme = theme;
+  localStorage.setItem("theme", theme);
+}
+
+function showDev() {
+  const choices = dev?.nodes.filter(({ condition }) => condition === "running").map(({ name }) => [name]) ?? [];
+  const choose = select(choices, gateway.node, (name) => {
+    gateway.node = name;
+    reload();
+  });
+  update(node, h("label", "field", "Via node", choose));
+  update(
+    banner,
+    dev?.partition &&
+      notice(
+        "warn",
+        [
+          "The network is partitioned: ",
+          h("strong", "", dev.partition),
+          ". Keys are read and written with a quorum of one.",
+        ],
+        button("Heal", () => command("heal"), "small"),
+      ),
+  );
+}
+
+/** @param {string} page */
+export function showSection(page) {
+  const links = SECTIONS.filter(({ needsDev }) => dev || !needsDev).map(({ name, pages, icon }) =>
+    h(
+      "a",
+      { href: href(pages[0]), "aria-current": pages.includes(page) && "page" },
+      svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon })),
+      name,
+    ),
+  );
+  update(nav, links);
+}
+
+/** @param {Api["WhoAmIReply"]} [who] */
+export function showUser(who) {
+  if (!who || who.open) return update(user, who && muted("Access control is off"));
+  const name = h(
+    "strong",
+    { title: who.principal?.rights.join(", ") },
+    who.principal?.name ?? (who.certificate_of || "anyone"),
+  );
+  update(
+    user,
+    name,
+    sessionStorage.getItem("token") ? button("Sign out", signOut, "small") : link("Use a token", "sign-in"),
+  );
+}
+
+export function mount() {
+  const theme = localStorage.getItem("theme") ?? "System";
+  setTheme(theme);
+  const brand = h("div", "brand", h("img", { src: "icon.svg", alt: "" }), "Merganser");
+  const settings = h(
+    "footer",
+    "",
+    node,
+    field("Theme", select([["System"], ["Light"], ["Dark"]], theme, setTheme)),
+    user,
+  );
+  document.body.append(h("aside", "", brand, nav, settings), h("div", "content", banner, main), toasts);
+  addEventListener("devchange", showDev);
+}

@@ -1,0 +1,55 @@
+// Tests of the console's computations.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { keyName } from "../../server/console/lib/bytes.js";
+import { diff } from "../../server/console/lib/diff.js";
+import { between, read } from "../../server/console/lib/traffic.js";
+
+/** @type {(before: string, after: string) => string[]} */
+const changes = (before, after) =>
+  diff({ value: before }, { value: after }).flatMap(({ kind, text }) =>
+    kind === "same" ? [] : [`${kind} ${text.trim()}`],
+  );
+
+test("a diff holds both texts, also beyond the size at which it is minimal", () => {
+  /** @type {(length: number, step: number) => string} */
+  const text = (length, step) => Array.from({ length }, (_, index) => `line ${(index * step) % 7}`).join("\n");
+  const texts = [0, 1, 9, 3000].flatMap((length) => [1, 2, 7].map((step) => text(length, step)));
+  for (const [before, after] of texts.flatMap((one) => texts.map((other) => [one, other]))) {
+    const lines = diff({ value: before }, { value: after });
+    const sides = ["added", "removed"].map((left) =>
+      lines.flatMap(({ kind, text }) => (kind === left ? [] : [text])).join("\n"),
+    );
+    assert.deepEqual(sides, [before, after]);
+  }
+  assert.deepEqual(changes("a\nb\nc\nd", "b\nc\nd\ne"), ["removed a", "added e"]);
+});
+
+test("JSON is compared as written, apart from its layout", () => {
+  assert.deepEqual(changes('{"a": "\\",{"}', '{"a":"\\",{","b":[]}'), ['added "b": []']);
+  assert.deepEqual(changes("[9007199254740992]", "[9007199254740993]"), [
+    "removed 9007199254740992",
+    "added 9007199254740993",
+  ]);
+});
+
+test("a key's name hides nothing", () => {
+  assert.equal(keyName({ keyspace: "k", key: "61e280ae00", sort: "ff" }), "a\\u{202e}\\u{0} › 0xff");
+});
+
+test("rates and percentiles come from the difference of two readings", () => {
+  /** @type {(at: number, ...counts: number[]) => ReturnType<typeof read>} */
+  const reading = (at, ...counts) => {
+    const name = "merganser_request_duration_seconds_bucket";
+    return read(
+      ["0.25", "0.5", "+Inf"]
+        .map((le, index) => `${name}{le="${le}",kind="put",outcome="ok"} ${counts[index]}\n`)
+        .join(""),
+      at,
+    );
+  };
+  const [first, second] = [reading(0, 7, 7, 9), reading(2000, 7, 107, 109)];
+  assert.deepEqual(between(first, second), { reads: 0, writes: 50, failed: 0, p50: 375, p99: 497.5 });
+  assert.equal(between(second, reading(4000, 1, 1, 1)), undefined);
+});
