@@ -67,6 +67,7 @@ pub use config::{
 pub use doctor::{Finding, Verdict, examine};
 pub use environment::{Environment, Network};
 pub use error::Error;
+pub use http::console_file;
 pub use invitations::{InviteToken, NotRedeemed};
 pub use metrics::alerts::{Alert, METRIC_GUIDES, MetricGuide};
 pub use owner::has_left;
