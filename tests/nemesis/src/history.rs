@@ -3,9 +3,9 @@
 //! Each client records the start, end and outcome of every request. What a client *had seen* is taken from
 //! the versions returned to it, never from what a server's context claims.
 
-use merganser_client::{Content, Dot, Entry, State};
+use merganser_client::{Content, Dot, Entry, State, proto::ConflictEntry};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
     time::Instant,
 };
@@ -114,6 +114,23 @@ pub(crate) struct Shown {
     pub(crate) stamp: (u64, u32),
     /// The inputs of a stored resolution; empty otherwise.
     pub(crate) merged_from: Vec<Dot>,
+}
+
+/// An entry of the conflict log.
+#[derive(Clone, Debug)]
+pub(crate) struct Logged {
+    pub(crate) inputs: BTreeSet<Dot>,
+    pub(crate) answer: Holds,
+}
+
+impl Logged {
+    pub(crate) fn new(entry: ConflictEntry, keyspace: &str, key: &str) -> Logged {
+        let answer = match entry.answer.and_then(|answer| answer.content) {
+            Some(content) => id_of(&content.value, keyspace, key).map_or(Holds::Foreign, Holds::Value),
+            None => Holds::Tombstone,
+        };
+        Logged { inputs: entry.inputs.into_iter().flat_map(|input| input.dots).map(dot).collect(), answer }
+    }
 }
 
 /// The result of a read.

@@ -4,11 +4,14 @@
 //! The cluster is torn down however the run ends.
 
 use crate::{
-    check::{CheckParams, Findings, Violation},
+    check::{self, CheckParams, Findings, Violation},
     cluster::{Cluster, tool},
     faults::{self, CLOCK_SKEW_US_MAX, Kind, Plan, inflict, rebuild::Rebuild},
     history::{Clock, History, Micros, locked},
-    load::{self, keyspaces},
+    load::{
+        self, keyspaces,
+        watchers::{self, Watchers},
+    },
     measure::{Measures, Sample},
     options::Options,
     report::{Report, Run, Verdict, client_impact},
@@ -16,6 +19,7 @@ use crate::{
 };
 use anyhow::{Context as _, bail};
 use indicatif::{ProgressBar, ProgressStyle};
+use merganser_client::Client;
 use std::{
     collections::BTreeMap,
     future::pending,
@@ -129,6 +133,8 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     for i in 0..CLIENTS {
         clients.spawn(load::run(Arc::clone(&shared), client.clone(), seed.wrapping_add(i), every));
     }
+    clients.spawn(watchers::write(Arc::clone(&shared), client.clone(), seed));
+    let watchers = Watchers::start(&client);
     let mut canaries = JoinSet::new();
     canaries.spawn(load::canary::run(Arc::clone(&shared), client.clone(), Arc::clone(cluster)));
 
@@ -182,6 +188,9 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     canaries.shutdown().await;
 
     bar.set_message("checking");
+    let mut findings = Findings::default();
+    watchers.check(&mut findings, options.settle).await;
+    check_conflict_log(&mut findings, &client, &history, &settled).await;
     let mut violations = locked(&log.violations).clone();
     violations.extend(settled.violations.clone());
     alerts(cluster, &measures, &mut violations).await;
@@ -192,7 +201,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     background.shutdown().await;
     let clock_skew_max = if kinds.contains(&Kind::Clock) { CLOCK_SKEW_US_MAX } else { 1_000_000 };
     let rules = CheckParams { stale: rebuild.stale(), clock_skew_max, end: load_end };
-    let findings = check_histories(&history, &settled, &rules);
+    check_histories(&mut findings, &history, &settled, &rules);
     violations.extend(findings.violations.clone());
     bar.finish_and_clear();
 
@@ -223,15 +232,35 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     })
 }
 
-fn check_histories(history: &History, settled: &settle::Settled, rules: &CheckParams) -> Findings {
-    let mut findings = Findings::default();
+async fn check_conflict_log(
+    findings: &mut Findings,
+    client: &Client,
+    history: &History,
+    settled: &settle::Settled,
+) {
+    for (name, key, history) in history.keys() {
+        let has_log = keyspaces::find(name).is_some_and(|space| space.kind == check::Kind::Resolved);
+        let Some(end) = settled.end.get(&(name, key.clone())).filter(|_| has_log) else { continue };
+        let at = format!("{name}/{key}");
+        match load::read_log(client, name, &key).await {
+            Ok(log) => findings.check_log(&at, &locked(&history), end, &log),
+            Err(error) => findings.violate("C14", &at, format!("its log cannot be read: {}", error.what())),
+        }
+    }
+}
+
+fn check_histories(
+    findings: &mut Findings,
+    history: &History,
+    settled: &settle::Settled,
+    rules: &CheckParams,
+) {
     for (name, key, history) in history.keys() {
         let Some(space) = keyspaces::find(name) else { continue };
         // Keys that could not be read at the end are already reported.
         let Some(end) = settled.end.get(&(name, key.clone())) else { continue };
         findings.check(space.kind, &format!("{name}/{key}"), &locked(&history), end, rules);
     }
-    findings
 }
 
 /// Adds violations for panics in the logs, and for metrics that must stay zero.

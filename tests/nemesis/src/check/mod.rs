@@ -9,10 +9,14 @@
 //! | C4 no resurrection | a version that an acknowledged write had seen is not returned by any later read or at the end |
 //! | C8 freshness | with R + W > N, a read returns every write acknowledged before it began, or one that supersedes it |
 //! | C9 no phantom | every returned value was put on that key, byte for byte, and not rejected |
+//! | C35 conflict log | each stored resolution that a client saw has an entry with its inputs and its answer |
+//! | C37 watch | no fault ends a watch, and each watcher ends equal to a quorum scan |
 
 pub(crate) mod causal;
+mod conflict_log;
 pub(crate) mod lattice;
 pub(crate) mod lww;
+pub(crate) mod watch;
 
 #[cfg(test)]
 mod causal_test;
@@ -65,6 +69,11 @@ pub(crate) struct CheckCounts {
     /// Missing writes that could not be checked, because a stored resolution that no client saw may cover
     /// them.
     pub(crate) undecided: u64,
+    /// Stored resolutions that were looked up in the conflict log.
+    pub(crate) resolutions: u64,
+    pub(crate) watchers: u64,
+    /// The keys that the watchers must hold at the end.
+    pub(crate) watched_keys: u64,
 }
 
 /// The parameters of a run that the checkers need.
@@ -95,7 +104,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    fn violate(&mut self, property: &str, at: &str, what: String) {
+    pub(crate) fn violate(&mut self, property: &str, at: &str, what: String) {
         self.violations.push(Violation { property: property.into(), at: at.into(), what });
     }
 

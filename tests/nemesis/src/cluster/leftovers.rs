@@ -34,6 +34,8 @@ fn is_alive(pid: u32) -> bool {
 
 /// Kills the processes that have a path below `run_dir` on their command line.
 fn end_processes(run_dir: &Path) {
+    // The final separator keeps run 123 from matching run 1234.
+    let run_dir = run_dir.join("");
     let run_dir = run_dir.as_os_str().as_encoded_bytes();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {

@@ -10,7 +10,11 @@ use rand::Rng;
 impl Worker {
     /// Performs one random operation on a versioned key, and returns how many requests it took.
     pub(super) async fn versioned(&mut self, space: &'static Space, key: &str) -> u64 {
-        let size = if self.rng.random_bool(0.05) { 16_000 } else { self.rng.random_range(40..800) };
+        let size = match self.rng.random_range(0..20) {
+            0 => 16_000,
+            1 | 2 => 10_000,
+            _ => self.rng.random_range(40..800),
+        };
         let id = self.id();
         let bytes = value(id, space.name, key, size);
         match self.rng.random_range(0..100) {

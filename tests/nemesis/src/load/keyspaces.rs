@@ -2,8 +2,16 @@
 
 use crate::{check::Kind, options::Load};
 use anyhow::{Context as _, bail};
-use merganser_client::{Client, Error, proto::KeyspaceSettings};
+use merganser_client::{
+    Client, Error,
+    proto::{Compaction, KeyspaceSettings},
+};
 use std::time::Duration;
+
+/// The keyspace with leveled compaction.
+const LEVELED: &str = "plain";
+/// How long resolutions are logged: as long as the longest run.
+const CONFLICT_LOG_MS: u64 = 7 * 86_400_000;
 
 /// A keyspace under load.
 #[derive(Debug, PartialEq, Eq)]
@@ -75,8 +83,16 @@ pub(crate) fn find(name: &str) -> Option<&'static Space> {
 pub(crate) async fn create(client: &Client) -> anyhow::Result<()> {
     let admin = client.admin();
     for space in SPACES {
-        let settings =
-            KeyspaceSettings { n: 3, r: 2, w: 2, policy: space.policy.into(), ..Default::default() };
+        let compaction = if space.name == LEVELED { Compaction::Leveled } else { Compaction::SizeTiered };
+        let settings = KeyspaceSettings {
+            n: 3,
+            r: 2,
+            w: 2,
+            policy: space.policy.into(),
+            conflict_log_ms: (space.kind == Kind::Resolved).then_some(CONFLICT_LOG_MS),
+            compaction: compaction.into(),
+            ..Default::default()
+        };
         match admin.create_keyspace(space.name, settings).await {
             Ok(_) | Err(Error::AlreadyExists { .. }) => {}
             Err(error) => return Err(error).with_context(|| format!("failed to create `{}`", space.name)),

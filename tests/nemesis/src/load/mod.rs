@@ -3,6 +3,7 @@
 //! ```text
 //!   clients, paced ──▶ one operation each (causal · register · lattice) ──▶ history, measures
 //!   canary, each second ──▶ is it visible at every node?                ──▶ staleness
+//!   watchers ──▶ a copy of some keys, from the events of a watch        ──▶ compared with a scan
 //! ```
 //!
 //! Each client waits for a reply before it sends its next request, and does not catch up on requests that it
@@ -12,15 +13,18 @@ pub(crate) mod canary;
 mod causal;
 pub(crate) mod keyspaces;
 mod lattice;
+pub(crate) mod watchers;
 
 use crate::{
     check::Kind,
-    history::{Clock, History, Micros, Outcome, Read, Saw, Write, WriteKind, versions},
+    history::{Clock, History, Logged, Micros, Outcome, Read, Saw, Write, WriteKind, versions},
     measure::{Measures, Op},
     options::Load,
 };
 use keyspaces::{SPACES, Space};
-use merganser_client::{Client, Context, Dot, Error, Keyspace, Quorum, State, Written};
+use merganser_client::{
+    Client, Context, Dot, Error, Keyspace, Quorum, State, Written, proto::ConflictLogRequest,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
     sync::{
@@ -92,6 +96,21 @@ pub(crate) async fn read_key(
                 sloppy: queried.acks.sloppy,
             })
         }
+    }
+}
+
+/// Reads all entries of a key in the conflict log.
+pub(crate) async fn read_log(client: &Client, keyspace: &str, key: &str) -> Result<Vec<Logged>, Error> {
+    let mut request =
+        ConflictLogRequest { keyspace: keyspace.into(), key: key.to_owned().into(), ..Default::default() };
+    let mut log = Vec::new();
+    loop {
+        let reply = client.conflicts().log(request.clone()).await?;
+        log.extend(reply.entries.into_iter().map(|entry| Logged::new(entry, keyspace, key)));
+        if reply.next.is_empty() {
+            return Ok(log);
+        }
+        request.page = reply.next;
     }
 }
 

@@ -161,9 +161,11 @@ impl Report {
     /// Describes how many requests and keys were checked.
     fn counts(&self) -> String {
         let CheckCounts { keys, acked, uncertain, refused, reads, reads_fresh, .. } = self.verdict.looked;
+        let CheckCounts { resolutions, watchers, watched_keys, .. } = self.verdict.looked;
         format!(
             "{acked} writes acknowledged, {uncertain} uncertain, {refused} refused; {reads} reads, \
-             {reads_fresh} of them checked for freshness; {keys} keys"
+             {reads_fresh} of them checked for freshness; {keys} keys; {resolutions} stored resolutions; \
+             {watchers} watchers of {watched_keys} keys"
         )
     }
 
