@@ -86,7 +86,9 @@ impl Spans {
         let Some(traces) = &mut self.traces else { return };
         let span = match self.open.remove(&End::Reply(ticket)) {
             Some((span, _)) => span,
-            None if asked.elapsed(now) >= traces.slow => root(traces.new_span_id(None), asked, None),
+            None if asked.elapsed(now) >= traces.slow && !asked.is_watch() => {
+                root(traces.new_span_id(None), asked, None)
+            }
             None => return,
         };
         traces.export(span, failure_label(outcome));

@@ -12,6 +12,7 @@ use crate::access::Requester;
 use crate::config::Config;
 use crate::driver::ReplyTo;
 use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::Right;
 use merganser_core::model::request::{Outcome, Problem, Request};
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv;
@@ -290,7 +291,12 @@ impl Kv for KvService {
 
     async fn watch(&self, call: Call<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
         let headers = Headers::of(&call)?;
-        match self.execute(&headers, admit::watch(&headers.requester, call.into_inner())).await? {
+        let keyspace = call.get_ref().keyspace.clone();
+        let outcome = self.execute(&headers, admit::watch(&headers.requester, call.into_inner())).await?;
+        // The token or the right may have ended while the call waited.
+        headers.requester.require_authentication(Some(Right::Read))?;
+        headers.requester.must(Right::Read, &keyspace)?;
+        match outcome {
             Outcome::Watched(reply) => Ok(Response::new(convert::watched(reply, &self.shared.directory))),
             other => Err(unexpected(self.answer(other))),
         }

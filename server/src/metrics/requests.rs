@@ -105,7 +105,7 @@ impl RequestTimer {
     pub(crate) fn finish(&self, outcome: &Outcome, now: Instant) {
         let place = match outcome {
             // The duration of a watch is its wait, which would distort every query over all kinds.
-            _ if self.kind == WATCH => return,
+            _ if self.is_watch() => return,
             Outcome::Wrote(reply) => {
                 self.series.siblings.record(reply.siblings.into());
                 0
@@ -124,6 +124,11 @@ impl RequestTimer {
     /// Returns the request's `keyspace` label.
     pub(crate) fn keyspace(&self) -> &str {
         &self.series.keyspace
+    }
+
+    /// Returns whether the request waits on purpose, so that its duration says nothing about speed.
+    pub(crate) fn is_watch(&self) -> bool {
+        self.kind == WATCH
     }
 
     /// Returns the time from the request's arrival to `now`.

@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 
 /// Maximum number of dropped names in the catalog.
 pub const DROPPED_MAX: usize = 2 * KEYSPACES_MAX;
+/// The maximum number of stored names. Truncation adds the names of live keyspaces, and each name may have had a
+/// conflict log.
+const STORED_MAX: usize = 2 * (DROPPED_MAX + KEYSPACES_MAX);
 /// Maximum number of earlier keyspace ids that are remembered for one name.
 const FORMER_IDS_MAX: usize = 1_024;
 
@@ -115,7 +118,7 @@ impl Catalog {
             let id = read_id(r)?;
             self.keyspaces.get_mut(&name).ok_or(Malformed("id of no keyspace"))?.id = id;
         }
-        for _ in 0..super::bounded(r.count(16, "dropped keyspaces")?, DROPPED_MAX, "dropped keyspaces")? {
+        for _ in 0..super::bounded(r.count(16, "dropped keyspaces")?, STORED_MAX, "dropped keyspaces")? {
             let mut entry = read_keyspace(r)?;
             entry.id = read_id(r)?;
             let until = Millis(r.varint("dropped until")?);

@@ -2,9 +2,11 @@ use crate::base::id::RequestId;
 use crate::base::key;
 use crate::cluster::conflict::{Answer, EntryId, INDEX, LogEntry};
 use crate::model::catalog::{Change, DeleteSemantics, KeyspaceEntry, Policy, Settings};
+use crate::model::plugin::PluginCall;
 use crate::model::request::*;
 use crate::protocol::admin::{AdminReply, AdminRequest};
-use crate::scenario::{Cluster, UNION, named, values};
+use crate::protocol::event::Event;
+use crate::scenario::{self, Cluster, MockReply, UNION, named, values};
 use bytes::Bytes;
 
 fn logged(policy: Policy) -> Cluster {
@@ -179,5 +181,45 @@ fn a_rollback_restores_the_policy_with_its_configuration() {
         cluster.update(rollback.clone());
         let entry = cluster.nodes[1].catalog().keyspaces["k"].clone();
         assert_eq!((entry.settings.policy, entry.settings.plugin_config, entry.epoch), expected);
+    }
+}
+
+#[test]
+fn a_delayed_write_back_does_not_undo_a_delete_a_put_or_a_change_of_policy() {
+    for (change, expected) in
+        [("none", &["a b"][..]), ("delete", &[]), ("put", &["c"]), ("policy", &["a", "b"])]
+    {
+        let mut cluster = logged(union());
+        conflict(&mut cluster, "key", ["a", "b"]);
+        let raw = |cluster: &mut Cluster| match cluster.request(
+            0,
+            Level::All,
+            Operation::Get { want: Want::Siblings, at_least: Vec::new() },
+        ) {
+            Outcome::Got(reply) => reply,
+            other => panic!("{other:?}"),
+        };
+        let basis = Basis::Context(raw(&mut cluster).context);
+        cluster.plugin_override =
+            |call| matches!(call, PluginCall::Resolve { .. }).then_some(MockReply::Hang);
+        assert!((0..200).any(|_| {
+            cluster.advance(50);
+            !cluster.unanswered.is_empty()
+        }));
+        match change {
+            "delete" => drop(cluster.request(
+                0,
+                Level::All,
+                Operation::Delete { basis, request_id: RequestId([9; 16]) },
+            )),
+            "put" => drop(cluster.wrote(0, Level::All, "c", basis)),
+            "policy" => cluster.update(Change { policy: Some(Policy::Siblings), ..Change::default() }),
+            _ => {}
+        }
+        let (node, ticket, call) = cluster.unanswered.remove(0);
+        cluster.queue.push_back((node, Event::PluginDone { ticket, answer: scenario::union(call) }));
+        cluster.run();
+        let stored = Vec::from_iter(raw(&mut cluster).siblings.into_iter().filter_map(|it| it.content));
+        assert_eq!(stored, expected, "{change}");
     }
 }

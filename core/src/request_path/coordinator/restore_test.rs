@@ -1,6 +1,7 @@
 use crate::base::record::Record;
 use crate::model::catalog::{Change, Policy, Restore, Settings};
 use crate::model::request::*;
+use crate::protocol::admin::AdminRequest;
 use crate::scenario::{Cluster, named, values};
 
 fn export(cluster: &mut Cluster, show: Show) -> KeyExport {
@@ -52,4 +53,7 @@ fn a_restored_state_is_hidden_and_unchanged_until_the_restore_is_complete() {
         import(&mut cluster, 0, record),
         Outcome::Failed(Problem::InvalidArgument { field: "keyspace", .. })
     ));
+
+    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: "k".into() });
+    assert_eq!(cluster.nodes[0].catalog().keyspaces["k"].settings.restore, None);
 }

@@ -110,6 +110,9 @@ impl Write {
             return Ok(Some(issued));
         }
         self.may_take_effect(ctx, cluster_view)?;
+        if self.is_outdated_resolution(cluster_view, state) {
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
         let id = self.request_id.filter(|_| !mutant!(ctx, RetryGetsNewDot));
         let (KeyState::Causal(siblings), Some(id)) = (state, id) else { return Ok(None) };
         let Some(Done { stamp, dot, request }) = siblings.of_request(id) else { return Ok(None) };

@@ -98,8 +98,9 @@ impl MetadataService {
         name: &str,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let entry = self.live(name)?;
+        let mut entry = self.live(name)?;
         let dropped = self.catalog().dropping(entry.clone(), Millis(0), revision);
+        entry.settings.restore.take_if(|restore| restore.is_complete);
         let mut entries = of_dropped([dropped]);
         let id = self.new_id(name, revision);
         entries.keyspaces.insert(name.to_owned(), KeyspaceEntry { id, revision, ..entry });

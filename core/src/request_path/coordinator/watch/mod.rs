@@ -297,6 +297,7 @@ impl Coordinator {
         queued.remove(&op);
         if let Some(subscription) = subscriptions.all.get_mut(&poll.watched) {
             subscription.parked.remove(&op);
+            subscription.used_at = ctx.now;
         }
         if let Stage::Reading(reading) = &poll.stage {
             *reads -= reading.reserved;

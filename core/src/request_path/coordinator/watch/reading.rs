@@ -20,6 +20,8 @@ use bytes::Bytes;
 
 /// The maximum number of changed keys in a reply, and separately of listed keys.
 const KEYS_MAX: usize = 64;
+/// The number of keys that are read before anything is known about the size of their values.
+const FIRST_READS: usize = 4;
 
 /// A reply in progress.
 pub(super) struct Reading {
@@ -62,10 +64,10 @@ impl Reading {
             reserved: 0,
         };
         let key_of = |storage_key: &Bytes| storage_key::into_key(storage_key.clone()).unwrap_or_default();
-        changes.for_each(|(number, storage_key)| reading.get(actions, Some(*number), key_of(storage_key)));
+        changes.for_each(|(number, storage_key)| reading.add(Some(*number), key_of(storage_key)));
         match (listing, &poll.watched) {
             (None, _) => {}
-            (Some(_), Watched::Key(storage_key)) => reading.get(actions, None, key_of(storage_key)),
+            (Some(_), Watched::Key(storage_key)) => reading.add(None, key_of(storage_key)),
             (Some(from), Watched::Range(..)) => {
                 let sort = SortRange { from, to: poll.watch.sort.to.clone() };
                 let scan = Scan { sort, limit: KEYS_MAX as u32, show: Show::Keys, ..Scan::default() };
@@ -74,15 +76,28 @@ impl Reading {
             }
         }
         reading.reserved += reading.items.len();
+        reading.read_more(actions);
         reading
     }
 
-    /// Starts reading a key, unless this reply has it already. Two reads of it could complete in either order.
-    fn get(&mut self, actions: &mut Actions<Action>, number: Option<u64>, key: Bytes) {
+    /// Adds a key, unless this reply has it already. Two reads of it could complete in either order.
+    fn add(&mut self, number: Option<u64>, key: Bytes) {
         if self.items.iter().all(|(_, item)| item.key != key) {
-            let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
-            self.request(actions, Some(self.items.len() as u32), key.clone(), get);
             self.items.push((number, Item { key, got: None }));
+        }
+    }
+
+    /// Starts reading as many further keys as are likely to fit in the reply.
+    fn read_more(&mut self, actions: &mut Actions<Action>) {
+        let read = self.items.iter().take_while(|(_, item)| item.got.is_some()).count();
+        let bytes: usize = self.items[..read].iter().map(|(_, item)| item.size_bytes()).sum();
+        let count = match read {
+            0 => FIRST_READS,
+            _ => (SCAN_PAGE_BYTES_MAX.saturating_sub(bytes) * read / bytes.max(1)).min(4 * read),
+        };
+        for place in read..self.items.len().min(read + count) {
+            let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+            self.request(actions, Some(place as u32), self.items[place].1.key.clone(), get);
         }
     }
 
@@ -108,12 +123,12 @@ impl Reading {
         for (number, item) in std::mem::take(&mut self.items) {
             if number.is_none() {
                 self.cursor.listing = Some(item.key.slice_ref(key::parts(&item.key).1));
-                if item.is_gone() {
+                if item.got.is_some() && item.is_gone() {
                     continue;
                 }
             }
             bytes += item.size_bytes();
-            if bytes > SCAN_PAGE_BYTES_MAX && !items.is_empty() {
+            if item.got.is_none() || (bytes > SCAN_PAGE_BYTES_MAX && !items.is_empty()) {
                 return items;
             }
             self.cursor.delivered = number.unwrap_or(self.cursor.delivered);
@@ -143,13 +158,16 @@ impl Coordinator {
                     Some(Box::new(Ok(GetReply { acks: Acks::default(), ..reply })))
             }
             (Outcome::Scanned(page), None) => {
-                page.items().into_iter().for_each(|item| reading.get(&mut self.actions, None, item.key));
+                page.items().into_iter().for_each(|item| reading.add(None, item.key));
                 reading.rest = page.next.map(|_| page.sort.to.max(page.sort.from));
             }
             // The watcher repeats its request with the same cursor.
             (failure, _) => return self.end_poll(ctx, cluster_view, op, failure),
         }
         reading.awaited -= 1;
+        if reading.awaited == 0 {
+            reading.read_more(&mut self.actions);
+        }
         if reading.awaited > 0 {
             return;
         }

@@ -11,13 +11,15 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of watched ranges on one node.
-const SUBSCRIPTIONS_MAX: usize = 32_768;
+pub(super) const SUBSCRIPTIONS_MAX: usize = 32_768;
 /// The maximum number of changed keys that one subscription keeps.
 pub(super) const BACKLOG_MAX: usize = 4_096;
 /// The maximum number of changed keys in all subscriptions, and separately of keys to recheck.
 const KEYS_MAX: usize = 65_536;
-/// How long a subscription lasts after its last request began.
+/// How long a subscription lasts after its last request.
 const IDLE_MS: u64 = 300_000;
+/// The same while more than half of `SUBSCRIPTIONS_MAX` exist, so that finished watches make room for new ones.
+const CROWDED_IDLE_MS: u64 = 5_000;
 
 /// The storage keys that a subscription covers. Single keys are kept apart, so that a write finds their
 /// subscriptions directly, however many its partition has.
@@ -52,7 +54,7 @@ pub(super) struct Subscription {
     next_recheck: Option<Millis>,
     /// The time of the first recheck that could not be kept. The subscription ends then.
     ends_at: Option<Millis>,
-    used_at: Millis,
+    pub(super) used_at: Millis,
 }
 
 impl Subscription {
@@ -150,7 +152,9 @@ impl Subscriptions {
             }
             subscription.next_recheck = subscription.rechecks.values().min().copied();
         }
-        let mut woken = self.remove(|it| is_due(it.ends_at) || now.since(it.used_at) > IDLE_MS);
+        let idle_ms = if self.all.len() > SUBSCRIPTIONS_MAX / 2 { CROWDED_IDLE_MS } else { IDLE_MS };
+        let mut woken =
+            self.remove(|it| is_due(it.ends_at) || (it.parked.is_empty() && now.since(it.used_at) > idle_ms));
         woken.extend(due.iter().flat_map(|key| self.changed(key)));
         woken
     }

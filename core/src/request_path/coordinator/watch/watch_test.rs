@@ -1,10 +1,11 @@
-use super::subscriptions::BACKLOG_MAX;
-use crate::base::id::{ClientTicket, RequestId};
+use super::subscriptions::{BACKLOG_MAX, SUBSCRIPTIONS_MAX, Subscriptions, Watched};
+use crate::base::id::{ClientTicket, Millis, OpId, RequestId};
 use crate::base::key::{self, SortRange};
 use crate::base::maintenance::Order;
 use crate::model::catalog::{Change, Policy};
 use crate::model::request::*;
-use crate::protocol::event::Event;
+use crate::model::target::Target;
+use crate::protocol::event::{Effect, Event};
 use crate::scenario::{Cluster, named, values};
 use bytes::Bytes;
 
@@ -184,4 +185,31 @@ fn thousands_of_watchers_of_one_key_are_all_told() {
     put(&mut cluster, "a", "1");
     (0..4).for_each(|_| cluster.advance(1));
     tickets.into_iter().for_each(|ticket| assert_eq!(shown(&reply(&mut cluster, ticket)), ["a=1"]));
+}
+
+#[test]
+fn a_reply_of_large_values_reads_few_more_than_it_delivers() {
+    let mut cluster = cluster(1, Policy::Lww);
+    (0..12).for_each(|n| put(&mut cluster, &n.to_string(), &"x".repeat(VALUE_BYTES_MAX)));
+    let (read, reads) = std::sync::mpsc::channel();
+    cluster.watcher = Box::new(move |_, effect| {
+        if let Effect::Read { .. } = effect {
+            read.send(()).unwrap()
+        }
+    });
+    assert_eq!(next(&mut cluster, &Bytes::new()).items.len(), 2);
+    assert_eq!(reads.try_iter().count(), 4);
+}
+
+#[test]
+fn finished_watches_make_room_without_disturbing_those_that_wait() {
+    let target =
+        Target::new(cluster(1, Policy::Lww).nodes[0].keyspaces.by_name("k").unwrap(), &Bytes::from("p"));
+    let (mut subscriptions, key) = (Subscriptions::default(), |n: usize| Watched::Key(n.to_string().into()));
+    for n in 0..=SUBSCRIPTIONS_MAX {
+        assert_eq!(subscriptions.open(Millis(0), &key(n), &target, OpId(1)).is_some(), n < SUBSCRIPTIONS_MAX);
+    }
+    subscriptions.all.get_mut(&key(7)).unwrap().parked.insert(OpId(2));
+    assert!(subscriptions.expire(Millis(6_000), Millis(6_000)).is_empty());
+    assert!(subscriptions.all.keys().eq([&key(7)]));
 }

@@ -15,8 +15,8 @@
 mod sweep;
 
 use super::begin::at_majority;
-use super::{Change, Writes};
-use crate::base::id::{Millis, NodeId};
+use super::{Change, Write, Writes};
+use crate::base::id::{Dot, Millis, NodeId};
 use crate::base::mutant::mutant;
 use crate::cluster::membership::MemberState;
 use crate::cluster::metadata::MetadataService;
@@ -236,6 +236,24 @@ impl WriteBacks {
             self.rearmed.insert(storage_key);
         }
         self.wake(timers, now);
+    }
+}
+
+impl Write {
+    /// Returns whether this is a write-back whose inputs or policy were replaced while it waited for the plugin or
+    /// the conflict log. Storing it would bring back what a client has since overwritten or deleted.
+    pub(super) fn is_outdated_resolution(&self, cluster_view: &ClusterView, state: &KeyState) -> bool {
+        let (
+            Change::Put { receipt: Some(receipt), .. } | Change::Delete { receipt: Some(receipt) },
+            KeyState::Causal(siblings),
+        ) = (&self.change, state)
+        else {
+            return false;
+        };
+        let is_replaced =
+            |input: &Dot| siblings.seen().contains(*input) && siblings.iter().all(|(live, _)| live != input);
+        let entry = cluster_view.keyspaces.by_id(self.target.entry.id);
+        receipt.merged_from.iter().any(is_replaced) || entry.is_none_or(|entry| entry.epoch != receipt.epoch)
     }
 }
 
