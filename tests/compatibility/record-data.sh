@@ -137,6 +137,7 @@ for node in a b c; do
     mkdir fixture/$node
     cp $node.toml fixture/
     cp $node/CURRENT $node/MANIFEST-* $node/*.sst fixture/$node/
+    find $node -maxdepth 1 -name "*.val" -exec cp {} fixture/$node/ \;
     # Spare logs are left out, and so is most of the preallocated end of the others.
     floor=$("$program" --json inspect manifest $node | grep -o '"log_floor": *[0-9]*' | grep -o '[0-9]*$')
     for log in "$node"/*.wal; do
