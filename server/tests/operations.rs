@@ -2,13 +2,14 @@
 
 use crate::admin::http_get;
 use crate::cluster::{Cluster, metric, problem, put, single};
-use merganser_client::Client;
+use merganser_client::{Client, Quorum};
 use merganser_proto::v1::operations_client::OperationsClient;
 use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::{
     CompactRequest, DrainRequest, ExamineRequest, Finding, FlushRequest, RearmPluginRequest,
     RepairNowRequest, ResumeRequest, SetConfigRequest, ShowConfigRequest, VerifyRequest, finding::Verdict,
 };
+use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use tonic_health::pb::health_client::HealthClient;
@@ -109,6 +110,44 @@ async fn a_disk_is_flushed_merged_and_found_sound_or_damaged() {
     std::fs::write(&table, bytes).unwrap();
     let verified = last(node.verify(VerifyRequest { mb_per_s: 1_000 }).await).await;
     assert!(verified.damaged_pieces >= 1 && !verified.damage[0].what.is_empty(), "{verified:?}");
+}
+
+#[tokio::test]
+async fn a_flipped_byte_in_a_value_file_is_never_served_and_is_repaired_from_the_other_replicas() {
+    for policy in ["siblings", "lww"] {
+        let mut cluster = Cluster::start(3);
+        cluster.formed().await;
+        cluster.keyspace("k", policy, 3).await;
+        let client =
+            Client::connect(cluster.members.iter().map(|member| &member.client_address)).await.unwrap();
+        let keys = client.keyspace("k").with_write(Quorum::All);
+        for key in 0..10u8 {
+            keys.put_blind(key.to_string(), vec![key; 10_000]).await.unwrap();
+        }
+        let read_all = async |quorum| {
+            for key in 0..10u8 {
+                let entry = keys.with_read(quorum).get(key.to_string()).await.unwrap();
+                assert_eq!(entry.value().unwrap().unwrap()[..], [key; 10_000], "{policy} {key}");
+            }
+        };
+        let mut node = operations(&cluster, 0).await;
+        last(node.flush(FlushRequest {}).await).await;
+        let mut files = cluster.config(0).storage.dir.read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let values = files.find(|path| path.extension().is_some_and(|it| it == "val")).expect("a value file");
+        let mut bytes = std::fs::read(&values).unwrap();
+        *bytes.last_mut().unwrap() ^= 0xff;
+        std::fs::write(&values, bytes).unwrap();
+
+        let mut verify = async || last(node.verify(VerifyRequest { mb_per_s: 1_000 }).await).await;
+        let found = verify().await;
+        assert!(found.damaged_pieces == 1 && found.damage[0].what.starts_with("value file"), "{found:?}");
+        read_all(Quorum::Majority).await;
+        let repaired = async { while verify().await.damaged_pieces > 0 {} };
+        tokio::time::timeout(Duration::from_secs(60), repaired).await.expect("the value is repaired");
+        cluster.stop_node(1);
+        cluster.stop_node(2);
+        read_all(Quorum::One).await;
+    }
 }
 
 #[tokio::test]

@@ -73,6 +73,7 @@ fn a_full_disk_gives_a_typed_error_serves_reads_and_deletes_and_recovers() {
                 keys.put_blind(format!("key-{written}"), noise(written)).await?;
                 written += 1;
             }
+            assert!(world.metric("b", "storage_value_files").await? > 1.0, "value files filled the disk");
 
             let mut kv = KvClient::new(world.channel("b").await?);
             let status = kv.put(put(1)).await.unwrap_err();
