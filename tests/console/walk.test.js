@@ -191,18 +191,28 @@ test("under merganser dev", async (t) => {
     await sees("tour", page.getByRole("row", { name: "json-merge" })).then(() => picture("plugins"));
   });
 
-  await step("the cluster page shows a partition, its hints and the traffic", async () => {
+  await step("a partition shows with its hints and traffic, and an isolated node takes edits", async () => {
     await follow("Cluster");
     await press("Isolate c");
     await sees("unreachable", card("Nodes"));
-    await sees("0/s", card("Throughput"));
+    await sees(/last \d/, card("Throughput"));
     cluster.run("put", "notes", "hinted", "x", "--blind");
     await sees(/\d m?s/, card("Latency").locator("dl"));
     await sees(/^c$/, card("Hints"));
     await field("Theme").selectOption("Dark");
     await picture("cluster");
+    await page.getByLabel("Via node").selectOption("c");
+    await sees("as c sees them");
+    await follow("Keyspaces");
+    await follow("notes");
+    await follow(HTML);
+    await press("Merge by hand");
+    await field("Value").fill("alone");
+    await press("Save");
+    await sees("alone", card("Value"));
+    await follow("Cluster");
     await press("Heal");
-    await sees("No hints");
+    await card("Nodes").filter({ hasNotText: "unreachable" }).waitFor();
   });
 });
 

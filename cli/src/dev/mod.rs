@@ -95,6 +95,9 @@ async fn run_cluster(supervisor: &mut Supervisor, args: &DevArgs) -> anyhow::Res
         demo::run(supervisor).await.context("the demo failed")?;
     }
     if !args.exit {
+        if args.demo {
+            supervisor.offer_web_console();
+        }
         supervisor.run_console().await;
     }
     Ok(())

@@ -53,7 +53,8 @@ export const scan = (keyspace, query) =>
 /** @type {(key: Key, read?: string) => Promise<Api["GetReply"]>} */
 export const get = (key, read) => call("GET", ...at(key, "", { query: { json: true, read } }));
 /** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
-export const put = (key, options) => call("PUT", ...at(key, "", { query: { write: quorum() }, ...options }));
+export const put = (key, options) =>
+  call("PUT", ...at(key, "", { ...options, query: { write: quorum(), ...options.query } }));
 /** @type {(key: Key, headers: Options["headers"]) => Promise<Api["WriteReply"]>} */
 export const remove = (key, headers) => call("DELETE", ...at(key, "", { headers, query: { write: quorum() } }));
 /** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
@@ -69,7 +70,7 @@ export const conflicts = (keyspace, page) =>
 /** @type {(key: Key, dot?: Api["Dot"]) => Promise<Api["ExplainReply"]>} */
 export const explain = (key, dot) => call("GET", ...at(key, "/explain", whole(dot)));
 /** @type {(key: Key, json: object) => Promise<Api["WriteReply"]>} */
-export const resolve = (key, json) => call("POST", ...at(key, "/resolve", { json, query: { write: quorum() } }));
+export const resolve = (key, json) => call("POST", ...at(key, "/resolve", { json }));
 /** @type {(keyspace: string, page: string) => Promise<Api["ConflictLogReply"]>} */
 export const log = (keyspace, page) =>
   call("GET", `${space(keyspace)}/conflicts/log`, { query: { page, limit: PAGE_ITEMS } });

@@ -6,12 +6,13 @@ import { h } from "../lib/dom.js";
 import { duration, number, percent, size, time } from "../lib/format.js";
 import { reload } from "../lib/router.js";
 import * as traffic from "../lib/traffic.js";
-import { SAMPLES_MAX, chart } from "../ui/chart.js";
+import { chart } from "../ui/chart.js";
 import { ring } from "../ui/ring.js";
 import { badge, button, card, empty, heading, link, live, muted, notice, row, table, toneOf } from "../ui/widgets.js";
 /** @import { Page } from "../lib/router.js" */
 
 const PERIOD_MS = 2000;
+const SAMPLES_MAX = 60;
 
 /** @param {Api["NodeStatus"]} node */
 function health({ health, link, joining, forgotten }) {
@@ -54,39 +55,39 @@ function nodes(status) {
   );
 }
 
-/** Returns a function that takes one more sample and draws all recent ones. */
-function charts() {
-  /** @type {traffic.Sample[]} */
-  let samples = [];
-  /** @type {{nodes: number, reading: traffic.Reading} | undefined} */
-  let last;
-  /** @type {(name: string, key: keyof traffic.Sample, tone: string) => Parameters<typeof chart>[0][0]} */
-  const series = (name, key, tone) => ({ name, tone, values: samples.map((sample) => sample[key]) });
-  return async () => {
-    const texts = await askAll(api.metrics);
-    const reading = traffic.read(texts.join(""), performance.now());
-    const isConsecutive = last?.nodes === texts.length && reading.at - last.reading.at < 5 * PERIOD_MS;
-    const sample = last && isConsecutive && traffic.between(last.reading, reading);
-    samples = sample ? [...samples, sample].slice(-SAMPLES_MAX) : [];
-    last = { nodes: texts.length, reading };
-    const span = `${scope()}, last ${duration(SAMPLES_MAX * PERIOD_MS)}`;
-    const rates = [
-      series("Reads", "reads", "tone-1"),
-      series("Writes", "writes", "tone-answer"),
-      series("Failed", "failed", "bad"),
-    ];
-    const times = [series("Median", "p50", "tone-1"), series("99th percentile", "p99", "tone-2")];
-    return h(
-      "div",
-      "halves",
-      card(
-        "Throughput",
-        span,
-        chart(rates, (rate) => `${number(rate)}/s`),
-      ),
-      card("Latency", span, chart(times, duration)),
-    );
-  };
+/** They outlast the page, so that the charts continue after a fault. @type {traffic.Sample[]} */
+let samples = [];
+/** @type {{nodes: number, reading: traffic.Reading} | undefined} */
+let last;
+/** @type {(name: string, key: keyof traffic.Sample, tone: string) => Parameters<typeof chart>[0][0]} */
+const series = (name, key, tone) => ({ name, tone, values: samples.map((sample) => sample[key]) });
+
+/** Takes one more sample, and draws all recent ones. */
+async function charts() {
+  const texts = await askAll(api.metrics);
+  const reading = traffic.read(texts.join(""), performance.now());
+  const isRecent = last && reading.at - last.reading.at < 5 * PERIOD_MS;
+  const sample = last?.nodes === texts.length && traffic.between(last.reading, reading);
+  if (!isRecent) samples = [];
+  else if (sample) samples = [...samples, sample].slice(-SAMPLES_MAX);
+  last = { nodes: texts.length, reading };
+  const span = samples.length ? `${scope()}, last ${duration(samples.length * PERIOD_MS)}` : "measuring…";
+  const rates = [
+    series("Reads", "reads", "tone-1"),
+    series("Writes", "writes", "tone-answer"),
+    series("Failed", "failed", "bad"),
+  ];
+  const times = [series("Median", "p50", "tone-1"), series("99th percentile", "p99", "tone-2")];
+  return h(
+    "div",
+    "halves",
+    card(
+      "Throughput",
+      span,
+      chart(rates, (rate) => `${number(rate)}/s`),
+    ),
+    card("Latency", span, chart(times, duration)),
+  );
 }
 
 async function hints() {
@@ -112,12 +113,14 @@ async function hints() {
 
 async function repair() {
   const { equalities, scrub } = await api.repair();
-  const rows = equalities.map((it) => [
-    [it.peer, muted(` N=${it.replicas}`)],
-    it.proven_equal_ms_ago === undefined ? muted("not yet") : `${duration(it.proven_equal_ms_ago)} ago`,
-    badge(`${it.ranges_differing} of ${it.ranges}`, it.ranges_differing ? "warn" : ""),
-    number(it.keys_sent),
-  ]);
+  const rows = equalities
+    .toSorted((a, b) => a.peer.localeCompare(b.peer))
+    .map((it) => [
+      [it.peer, muted(` N=${it.replicas}`)],
+      it.proven_equal_ms_ago === undefined ? muted("not yet") : `${duration(it.proven_equal_ms_ago)} ago`,
+      badge(`${it.ranges_differing} of ${it.ranges}`, it.ranges_differing ? "warn" : ""),
+      number(it.keys_sent),
+    ]);
   return [
     table(
       ["Peer", "In sync", "Ranges differing", "Keys sent"],
@@ -157,7 +160,7 @@ function moves({ members, transfer }) {
 /** @type {Page} */
 export async function cluster(_, signal) {
   let status = await api.status();
-  const draws = [async () => nodes((status = await api.status())), charts(), hints, repair, async () => moves(status)];
+  const draws = [async () => nodes((status = await api.status())), charts, hints, repair, async () => moves(status)];
   const [members, load, hinted, repaired, moved] = await Promise.all(
     draws.map((draw) => live(PERIOD_MS, signal, draw)),
   );

@@ -8,7 +8,7 @@ import { events, isProblem } from "../lib/http.js";
 import { reload, sleep } from "../lib/router.js";
 import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
 import { ANSWERS, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
-import { hasConflicts, isLattice, isReplicatedType, policyBadge } from "../ui/policy.js";
+import { hasConflicts, isLattice, isReplicatedType, policyBadge, putOptions, takesConditions } from "../ui/policy.js";
 import { isTruncated, valueView } from "../ui/value.js";
 import {
   badge,
@@ -36,12 +36,6 @@ const rereader = (key) => async (dot) => (await api.explain(key, dot)).versions;
 /** @param {Api["ExplainReply"]} state */
 const isConflict = ({ policy, versions }) => hasConflicts(policy) && versions.length > 1;
 
-/** Returns the headers with which a write replaces only what the page shows. @type {(state: Api["ExplainReply"]) => Record<string, string>} */
-function condition({ policy, context, versions }) {
-  if (isLattice(policy)) return { "merganser-context": context };
-  return versions.some((it) => it.content) ? { "if-match": context } : { "if-none-match": "*" };
-}
-
 /** @type {(write: Promise<unknown>, done: string) => Promise<void>} */
 async function finish(write, done) {
   await write.catch((error) => {
@@ -68,12 +62,9 @@ async function edit(key, state) {
     const body = await editor.bytes();
     // Unlike a put, a resolution keeps the value's time of expiry.
     const write =
-      version && !isLattice(state.policy)
+      version && takesConditions(state.policy)
         ? api.resolve(key, { context: state.context, value_hex: toHex(body), content_type: type.value })
-        : api.put(key, {
-            body,
-            headers: { "content-type": type.value, ...(!isLattice(state.policy) && condition(state)) },
-          });
+        : api.put(key, { body, ...putOptions(state.policy, type.value, version && state.context) });
     await finish(write, "Saved.");
   });
 }
@@ -183,9 +174,10 @@ export async function key(params, signal) {
   const [about, actions, body] = [h("span", "region"), h("div", "region"), h("div", "region")];
   const draw = async () => {
     const state = await api.explain(key);
+    const headers = { [takesConditions(state.policy) ? "if-match" : "merganser-context"]: state.context };
     const remove = () =>
       dialog("Delete this key", h("p", "key", keyName(key)), "Delete", () =>
-        finish(api.remove(key, condition(state)), "Deleted."),
+        finish(api.remove(key, headers), "Deleted."),
       );
     const none = empty(
       "No resolutions",

@@ -9,9 +9,9 @@ import { go } from "../lib/router.js";
 import { dialog, field, input, valueEditor } from "../ui/forms.js";
 import {
   hasConflicts,
-  isLattice,
   isReplicatedType,
   policyBadge,
+  putOptions,
   rollbackButton,
   settingsDialog,
 } from "../ui/policy.js";
@@ -71,11 +71,8 @@ async function newKey(keyspace) {
   ];
   dialog("New key", fields, "Create", async () => {
     const [key, body] = [keyOf(keyspace.name, { key: name.value, sort_key: sort.value }), await editor.bytes()];
-    const headers = {
-      "content-type": type.value,
-      ...(!isLattice(keyspace.settings?.policy) && { "if-none-match": "*" }),
-    };
-    await (takesOperations ? api.apply(key, body) : api.put(key, { body, headers })).catch((error) => {
+    const options = { body, ...putOptions(keyspace.settings?.policy, type.value) };
+    await (takesOperations ? api.apply(key, body) : api.put(key, options)).catch((error) => {
       throw isProblem(error, "changed") ? new Error("This key already exists.") : error;
     });
     go("key", key);

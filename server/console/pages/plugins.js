@@ -1,7 +1,7 @@
 // The list of plugins, and one plugin with its law report, calls and log.
 
 import * as api from "../lib/api.js";
-import { keyOf } from "../lib/bytes.js";
+import { keyName, keyOf } from "../lib/bytes.js";
 import { askAll, scope } from "../lib/dev.js";
 import { h } from "../lib/dom.js";
 import { duration, number, shortHash, size, time } from "../lib/format.js";
@@ -10,7 +10,7 @@ import { trial } from "../ui/dry-run.js";
 import { dialog, field, input } from "../ui/forms.js";
 import { inputButton } from "../ui/merge.js";
 import { KINDS, rollbackButton } from "../ui/policy.js";
-import { badge, button, card, empty, heading, keyLink, link, live, muted, row, table } from "../ui/widgets.js";
+import { badge, button, card, empty, heading, link, live, muted, row, table } from "../ui/widgets.js";
 /** @import { Page } from "../lib/router.js" */
 
 const PERIOD_MS = 3000;
@@ -75,7 +75,7 @@ export async function plugins() {
     .map((it) => [
       [
         row(link(it.name, "plugin", { hash: it.hash }), h("code", "muted", shortHash(it.hash))),
-        h("small", "", it.summary),
+        it.version && h("small", "", it.summary),
       ],
       KINDS[it.world],
       laws(it),
@@ -128,7 +128,7 @@ async function log(hash) {
     .map((it) => [
       muted(time(it.at_ms)),
       badge(it.level, TONES[it.level]),
-      [muted(`${it.keyspace} / `), keyLink(keyOf(it.keyspace, it))],
+      [muted(`${it.keyspace} / `), h("code", "key", keyName(keyOf(it.keyspace, it)))],
       [
         h("pre", "", [`${it.function}: ${it.message}`, ...it.backtrace].join("\n  at ")),
         inputButton(it.input_id, it.node),

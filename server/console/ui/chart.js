@@ -2,8 +2,6 @@
 
 import { h, svg } from "../lib/dom.js";
 
-export const SAMPLES_MAX = 60;
-
 /**
  * A value that is NaN leaves a gap.
  * @param {{name: string, tone: string, values: number[]}[]} series
@@ -15,7 +13,7 @@ export function chart(series, format) {
   const top = Math.ceil(peak / step) * step;
   const lines = series.toReversed().map(({ tone, values }) => {
     const moves = values.map((value, index) => {
-      const point = `${SAMPLES_MAX - values.length + index} ${100 - (100 * value) / top}`;
+      const point = `${(100 * index) / (values.length - 1 || 1)} ${100 - (100 * value) / top}`;
       return Number.isNaN(value) ? "" : Number.isFinite(values[index - 1]) ? `L${point}` : `M${point}h0`;
     });
     return svg("path", { class: tone, d: moves.join("") });
@@ -24,12 +22,7 @@ export function chart(series, format) {
     const last = values.at(-1) ?? NaN;
     return h("div", tone, h("dt", "", name), h("dd", "", Number.isNaN(last) ? "–" : format(last)));
   });
-  const grid = svg("path", { class: "grid", d: [0, 50, 100].map((y) => `M0 ${y}H${SAMPLES_MAX - 1}`).join("") });
-  const plot = svg(
-    "svg",
-    { viewBox: `0 0 ${SAMPLES_MAX - 1} 100`, preserveAspectRatio: "none", "aria-hidden": "true" },
-    grid,
-    lines,
-  );
+  const grid = svg("path", { class: "grid", d: [0, 50, 100].map((y) => `M0 ${y}H100`).join("") });
+  const plot = svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, grid, lines);
   return h("div", "chart", h("dl", "", legend), h("small", "", format(top)), plot);
 }

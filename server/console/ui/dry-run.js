@@ -92,6 +92,7 @@ export function trial(plugin, keyspaces, signal) {
   let unedited = "";
   const edited = () => (config.value === unedited ? undefined : config.value);
   function reset() {
+    sessionStorage.setItem("keyspace", choose.value);
     config.value = chosen().settings?.plugin_config ?? "";
     unedited = config.value;
     fill(report);

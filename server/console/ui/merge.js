@@ -88,7 +88,7 @@ function points(conflict) {
   const all = history?.length
     ? history.map((it) =>
         it.version === undefined
-          ? earlier(it.stamp ? time(it.stamp.millis) : "earlier", it.parents)
+          ? earlier(it.writer ? `via ${it.writer}` : "earlier", it.parents)
           : version(it.version, it.parents),
       )
     : [

@@ -1,6 +1,7 @@
 // Shows and changes a keyspace's policy and settings.
 
 import * as api from "../lib/api.js";
+import { dev } from "../lib/dev.js";
 import { fill, h } from "../lib/dom.js";
 import { duration, shortHash } from "../lib/format.js";
 import { go, reload } from "../lib/router.js";
@@ -29,6 +30,19 @@ export const policyFor = ({ world, hash }) =>
 export const hasConflicts = (policy = "") => /^(siblings|resolver:)/.test(policy);
 
 export const isLattice = (policy = "") => policy.startsWith("lattice:");
+
+/** Whether a write can be conditional. A condition reads a quorum, which one side of a partition lacks. */
+export const takesConditions = (policy = "") => !isLattice(policy) && !dev?.partition;
+
+/** Returns the options of a put that replaces only what `context` covers. @type {(policy: string | undefined, type: string, context?: string) => import("../lib/http.js").Options} */
+export function putOptions(policy, type, context) {
+  const headers = { "content-type": type };
+  if (isLattice(policy)) return { headers };
+  if (context) return { headers: { ...headers, "merganser-context": context } };
+  return takesConditions(policy)
+    ? { headers: { ...headers, "if-none-match": "*" } }
+    : { headers, query: { blind: true } };
+}
 
 /** Whether a keyspace is written by operations and read by queries. @param {Api["Keyspace"]} keyspace */
 export const isReplicatedType = async ({ settings, plugin_hash }) =>

@@ -16,6 +16,12 @@ impl Supervisor {
         self.gateway.publish(nodes, self.partition.clone());
     }
 
+    /// Prints a new address after the demo, which has pushed the first one off the screen.
+    pub(in crate::dev) fn offer_web_console(&self) {
+        let line = &format!("Make a conflict yourself in the web console: {}", self.gateway.new_address());
+        self.report.event(&Event::Story { line });
+    }
+
     pub(super) async fn handle_web_command(&mut self, (line, outcome): WebCommand) {
         let done = match console::parse(&line, &self.names()) {
             Ok(Some(command)) => self.perform(command).await.map_err(|error| format!("{error:#}")),

@@ -11,6 +11,8 @@ const PACKAGE: &str = "merganser.v1";
 const OPAQUE: [&str; 6] = ["context", "hash", "plugin_hash", "next", "page", "cursor"];
 /// Fields that only matter to gRPC clients.
 const HIDDEN: [&str; 2] = ["heeds_at_least", "accepts_base"];
+/// Fields that are rarely set, and are left out when they are empty.
+const SPARSE: [(&str, &str); 1] = [("ScanItem", "context")];
 /// The numbers of `message_type` and `field` in `descriptor.proto`, by which comments are located.
 const MESSAGE_TYPE: i32 = 4;
 const FIELD: i32 = 2;
@@ -86,7 +88,9 @@ fn load() -> BTreeMap<String, Message> {
                     number: field.number().cast_unsigned(),
                     kind: kind(field, &enums)?,
                     is_repeated: field.label() == Label::Repeated,
-                    is_optional: field.oneof_index.is_some() || field.r#type() == Type::Message,
+                    is_optional: field.oneof_index.is_some()
+                        || field.r#type() == Type::Message
+                        || SPARSE.contains(&(described.name(), field.name())),
                     oneof: field.oneof_index,
                 })
             });

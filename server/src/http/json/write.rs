@@ -144,7 +144,7 @@ mod tests {
         );
         assert!(!node.contains_key("last_heard_ms"));
 
-        let item = v1::ScanItem { key: "é\n".into(), sort_key: "\0".into(), outcome: None };
+        let item = v1::ScanItem { key: "é\n".into(), sort_key: "\0".into(), ..Default::default() };
         let page = v1::ScanReply { items: vec![item], next: "ab".into(), ..Default::default() };
         assert_eq!(
             Value::Object(to_object("ScanReply", &page)),

@@ -234,7 +234,7 @@ pub(super) const ROUTES: &[Route] = &[
         method: "GET",
         path: "/v1/plugin-inputs/{input}",
         id: "plugin_input",
-        summary: "Returns the input of a failed call on this node, for `merganser plugin run --replay`.",
+        summary: "Returns the input of a failed call on this node, for `merganser plugin run --replay FILE`.",
         grpc: Some("/merganser.v1.Plugins/GetInput"),
         action: Action::Admin(Admin::PluginInput),
         params: &[admin::INPUT],
