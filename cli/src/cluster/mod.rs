@@ -88,8 +88,8 @@ enum Action {
     Finalize,
     /// Rotate the key that signs the causal contexts that clients hold.
     RenewContextKey {
-        /// Reject contexts signed with the previous key immediately, so that clients must read again
-        /// [default: after the next rotation].
+        /// Reject contexts signed with the previous keys immediately, so that clients must read again
+        /// [default: the two previous keys stay valid].
         #[arg(long)]
         forget_former: bool,
     },
