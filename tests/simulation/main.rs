@@ -174,6 +174,19 @@ fn resolutions_are_logged_and_conflicts_are_listed() {
 }
 
 #[test]
+fn backups_hold_what_they_promise_and_restore_exactly() {
+    let outcomes = [
+        "backup of fewer replicas",
+        "backup overtaken",
+        "backup command killed",
+        "backup objects pruned",
+        "write to a restored key",
+        "late import",
+    ];
+    assert_profile_holds(Profile::Backups, 40, &outcomes.map(|what| (what, 5)));
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

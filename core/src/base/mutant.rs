@@ -259,7 +259,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`.
-    pub const ALL: [Mutant; 88] = [
+    pub const ALL: [Mutant; 92] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -348,5 +348,9 @@ impl Mutant {
         Mutant::WatchSkipsOwnCopy,
         Mutant::WatchClearsAfterRead,
         Mutant::WatchKeepsOldCursor,
+        Mutant::RestoreKeepsActor,
+        Mutant::RenewOnlyWhileRestoring,
+        Mutant::ImportAfterOpen,
+        Mutant::EpochRestarts,
     ];
 }

@@ -9,6 +9,7 @@
 //!   on_stored    a node stores its own resolution                   c21 c35
 //!   on_metadata, on_vote   a node applies metadata, or votes        c12 c25 c31
 //!   on_dropped, on_left    membership changes                       c32 c33
+//!   on_saved, on_restored  a backup is committed, or restored       c38 c39
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
 //!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37
@@ -47,6 +48,7 @@ pub mod c34_ancestors;
 pub mod c35_conflict_log;
 pub mod c36_conflict_listings;
 pub mod c37_watches;
+pub mod c38_backups;
 pub mod c3_dot_uniqueness;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;

@@ -29,6 +29,10 @@ use merganser_core::protocol::event::Durability;
 impl World {
     /// Handles a node's reply to a request.
     pub(super) fn reply(&mut self, node: usize, ticket: ClientTicket, outcome: Outcome) -> Check {
+        if self.backups.has_issued(ticket) {
+            self.backups.outcomes.insert(ticket, outcome);
+            return Ok(());
+        }
         if ticket.0 & WATCH_TICKET_BIT != 0 {
             return self.on_watch_reply(ticket, outcome);
         }

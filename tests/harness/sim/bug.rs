@@ -10,6 +10,8 @@ use merganser_core::base::mutant::Mutant;
 pub enum Bug {
     /// A mutant in `core`.
     Core(Mutant),
+    /// A mutant in the `backup` crate.
+    Backup(merganser_backup::Mutant),
     /// The server starts serving before the removal of the clean-shutdown marker is synced. After a crash the
     /// marker is back, and counters are issued again.
     MarkerNotSynced,
@@ -27,7 +29,12 @@ impl Bug {
     pub fn all() -> Vec<Bug> {
         let server =
             [Bug::MarkerNotSynced, Bug::WriteDoneBeforeSync, Bug::AnothersDiskStarts, Bug::PauseUnnoticed];
-        Mutant::ALL.into_iter().map(Bug::Core).chain(server).collect()
+        Mutant::ALL
+            .into_iter()
+            .map(Bug::Core)
+            .chain(server)
+            .chain(merganser_backup::Mutant::ALL.map(Bug::Backup))
+            .collect()
     }
 
     /// Returns the mutant that prints as `name`.
@@ -41,6 +48,7 @@ impl std::fmt::Debug for Bug {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Bug::Core(mutant) => write!(f, "{mutant:?}"),
+            Bug::Backup(mutant) => write!(f, "{mutant:?}"),
             Bug::MarkerNotSynced => f.write_str("MarkerNotSynced"),
             Bug::WriteDoneBeforeSync => f.write_str("WriteDoneBeforeSync"),
             Bug::AnothersDiskStarts => f.write_str("AnothersDiskStarts"),

@@ -18,6 +18,9 @@ impl World {
         key: &[u8],
         record: Option<&Record>,
     ) -> Check {
+        if keyspace == KeyspaceEntry::id_of(super::backups::RESTORED) {
+            return Ok(());
+        }
         let mut logs =
             self.first.catalog.keyspaces.values().filter(|it| KeyspaceEntry::is_log_name(&it.name));
         if !logs.any(|log| log.id == keyspace) {

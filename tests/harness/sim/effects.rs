@@ -3,6 +3,7 @@
 //! Like the server's driver, it applies all effects of a step at once, submits the writes as one batch, and
 //! sends messages while the log is still being synced. Every message is encoded and decoded on its way.
 
+use super::backups::is_for_restored_key;
 use super::bug::Bug;
 use super::faults::Undo;
 use super::machine::{to_core, to_durability, to_failure, to_op};
@@ -237,10 +238,12 @@ impl World {
     }
 
     fn call(&mut self, plugin: Plugin, call: &PluginCall) -> Result<PluginAnswer, properties::Violation> {
-        self.check_bases(call)?;
         let answer = plugin.answer(call);
         c11_plugins::on_call(plugin, call, &answer)?;
-        c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
+        if !is_for_restored_key(call) {
+            self.check_bases(call)?;
+            c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
+        }
         let fails = self.plugins_out || self.rng.chance(self.options.plugin_failure_permille);
         let answer =
             if self.faults_enabled && fails { PluginAnswer::Failed("out of fuel".into()) } else { answer };

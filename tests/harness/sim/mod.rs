@@ -17,6 +17,7 @@ mod absence;
 mod ancestors;
 mod answers;
 mod arcs;
+mod backups;
 pub mod bug;
 mod chunks;
 mod clients;

@@ -27,7 +27,7 @@ pub(super) struct Network {
     /// Extra delay of each directed link.
     clogs_us: Vec<u64>,
     /// Whether messages may be lost, duplicated or straggle. Cleared when the cluster heals.
-    faults_enabled: bool,
+    pub(super) faults_enabled: bool,
 }
 
 impl Network {

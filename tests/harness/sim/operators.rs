@@ -116,6 +116,9 @@ impl World {
 
     /// Handles the reply to any operator's request.
     pub(super) fn on_admin_reply(&mut self, ticket: ClientTicket, reply: &AdminReply) {
+        if self.backups.has_issued(ticket) {
+            self.backups.admin_replies.insert(ticket, reply.clone());
+        }
         if ticket == upgrade::TICKET {
             return self.on_upgrade_reply(reply);
         }

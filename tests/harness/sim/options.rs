@@ -172,6 +172,8 @@ options! {
     conflict_log,
     /// If 1, storage uses value files, tiny tables and both compaction strategies.
     value_files,
+    /// The mean pause between two backups of one operator; 0 disables backups and the restore.
+    backup_period_us,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -204,11 +206,13 @@ pub enum Profile {
     Watches,
     /// Resolvers log their resolutions, and clients list conflicts.
     Conflicts,
+    /// Operators create, prune and restore backups. In some runs members join and leave.
+    Backups,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 12] = [
+    pub const ALL: [Profile; 13] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -221,6 +225,7 @@ impl Profile {
         Profile::Ancestors,
         Profile::Watches,
         Profile::Conflicts,
+        Profile::Backups,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -254,6 +259,12 @@ impl Profile {
             Profile::Ancestors => {
                 options.tune_for_ancestors(rng);
                 if rng.chance(300) {
+                    options.tune_for_moves(rng);
+                }
+            }
+            Profile::Backups => {
+                options.tune_for_backups(rng);
+                if rng.chance(250) {
                     options.tune_for_moves(rng);
                 }
             }

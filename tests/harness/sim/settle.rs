@@ -160,7 +160,7 @@ impl World {
         self.check_quiet()
     }
 
-    fn wait_until_converged(&mut self) -> Check {
+    pub(super) fn wait_until_converged(&mut self) -> Check {
         self.wait_until(self.repair_us_max(), World::is_converged)
     }
 

@@ -3,6 +3,7 @@
 //! The same options always produce the same run. [`World::step`] dispatches each event to the module that
 //! handles it: `effects` for nodes, `clients`, `faults` and so on. `settle` heals the cluster at the end.
 
+use super::backups::Backups;
 use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
 use super::clocks::ClockSamples;
@@ -146,6 +147,7 @@ pub(super) struct World {
     pub(super) client_rng: SeededRng,
     pub(super) operators: Operators,
     pub(super) listers: Listers,
+    pub(super) backups: Backups,
     pub(super) watchers: Watchers,
     pub(super) conflict_log: Log,
     pub(super) upgrade: Upgrade,
@@ -229,6 +231,7 @@ impl World {
             upgrade: Upgrade::new(rng.fork(6)),
             listers: Listers::new(rng.fork(7)),
             moves: Moves::new(&first, key_count, rng.fork(8)),
+            backups: Backups::default(),
             watchers: Watchers::new(rng.fork(9)),
             conflict_log: Log::default(),
             first,
@@ -288,13 +291,17 @@ impl World {
             self.schedule(self.options.move_period_us, Due::Move);
         }
         self.start_watchers();
+        if self.options.backup_period_us != 0 {
+            self.run_with_backups()?;
+        }
         while !self.clients_are_done() {
             c14_progress::on_clients(self.now_us)?;
             self.step()?;
         }
         self.heal()?;
         self.check_progress()?;
-        self.converge()
+        self.converge()?;
+        if self.options.backup_period_us == 0 { Ok(()) } else { self.check_restore() }
     }
 
     /// Schedules an event `after_us` microseconds from now.

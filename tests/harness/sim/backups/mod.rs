@@ -1,0 +1,218 @@
+//! Runs the production backup code against the simulated cluster and a simulated object store.
+//!
+//! While the clients work, two operators create backups and two prune them, all at once and sometimes killed.
+//! After the run's other checks, `restore` brings a backup back under new faults.
+//!
+//! That code is asynchronous. A [`Stage`] polls it once in each simulated millisecond.
+
+mod cluster;
+#[path = "../../../../cli/src/backup/codec.rs"]
+mod codec;
+mod restore;
+mod store;
+
+use super::bug::Bug;
+use super::faults::FaultKind;
+use super::options::Options;
+use super::rng::SeededRng;
+use super::world::World;
+use crate::properties::{Check, Violation, c14_progress};
+use futures::future::{Either, join4, select};
+use merganser_backup::{CreateOptions, Error, Repository, Retention, Sizes};
+use merganser_core::base::id::ClientTicket;
+use merganser_core::base::mutant::Mutant;
+use merganser_core::model::catalog::Settings;
+use merganser_core::model::plugin::PluginCall;
+use merganser_core::model::request::Outcome;
+use merganser_core::protocol::admin::AdminReply;
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+/// The name of the restored keyspace. It repeats dots under other keys, which the history cannot express, so
+/// C39 takes the place of the checks of its single states.
+pub(super) const RESTORED: &str = "restored";
+/// The first ticket of this module's requests.
+const TICKETS: u64 = 1 << 50;
+
+/// The part of the world that concerns backups.
+#[derive(Default)]
+pub(super) struct Backups {
+    pub(super) outcomes: BTreeMap<ClientTicket, Outcome>,
+    pub(super) admin_replies: BTreeMap<ClientTicket, AdminReply>,
+    requests: u64,
+    bucket: store::Bucket,
+    /// The settings that manifests refer to, by index.
+    settings: Vec<Settings>,
+    violation: Option<Violation>,
+}
+
+impl Backups {
+    pub(super) fn has_issued(&self, ticket: ClientTicket) -> bool {
+        (TICKETS..TICKETS + self.requests).contains(&ticket.0)
+    }
+}
+
+pub(super) fn is_for_restored_key(call: &PluginCall) -> bool {
+    use PluginCall::{Apply, Merge, Query, Resolve, Retire};
+    matches!(call, Apply { key, .. } | Merge { key, .. } | Query { key, .. } | Resolve { key, .. } | Retire { key, .. } if key.keyspace == RESTORED)
+}
+
+impl Options {
+    /// Enables backups, of several keys in at least one keyspace that `restore` can check.
+    pub(super) fn tune_for_backups(&mut self, rng: &mut SeededRng) {
+        self.backup_period_us = rng.between(20_000, 200_000);
+        self.keyspaces &= rng.next();
+        self.keyspaces |=
+            1 << restore::KEYSPACE_BITS[rng.below(restore::KEYSPACE_BITS.len() as u64) as usize];
+        (self.keys, self.think_us_max) = (rng.between(2, 6), self.clients * 20_000);
+        (self.upgrade, self.forget_ms, self.interval_keyspaces, self.none_keyspaces) = (0, 0, 0, 0);
+        self.delay_us_max = self.delay_us_max.min(5_000);
+        // These can fork the metadata log, which a restore needs.
+        self.faults &= !(FaultKind::SecondProcess.bit() | FaultKind::RolledBackDisk.bit());
+    }
+
+    /// If the mutant concerns backups, enables them among siblings whose replicas miss writes.
+    pub(super) fn tune_for_backup_mutant(&mut self) {
+        use Mutant::{EpochRestarts, ImportAfterOpen, RenewOnlyWhileRestoring, RestoreKeepsActor};
+        let Some(
+            Bug::Backup(_)
+            | Bug::Core(EpochRestarts | ImportAfterOpen | RenewOnlyWhileRestoring | RestoreKeepsActor),
+        ) = self.bug
+        else {
+            return;
+        };
+        self.tune_for_backups(&mut SeededRng::new(self.seed).fork(9));
+        (self.nodes, self.replicas, self.read_quorum, self.write_quorum) = (3, 3, 2, 2);
+        (self.keyspaces, self.faults, self.collect_period_ms) = (1, FaultKind::Partition.bit(), 20);
+        (self.ttl_permille, self.disk_full_permille) = (0, 0);
+    }
+}
+
+impl World {
+    fn backup_mutant(&self) -> Option<merganser_backup::Mutant> {
+        if let Some(Bug::Backup(mutant)) = self.options.bug { Some(mutant) } else { None }
+    }
+
+    /// Runs until the clients are done, with backups and prunes beside them.
+    pub(super) fn run_with_backups(&mut self) -> Check {
+        let stage = Stage::new(self);
+        let operators =
+            join4(stage.keep_creating(), stage.keep_creating(), stage.keep_pruning(), stage.keep_pruning());
+        let clients =
+            stage.until(|world| world.clients_are_done() || c14_progress::on_clients(world.now_us).is_err());
+        stage.run(select(pin!(operators), pin!(clients))).map(drop)
+    }
+}
+
+/// Shares the world among concurrent tasks. It is their cluster and their store.
+struct Stage<'w> {
+    world: RefCell<&'w mut World>,
+    rng: RefCell<SeededRng>,
+}
+
+impl<'w> Stage<'w> {
+    fn new(world: &'w mut World) -> Stage<'w> {
+        Stage { rng: RefCell::new(world.rng.fork(16)), world: RefCell::new(world) }
+    }
+
+    fn world(&self) -> RefMut<'_, World> {
+        RefMut::map(self.world.borrow_mut(), |world| &mut **world)
+    }
+
+    fn below(&self, bound: u64) -> u64 {
+        self.rng.borrow_mut().below(bound)
+    }
+
+    /// Returns true once in `times`, while there are faults.
+    fn is_unlucky(&self, times: u64) -> bool {
+        self.world().faults_enabled && self.below(times) == 0
+    }
+
+    fn report(&self, check: Check) {
+        if let Err(violation) = check {
+            self.world().backups.violation.get_or_insert(violation);
+        }
+    }
+
+    /// Advances the world until a task ends.
+    fn run<T>(&self, task: impl Future<Output = T>) -> Result<T, Violation> {
+        let mut task = pin!(task);
+        loop {
+            let polled = task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let mut world = self.world();
+            match (world.backups.violation.take(), polled) {
+                (Some(violation), _) => return Err(violation),
+                (None, Poll::Ready(result)) => return Ok(result),
+                (None, Poll::Pending) => world.run_for(1_000)?,
+            }
+        }
+    }
+
+    async fn until(&self, condition: impl Fn(&World) -> bool) {
+        let poll = |context: &mut Context<'_>| {
+            context.waker().wake_by_ref();
+            if condition(&self.world()) { Poll::Ready(()) } else { Poll::Pending }
+        };
+        std::future::poll_fn(poll).await;
+    }
+
+    /// Waits for a random time.
+    async fn pause(&self, us_max: u64) {
+        let end_us = self.world().now_us + self.below(us_max);
+        self.until(|world| world.now_us >= end_us).await;
+    }
+
+    /// Runs a command whose process is sometimes killed.
+    async fn unless_killed<T>(&self, command: impl Future<Output = T>) -> Option<T> {
+        if !self.is_unlucky(4) {
+            return Some(command.await);
+        }
+        if let Either::Left((result, _)) = select(pin!(command), pin!(self.pause(200_000))).await {
+            return Some(result);
+        }
+        self.world().count("backup command killed");
+        None
+    }
+
+    fn repository(&self) -> Repository<&Stage<'w>> {
+        let (mut repository, world) = (Repository::new(self, codec::CODEC), self.world());
+        repository.sizes =
+            Sizes { segments: 1 + world.options.seed as u32 % 3, block_bytes: 300, runs_max: 3 };
+        repository.mutant = world.backup_mutant();
+        repository
+    }
+
+    async fn keep_creating(&self) {
+        let period_us = self.world().options.backup_period_us;
+        loop {
+            self.pause(2 * period_us).await;
+            let options = CreateOptions { is_full: self.below(8) == 0, ..CreateOptions::default() };
+            let outcome = match self.unless_killed(self.repository().create(self, &options)).await {
+                Some(Ok(it)) if it.manifest.keyspaces.iter().any(|it| it.replicas_read < it.keyspace.n) => {
+                    "backup of fewer replicas"
+                }
+                Some(Ok(_)) => "backup of all replicas",
+                Some(Err(Error::Overtaken(_))) => "backup overtaken",
+                Some(Err(_)) | None => "backup failed",
+            };
+            self.world().count(outcome);
+        }
+    }
+
+    async fn keep_pruning(&self) {
+        let (repository, period_us) = (self.repository(), self.world().options.backup_period_us);
+        loop {
+            self.pause(4 * period_us).await;
+            let retention = Retention { count: 1 + self.below(3) as usize, since_ms: None };
+            let Ok(plan) = repository.plan_prune(retention).await else { continue };
+            self.world().backups.bucket.given_up.extend(&plan.removed);
+            if matches!(self.unless_killed(repository.prune(&plan)).await, Some(Ok(())))
+                && plan.freed_bytes > 0
+            {
+                self.world().count("backup objects pruned");
+            }
+        }
+    }
+}
