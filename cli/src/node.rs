@@ -28,13 +28,12 @@ enum Action {
         #[command(flatten)]
         which: NodeSelection,
     },
-    /// Merge all tables to reclaim the disk space of overwritten, deleted and expired data. Needs free space
-    /// for the remaining data.
+    /// Merge all tables to reclaim the disk space of overwritten, deleted and expired data.
     Compact {
         #[command(flatten)]
         which: NodeSelection,
     },
-    /// Read every table to check for corruption. Damage is repaired automatically from other replicas.
+    /// Read every table and value file to check for corruption. Damage is repaired automatically from other replicas.
     Verify {
         #[command(flatten)]
         which: NodeSelection,

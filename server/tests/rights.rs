@@ -24,7 +24,8 @@ const FOR_ALL: [&str; 4] = [
     "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 /// Methods that any authenticated user may call, without any rights.
-const FOR_PRINCIPALS: [&str; 14] = [
+const FOR_PRINCIPALS: [&str; 15] = [
+    "merganser.v1.Backups/Describe",
     "merganser.v1.Cluster/Topology",
     "merganser.v1.Keyspaces/Get",
     "merganser.v1.Keyspaces/List",

@@ -31,18 +31,19 @@ pub(super) struct UndoArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("basis").required(true))]
-#[command(group = ArgGroup::new("choice").required(true).args(["value", "file", "pick", "delete"]))]
-#[command(mut_arg("value", |value| value.help("The new value. With `--file -` it is read from standard input")))]
+#[command(mut_arg("value", |value| value
+    .required_unless_present_any(["file", "pick", "delete"])
+    .help("The new value. With `--file -` it is read from standard input")))]
 pub(super) struct ResolveArgs {
     #[command(flatten)]
     at: KeyArgs,
     #[command(flatten)]
     value: Source,
     /// Keep this version instead of giving a value, by its number or dot in `explain`.
-    #[arg(long, value_name = "VERSION", conflicts_with = "content_type")]
+    #[arg(long, value_name = "VERSION", conflicts_with_all = ["value", "file", "content_type"])]
     pick: Option<String>,
     /// Delete the key instead of giving a value.
-    #[arg(long, conflicts_with_all = ["content_type", "ttl"])]
+    #[arg(long, conflicts_with_all = ["value", "file", "pick", "content_type", "ttl"])]
     delete: bool,
     /// The content type of the value [default: the one on which all versions agree].
     #[arg(long)]

@@ -13,7 +13,7 @@ use merganser_core::model::catalog::{KeyspaceEntry, Right};
 use merganser_core::model::request::Inspection;
 use merganser_core::model::version::Kind as StateKind;
 use merganser_core::protocol::admin::AdminRequest;
-use merganser_plugin_host::{DryRun, Host, PluginHash, laws, printable};
+use merganser_plugin_host::{Answer, DryRun, Host, PluginHash, laws, printable};
 use merganser_proto::v1::{self, PolicyAnswer, dry_run_request::Candidate, policy_answer::Kind};
 use prost::Message;
 use serde_json::json;
@@ -25,13 +25,13 @@ use tonic::Status;
 /// The most pages that a node computes at once.
 const PAGES_MAX: usize = 2;
 const PAGE_TIME: Duration = Duration::from_secs(2);
-const PAGE_FINDINGS: usize = 128;
+const PAGE_FINDINGS: usize = 100;
 /// The number of conflicts that are listed at once, and the number that are read at once.
 const LISTED: u32 = 64;
 const READ: usize = 8;
-/// The lengths to which a finding truncates values, and the lines of its difference.
+/// The lengths to which a finding truncates values, and a reason in its difference.
 const VALUE_BYTES: usize = 4 << 10;
-const LINE_BYTES: usize = 200;
+const REASON_BYTES: usize = 200;
 
 /// The state that the dry runs of a node share.
 pub(super) struct DryRuns {
@@ -278,16 +278,12 @@ impl Page {
 }
 
 fn diff(before: &PolicyAnswer, after: &PolicyAnswer) -> Vec<String> {
-    let lines = |describe: fn(&PolicyAnswer) -> String| {
-        [('-', before), ('+', after)]
-            .map(|(sign, answer)| format!("{sign} {}", printable(&describe(answer), LINE_BYTES)))
-    };
     let (Some(old), Some(new)) = (&before.content, &after.content) else {
-        return lines(|answer| match &answer.content {
-            Some(content) => laws::describe(&merganser_plugin_host::Answer::Value(content.value.clone())),
-            None => format!("({})", answer.reason),
-        })
-        .into();
+        let line = |(sign, answer): (char, &PolicyAnswer)| match &answer.content {
+            Some(content) => format!("{sign} {}", laws::describe(&Answer::Value(content.value.clone()))),
+            None => format!("{sign} ({})", printable(&answer.reason, REASON_BYTES)),
+        };
+        return [('-', before), ('+', after)].map(line).into();
     };
     let mut diff = laws::difference(&old.value, &new.value);
     if old.content_type != new.content_type {
