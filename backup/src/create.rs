@@ -31,6 +31,8 @@ pub struct CreateOptions {
 pub struct Created {
     /// Its manifest.
     pub manifest: Manifest,
+    /// The keyspaces that it lacks because they were dropped meanwhile.
+    pub dropped: Vec<String>,
     /// Damage that was found in the previous backup. This one does not depend on those objects.
     pub earlier_damage: Vec<Error>,
 }
@@ -75,9 +77,13 @@ impl<S: Store> Repository<S> {
         if !options.is_single_writer {
             self.check_conditional_writes().await?;
         }
-        let mut keyspaces = Vec::new();
+        let (mut keyspaces, mut dropped) = (Vec::new(), Vec::new());
         for keyspace in wanted {
-            keyspaces.extend(backup.save_until_stable(keyspace).await?);
+            match backup.save_until_stable(keyspace.clone()).await? {
+                Some(saved) => keyspaces.push(saved),
+                None if options.keyspaces.is_empty() => dropped.push(keyspace.name),
+                None => return Err(Error::NoSuchKeyspace(keyspace.name)),
+            }
         }
         if keyspaces.is_empty() {
             return Err(Error::NoKeyspaces);
@@ -86,7 +92,7 @@ impl<S: Store> Repository<S> {
         let manifest =
             Manifest { id: backup.id, began_ms, ended_ms: cluster.now_ms(), pending_hints, keyspaces };
         self.commit(&manifest, options.is_single_writer).await?;
-        Ok(Created { manifest, earlier_damage: backup.earlier_damage.take() })
+        Ok(Created { manifest, dropped, earlier_damage: backup.earlier_damage.take() })
     }
 }
 

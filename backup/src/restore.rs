@@ -13,6 +13,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use merganser_primitives::ring::RingToken;
 use std::cell::{Cell, RefCell};
 
+/// Most bytes of the states in one import, unless it has only one.
+const BATCH_BYTES_MAX: usize = 3 << 19;
+
 /// One keyspace to restore.
 #[derive(Clone, Debug)]
 pub struct Restore<'a> {
@@ -114,8 +117,9 @@ impl<S: Store> Repository<S> {
                 bytes += state.len();
                 batch.push((position.key.clone(), state));
                 next = merge.next_state(extend_ttl_ms).await?;
-                let fits =
-                    next.as_ref().is_some_and(|(_, state, _)| bytes + state.len() <= self.sizes.block_bytes);
+                let fits = next.as_ref().is_some_and(|(_, state, _)| {
+                    bytes + state.len() <= self.sizes.block_bytes.min(BATCH_BYTES_MAX)
+                });
                 if fits && batch.len() < BATCH_KEYS_MAX {
                     continue;
                 }

@@ -8,6 +8,7 @@
 //! enough for a loaded machine.
 
 mod addresses;
+mod backup;
 mod certificates;
 mod conflicts;
 mod crash;

@@ -126,8 +126,11 @@ async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exi
     };
     let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
     let hint = "start the nodes that are down, and run the command again";
-    let Created { manifest, earlier_damage } =
+    let Created { manifest, dropped, earlier_damage } =
         created.map_err(|error| report::if_nodes_are_down(error, hint))?;
+    for name in dropped {
+        output.warn(format_args!("warning: keyspace {name} was dropped meanwhile, and is not saved"));
+    }
     for damage in earlier_damage {
         output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
     }

@@ -95,15 +95,15 @@ pub(super) fn backup_json(manifest: &Manifest) -> Value {
 
 /// Gives an error of the backup crate a code and a hint.
 pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
-    const DAMAGE: &str = "`merganser backup verify --all` shows which backups are intact, and \
-        `merganser backup create --full` makes one that depends on no other";
+    const DAMAGE: &str = "`merganser backup verify LOCATION --all` shows which backups are intact, and \
+        `merganser backup create LOCATION --full` makes one that depends on no other";
     let (code, hint) = match error.downcast_ref() {
         None | Some(Error::Failed(..)) => return error,
         Some(Error::Missing(_)) => ("backup_object_missing", DAMAGE),
         Some(Error::Damaged(..)) => ("backup_object_damaged", DAMAGE),
         Some(Error::UnknownFormat(_)) => ("backup_format", "use the release that wrote it, or a later one"),
         Some(Error::NoBackups) => ("not_found", "check the location"),
-        Some(Error::NoSuchBackup(_)) => ("not_found", "`merganser backup list` shows the backups"),
+        Some(Error::NoSuchBackup(_)) => ("not_found", "`merganser backup list LOCATION` shows the backups"),
         Some(Error::NoSuchKeyspace(_)) => ("not_found", "`merganser keyspace list` shows the keyspaces"),
         Some(Error::NoKeyspaces) => ("not_found", "check that --node names the right cluster"),
         Some(Error::Overtaken(_)) => ("backup_overtaken", "run one backup at a time for each location"),

@@ -47,7 +47,7 @@ impl RestoreArgs {
         let names = names(manifest);
         if let Some(name) = self.keyspace.iter().find(|name| !names.contains(name)) {
             let what = format!("backup {} has no keyspace {name:?}", manifest.id);
-            let hint = "`merganser backup list` shows the keyspaces of each backup";
+            let hint = "`merganser backup list LOCATION` shows the keyspaces of each backup";
             return Err(Failure::new("not_found", what, hint).with_exit(Exit::NotFound));
         }
         let is_wanted =

@@ -119,7 +119,8 @@ impl LocationArgs {
         for dir in fs::read_dir(root.join("data"))? {
             let dir = dir?;
             let number = dir.file_name().to_string_lossy().into_owned();
-            if !number.parse().is_ok_and(|id: u64| id <= newest) {
+            let is_over = number.len() == 10 && number.parse().is_ok_and(|id: u64| id <= newest);
+            if !is_over || !dir.file_type()?.is_dir() {
                 continue;
             }
             for file in fs::read_dir(dir.path())? {
@@ -170,6 +171,10 @@ fn checked(
             let url = url.ok_or_else(|| {
                 Failure::usage(format!("{variable} is not a URL"), "write it as https://HOST:PORT")
             })?;
+            if url.authority().contains('@') {
+                let hint = "remove it, because error messages show the URL";
+                return Err(Failure::usage(format!("{variable} contains a user or password"), hint));
+            }
             builder = builder.with_allow_http(url.scheme() == "http");
             value = url.as_str().trim_end_matches('/').into();
         }
@@ -184,11 +189,7 @@ fn explain(error: &Error) -> Failure {
     let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let (code, cause, hint) =
         if mentions(&["No space left", "uota exceeded", "QuotaExceeded", "507 Insufficient"]) {
-            (
-                "backup_store_full",
-                "the location is full",
-                "free space there, for example with `merganser backup prune`",
-            )
+            ("backup_store_full", "the location is full", "free space there, or prune old backups")
         } else if mentions(&["401 Unauthorized", "403 Forbidden"]) {
             let hint =
                 "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and their permissions for the bucket";
@@ -275,6 +276,7 @@ mod tests {
         assert!(checked(AmazonS3Builder::new(), true).is_ok());
         let keyed = AmazonS3Builder::new().with_access_key_id("id\r\n").with_secret_access_key("secret");
         assert_eq!(refusal(keyed.clone().with_endpoint("localhost:9000")), "AWS_ENDPOINT_URL is not a URL");
+        assert!(refusal(keyed.clone().with_endpoint("http://a:b@localhost")).contains("password"));
         let id = checked(keyed, false).unwrap().get_config_value(&AmazonS3ConfigKey::AccessKeyId);
         assert_eq!(id.as_deref(), Some("id"));
     }

@@ -1,10 +1,10 @@
 //! The Backups service: exports and imports raw states. What to save, and where, is the caller's decision.
 
 use super::keyspaces::{KeyspacesService, audited_settings, may_set};
-use super::sizes::BATCH_ITEMS_MAX;
+use super::sizes::{BATCH_ITEMS_MAX, CALL_BYTES_MAX, too_large};
 use super::throttle::{PAGE_BYTES_MAX, PAGE_KEYS_MAX};
 use super::{Shared, convert, node_stopping, problem};
-use crate::access::Requester;
+use crate::access::{Requester, Who};
 use crate::driver::ReplyTo;
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
@@ -16,18 +16,69 @@ use merganser_core::model::request::{
 };
 use merganser_core::model::version::codec;
 use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
-use merganser_proto::v1::{self, backups_server::Backups};
+use merganser_proto::v1::{
+    self,
+    backups_server::{Backups, BackupsServer},
+};
 use serde_json::json;
+use std::convert::Infallible;
+use std::task::{Context, Poll};
 use tokio::sync::oneshot;
+use tonic::body::Body;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic::codegen::{BoxFuture, Service, http};
+use tonic::server::NamedService;
 use tonic::{Code, Request, Response, Status};
 
-/// The largest request: one state of the maximum size, and its envelope.
-pub(super) const REQUEST_BYTES_MAX: usize = RECORD_BYTES_MAX + (1 << 20);
+/// The largest import: one state of the maximum size, and its envelope.
+const IMPORT_BYTES_MAX: usize = RECORD_BYTES_MAX + (1 << 20);
 /// How long a page, a get or an import waits for replicas.
 const TIMEOUT_MS: u32 = 10_000;
 
+/// The service with its message size limits. Rights in a keyspace are checked only after decoding, so the large
+/// limit applies only to imports by someone who administers a keyspace.
+#[derive(Clone)]
+pub(super) struct SizedBackups(BackupsServer<BackupsService>);
+
+impl SizedBackups {
+    pub(super) fn new(shared: Shared) -> SizedBackups {
+        let service = BackupsService { keyspaces: KeyspacesService(shared.clone()), shared };
+        SizedBackups(BackupsServer::new(service).accept_compressed(Gzip))
+    }
+}
+
+impl NamedService for SizedBackups {
+    const NAME: &'static str = <BackupsServer<BackupsService> as NamedService>::NAME;
+}
+
+impl Service<http::Request<Body>> for SizedBackups {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let is_admin = |requester: &Requester| {
+            requester.has(Right::Admin, "")
+                || matches!(requester.who(), Who::Principal(it) if it.grants.iter().any(|it| it.right == Right::Admin))
+        };
+        let is_large = request.uri().path().ends_with("/ImportStates")
+            && request.extensions().get().is_some_and(is_admin);
+        let bytes_max = if is_large { IMPORT_BYTES_MAX } else { CALL_BYTES_MAX };
+        let response = self.0.clone().max_decoding_message_size(bytes_max).call(request);
+        Box::pin(async {
+            let response = response.await?;
+            let typed = Status::from_header_map(response.headers()).as_ref().and_then(too_large);
+            Ok(typed.map_or(response, Status::into_http))
+        })
+    }
+}
+
 /// Implements `merganser.v1.Backups`.
-pub(crate) struct BackupsService {
+struct BackupsService {
     shared: Shared,
     keyspaces: KeyspacesService,
 }
@@ -41,10 +92,6 @@ struct Scope {
 }
 
 impl BackupsService {
-    pub(crate) fn new(shared: Shared) -> BackupsService {
-        BackupsService { keyspaces: KeyspacesService(shared.clone()), shared }
-    }
-
     /// Runs operations concurrently with strict quorums. Fails with the first problem.
     async fn execute(
         &self,
@@ -245,6 +292,7 @@ impl Backups for BackupsService {
         let requester = Requester::of(&call)?;
         let v1::RecordBackupRequest { id, keyspaces } = call.into_inner();
         if keyspaces.is_empty() {
+            requester.must(Right::Read, "")?;
             return Err(problem::invalid("keyspaces", "must not be empty"));
         }
         keyspaces.iter().try_for_each(|keyspace| requester.must(Right::Read, keyspace))?;
