@@ -523,3 +523,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MerganserClusterDown",alertstate="firing",severity="critical"}', value: 1}
       - {expr: 'count(ALERTS)', eval_time: 1515m}
+  # The last backup of shop finishes after 10 hours, and the node that heard of it restarts. mall never has one.
+  - name: backups_stop
+    interval: 1h
+    input_series:
+      - {series: 'merganser_last_backup_timestamp_seconds{cluster="shop",node="a"}', values: '0x9 36000 36000 0x30'}
+      - {series: 'merganser_last_backup_timestamp_seconds{cluster="shop",node="b"}', values: '0x42'}
+      - {series: 'merganser_last_backup_timestamp_seconds{cluster="mall",node="a"}', values: '0x42'}
+    promql_expr_test:
+      - expr: &too_old 'count by (cluster) (ALERTS{alertname="MerganserBackupTooOld",alertstate="firing"})'
+        eval_time: 36h
+        exp_samples: [{labels: '{cluster="mall"}', value: 1}]
+      - expr: *too_old
+        eval_time: 38h
+        exp_samples: [{labels: '{cluster="mall"}', value: 1}, {labels: '{cluster="shop"}', value: 1}]

@@ -19,7 +19,7 @@ const PODS: usize = 4;
 const PORTS: [u16; 3] = [7401, 7501, 7601];
 const KEYS: usize = 8;
 /// A template that prints the chart's objects as JSON.
-const AS_JSON: &str = r#"{{ $read := dict }}{{ range list "config" "nodes" }}
+const AS_JSON: &str = r#"{{ $read := dict }}{{ range list "backup" "config" "nodes" }}
 {{- $_ := set $read . (include (printf "%s/%s.yaml" $.Template.BasePath .) $ | fromYaml) }}
 {{- end }}{{ toJson $read }}"#;
 
@@ -57,7 +57,7 @@ struct Release {
     dir: tempfile::TempDir,
     /// For each pod, the local addresses that replace [`PORTS`].
     addresses: Vec<[String; 3]>,
-    /// `config` is the ConfigMap, and `nodes` the StatefulSet.
+    /// `backup` is the CronJob, `config` the ConfigMap, and `nodes` the StatefulSet.
     objects: Value,
 }
 
@@ -169,6 +169,22 @@ impl Release {
         Pod(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
     }
 
+    /// Runs the containers of the CronJob in order, and returns their output. Its Secret is in `certs/clients`.
+    fn run_backup_job(&self) -> String {
+        let spec = &self.objects["backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+        let local = |word: &Value| self.localize(PODS - 1, text(word));
+        let mount = PathBuf::from(local(&spec["initContainers"][0]["volumeMounts"][0]["mountPath"]));
+        fs::create_dir_all(mount.parent().unwrap()).unwrap();
+        let secret = self.path("certs/clients").join(text(&spec["volumes"][0]["secret"]["secretName"]));
+        std::os::unix::fs::symlink(secret, mount).unwrap();
+        let run = |container: &Value| {
+            let variables = list(&container["env"]).iter().map(|it| (text(&it["name"]), local(&it["value"])));
+            let mut command = merganser(self.dir.path());
+            succeeds(command.args(list(&container["args"]).iter().map(local)).env_clear().envs(variables))
+        };
+        list(&spec["initContainers"]).iter().chain(list(&spec["containers"])).map(run).collect()
+    }
+
     fn wait_for_log(&self, pod: usize, expected: &str) {
         eventually(expected, || {
             let log = fs::read_to_string(self.path(&format!("pod-{pod}/log")))?;
@@ -221,6 +237,11 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     for key in 0..KEYS {
         release.run(0, &format!("put carts key-{key} value-{key} --blind"), "");
     }
+
+    assert!(release.objects["backup"]["kind"].is_null());
+    release.render(&format!("{values}nodes: 3\nbackup: {{claim: backups, tlsSecret: operator}}"));
+    let log = release.run_backup_job();
+    assert!(log.contains("created backup 1: 8 keys") && log.contains("removed 0 backups"), "{log}");
 
     // From here on the nodes' Secrets have only the keys that cert-manager writes.
     fs::create_dir(release.path("certs/nodes/shared")).unwrap();

@@ -37,6 +37,23 @@ resources: {}
 # Additional configuration settings (`merganser serve --keys`), such as {"limits.timeout_ms": 500, "log.format": json}.
 settings: {}
 
+# A CronJob that creates a backup and then prunes old ones. It exists if `location` or `claim` is set.
+backup:
+  # s3://BUCKET/PREFIX.
+  location: ""
+  # Instead of S3: the name of a PersistentVolumeClaim. `location` may then name a directory in it.
+  claim: ""
+  schedule: "0 3 * * *"
+  # The name of a Secret with a client certificate: ca.crt, tls.crt and tls.key.
+  tlsSecret: ""
+  # The name of a Secret with environment variables, such as AWS_ACCESS_KEY_ID and MERGANSER_TOKEN.
+  envSecret: ""
+  # To use this account's role for S3, add --instance-credentials to both lists of flags.
+  serviceAccountName: ""
+  createFlags: []
+  pruneFlags: ["--keep=14"]
+  resources: {}
+
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

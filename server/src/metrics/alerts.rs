@@ -391,7 +391,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`notices_range_lost`",
         "0",
         "All replicas of some keys were damaged or came back empty. The log event `keys_may_be_lost` \
-         names the keyspaces. Restore a copy of a data directory, or write the keys again.",
+         names the keyspaces. Restore a backup, or write the keys again.",
         Some(alert(
             "KeysLost",
             "increase(merganser_notices_range_lost_total[1d]) > 0",
@@ -467,6 +467,19 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
             "warning",
             "A resolver does not converge. The log of {{ $labels.node }} names the keys whose \
              write-back was stopped.",
+        )),
+    ),
+    guide(
+        "`last_backup_timestamp_ms`",
+        "less than a day ago, on one node",
+        "Backups fail or are not scheduled. See the log of `merganser backup create`.",
+        // The range bridges restarts of the one node that each backup reports to.
+        Some(alert(
+            "BackupTooOld",
+            "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600",
+            "1h",
+            "warning",
+            "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob.",
         )),
     ),
     guide(

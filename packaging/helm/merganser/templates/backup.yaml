@@ -1,0 +1,81 @@
+{{- with .Values.backup }}
+{{- if or .location .claim }}
+{{- if eq (hasPrefix "s3://" .location) (not (empty .claim)) }}
+{{- fail "set either `backup.location` to s3://BUCKET/PREFIX, or `backup.claim`" }}
+{{- end }}
+{{- $location := empty .claim | ternary .location (print "/var/lib/merganser/backups/" .location) }}
+{{- $nodes := list }}
+{{- range until (int $.Values.nodes) }}
+{{- $nodes = append $nodes (print (include "merganser.host" (dict "release" $.Release "node" .)) ":7401") }}
+{{- end }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $.Release.Name | trunc 45 }}-backup
+  labels: {{- include "merganser.labels" $ | nindent 4 }}
+spec:
+  schedule: {{ .schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          # With the nodes' labels, this pod would join their service and their disruption budget.
+          labels:
+            app.kubernetes.io/name: merganser-backup
+            app.kubernetes.io/instance: {{ $.Release.Name }}
+        spec:
+          restartPolicy: OnFailure
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          {{- with .serviceAccountName }}
+          serviceAccountName: {{ . | quote }}
+          {{- end }}
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 10001
+            runAsGroup: 10001
+            fsGroup: 10001
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: { type: RuntimeDefault }
+          imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
+          nodeSelector: {{ toJson $.Values.nodeSelector }}
+          tolerations: {{ toJson $.Values.tolerations }}
+          {{- /* The backup is an init container, so that pruning follows only a successful one. */}}
+          {{- range $kind, $action := dict "initContainers" "create" "containers" "prune" }}
+          {{- with $.Values.backup }}
+          {{ $kind }}:
+            - name: {{ $action }}
+              image: {{ printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion) | quote }}
+              imagePullPolicy: {{ $.Values.image.pullPolicy }}
+              args: {{ concat (list "backup" $action $location) (get . (print $action "Flags")) | toJson }}
+              env:
+                - { name: MERGANSER_NODE, value: {{ join "," $nodes | quote }} }
+                - { name: MERGANSER_TLS, value: /etc/merganser/certs }
+              {{- with .envSecret }}
+              envFrom: [{ secretRef: { name: {{ . | quote }} } }]
+              {{- end }}
+              resources: {{ toJson .resources }}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: [ALL] }
+              volumeMounts:
+                - { name: certificate, mountPath: /etc/merganser/certs, readOnly: true }
+                {{- if .claim }}
+                - { name: backups, mountPath: /var/lib/merganser/backups }
+                {{- end }}
+          {{- end }}
+          {{- end }}
+          volumes:
+            - name: certificate
+              secret:
+                secretName: {{ required "set `backup.tlsSecret` to a Secret with a client certificate" .tlsSecret | quote }}
+                defaultMode: 0440
+            {{- with .claim }}
+            - name: backups
+              persistentVolumeClaim: { claimName: {{ . | quote }} }
+            {{- end }}
+{{- end }}
+{{- end }}
