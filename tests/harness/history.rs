@@ -207,6 +207,9 @@ pub struct History {
     pub acknowledgements: Vec<Acknowledgement>,
     /// Dots of dead actors that were removed from contexts, by key.
     pub retired: BTreeMap<KeyIndex, DotSet>,
+    /// The dots of closed garbage collection rounds, by key. If the key was written during the round, no primary
+    /// removes it, so these are not in `collected`.
+    pub agreed_deleted: BTreeMap<KeyIndex, DotSet>,
     /// What was collected, by key.
     pub collected: BTreeMap<KeyIndex, Collected>,
     /// Deletes and expiring writes in causal keyspaces, by key.

@@ -20,7 +20,11 @@ pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Conte
             }
         };
     }
-    let gone = [history.retired.get(&key).cloned(), collected.map(|state| state.seen())];
+    let gone = [
+        history.retired.get(&key).cloned(),
+        history.agreed_deleted.get(&key).cloned(),
+        collected.map(|state| state.seen()),
+    ];
     let missing = gone.iter().flatten().fold(required.seen.minus(&shown.seen), |left, gone| left.minus(gone));
     match missing.is_empty() {
         true => Ok(()),

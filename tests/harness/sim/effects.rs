@@ -98,6 +98,7 @@ impl World {
                 }
                 Effect::Send { to, message } => {
                     self.check_vote(node, &message)?;
+                    self.note_closed_round(&message);
                     self.send(node, to, &message)?;
                 }
                 Effect::Reply { ticket, outcome } => {

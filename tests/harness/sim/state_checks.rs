@@ -11,6 +11,7 @@ use merganser_core::base::id::{Dot, KeyspaceId};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{DotSet, KeyState, codec};
 use merganser_core::protocol::event::{Record, WriteOp};
+use merganser_core::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use merganser_core::protocol::message::{Message, ReadAnswer};
 use merganser_core::services::handoff;
 use merganser_core::services::transfer::Transfer;
@@ -30,6 +31,20 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Records the deleted writes that a garbage collection round has agreed to forget.
+    pub(super) fn note_closed_round(&mut self, message: &Message) {
+        let Message::TombstoneGc(_, TombstoneGcMessage::Close { keyspace, subjects, .. }) = message else {
+            return;
+        };
+        for subject in subjects.iter().filter(|subject| subject.action == GcAction::Remove) {
+            if let Some(index) = self.key_of_storage.get(&storage_key::object(*keyspace, &subject.key))
+                && let Ok(state) = codec::outline(&subject.outline.head)
+            {
+                self.history.agreed_deleted.entry(*index).or_default().join(&state.seen());
+            }
+        }
     }
 
     fn check_record(&mut self, node: usize, key: &Bytes, record: &Record) -> Check {

@@ -577,7 +577,7 @@ pub(crate) mod exchange;
 pub(crate) mod gossip;
 pub(crate) mod pages;
 pub(crate) mod scrub;
-pub(crate) mod tombstone_gc;
+pub mod tombstone_gc;
 pub(crate) mod transfer;
 pub use agreement::{ConsensusMessage, Copied};
 pub(crate) mod forward;
