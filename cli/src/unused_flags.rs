@@ -20,6 +20,7 @@ pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
     let is_offline = match (command, action) {
         ("serve" | "dev" | "inspect" | "cert" | "completions" | "manual", _) => true,
         ("plugin", "new" | "build" | "run" | "test" | "check") => true,
+        ("backup", "list" | "verify" | "prune") => true,
         ("config", "show") | ("doctor", _) => arguments.contains_id("config"),
         _ => false,
     };
