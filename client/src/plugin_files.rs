@@ -26,8 +26,8 @@ impl Admin {
         .await
     }
 
-    /// Downloads the input of a failed plugin call, which `merganser plugin run --replay` takes. Only the node
-    /// that made the call has it, so this fails with [`Error::NotFound`] only after all nodes have said so.
+    /// Downloads the input of a failed plugin call, which `merganser plugin run --replay FILE` takes. Only the
+    /// node that made the call has it, so this fails with [`Error::NotFound`] only if all nodes say so.
     pub async fn plugin_input(&self, id: &str) -> Result<Bytes, Error> {
         let attempt = |link: Arc<Link>, _| {
             download(move |offset| {

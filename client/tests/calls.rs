@@ -530,3 +530,16 @@ async fn an_entry_writes_with_the_options_of_the_handle_that_read_it() {
     let Some(Asked::Put(put)) = nodes[0].seen().pop() else { panic!("the last request is a put") };
     assert_eq!((put.keyspace.as_str(), put.content_type.as_str()), ("carts", "text/plain"));
 }
+
+#[tokio::test]
+async fn a_plugin_file_comes_whole_from_whichever_node_has_it() {
+    let admin = client(&nodes(["a", "b", "c"]).await).await.admin();
+    for id in ["a", "b", "c"] {
+        assert_eq!(admin.plugin_input(id).await.unwrap(), "input");
+    }
+    assert_eq!(admin.plugin_input("d").await.unwrap_err().code(), "not_found");
+    assert_eq!(admin.download_plugin("whole").await.unwrap(), "whole");
+    for wrong_size in ["cut", "too long"] {
+        assert_eq!(admin.download_plugin(wrong_size).await.unwrap_err().code(), "server");
+    }
+}

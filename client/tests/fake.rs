@@ -511,6 +511,30 @@ impl plugins_server::Plugins for Node {
         Ok(Response::new(v1::ListPluginsReply::default()))
     }
 
+    async fn stats(
+        &self,
+        _: Request<v1::PluginStatsRequest>,
+    ) -> Result<Response<v1::PluginStatsReply>, Status> {
+        Ok(Response::new(v1::PluginStatsReply::default()))
+    }
+
+    /// Each node has one input, whose id is the node's name.
+    async fn get_input(
+        &self,
+        request: Request<v1::GetPluginInputRequest>,
+    ) -> Result<Response<v1::FileChunk>, Status> {
+        let v1::GetPluginInputRequest { id, offset } = request.into_inner();
+        if id == self.name { Ok(chunk_of("input", offset)) } else { Err(Status::not_found(id)) }
+    }
+
+    /// A module's bytes are its name.
+    async fn download(
+        &self,
+        request: Request<v1::DownloadPluginRequest>,
+    ) -> Result<Response<v1::FileChunk>, Status> {
+        Ok(chunk_of(&request.get_ref().plugin, request.get_ref().offset))
+    }
+
     async fn logs(&self, _: Request<v1::PluginLogsRequest>) -> Result<Response<v1::PluginLogsReply>, Status> {
         Ok(Response::new(v1::PluginLogsReply::default()))
     }
@@ -521,4 +545,12 @@ impl plugins_server::Plugins for Node {
     ) -> Result<Response<v1::RemovePluginReply>, Status> {
         Err(Status::failed_precondition("a keyspace refers to it"))
     }
+}
+
+/// Returns two bytes of a file that claims to have five.
+fn chunk_of(file: &str, offset: u64) -> Response<v1::FileChunk> {
+    Response::new(v1::FileChunk {
+        chunk: file.bytes().skip(offset as usize).take(2).collect(),
+        size_bytes: 5,
+    })
 }

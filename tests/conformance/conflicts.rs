@@ -2,7 +2,7 @@
 //! because concurrent administrative changes may conflict.
 
 use crate::{
-    data::{sorted, values},
+    data::{await_event, sorted, values},
     driver::{Driver, Key, file},
     eventually,
 };
@@ -47,7 +47,10 @@ pub(crate) async fn run(driver: &mut Driver, admin: &Admin) -> Result<()> {
 
     let in_session = open.with(json!({"session": true}));
     driver.ok(in_session.get()).await?;
+    driver.ok(Key::new(&name, "ada").op("watch_partition", json!({}))).await?;
+    await_event(driver, "edited={}").await?;
     admin.truncate_keyspace(&name).await?;
+    await_event(driver, "-edited -open -picked").await?;
     eventually(async || {
         same!(values(driver, &in_session).await?, json!([]));
         Ok(())
@@ -63,7 +66,7 @@ fn attach(name: &str, plugin: &str) -> Value {
 async fn a_resolution_is_undone(driver: &mut Driver, key: &Key) -> Result<()> {
     let id = eventually(async || {
         same!(values(driver, key).await?, json!([CARTS[1]]));
-        let id = driver.ok(key.op("conflict_log", json!({}))).await?["ids"][0].take();
+        let id = driver.ok(key.op("conflict_log", json!({}))).await?["ids"][0].clone();
         ensure!(id.is_string(), "the log is empty");
         Ok(id)
     })

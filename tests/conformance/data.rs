@@ -132,7 +132,7 @@ pub(crate) async fn large_siblings_are_read(driver: &mut Driver) -> Result<()> {
     let mut batch = driver.ok(json!({"op": "batch_get", "keyspace": "kept", "keys": [key.0["key"]]})).await?;
     same!(sorted(batch["items"][0]["values"].take()), json!(large));
     driver.ok(key.op("watch", json!({}))).await?;
-    same!(sorted(driver.ok(json!({"op": "events"})).await?["events"][1]["values"].take()), json!(large));
+    same!(sorted(driver.ok(json!({"op": "events"})).await?["events"][1]["values"].clone()), json!(large));
     driver.ok(key.delete("entry")).await.map(drop)
 }
 

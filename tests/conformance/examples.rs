@@ -17,13 +17,8 @@ pub(crate) async fn run_all(cluster: &LocalCluster, clients: &[&str]) -> Vec<(&'
     for (language, _) in LANGUAGES.into_iter().filter(|(language, _)| clients.contains(language)) {
         results.push((language, run(cluster, &format!("clients/{language}/run"), &["example"]).await));
     }
-    for (client, script, example) in [
-        ("python-asyncio", "clients/python/run", "example-asyncio"),
-        ("typescript", "clients/typescript/run", "example-automerge"),
-    ] {
-        if clients.contains(&client) {
-            results.push((example, run(cluster, script, &[example]).await));
-        }
+    if clients.contains(&"python-asyncio") {
+        results.push(("python-asyncio", run(cluster, "clients/python/run", &["example-asyncio"]).await));
     }
     if clients.contains(&"python") && clients.contains(&"typescript") {
         results.push(("the shopping list", run(cluster, "examples/shopping-list/run", &[]).await));

@@ -271,3 +271,18 @@ def test_the_readme_shows_the_runnable_example():
     root = Path(__file__).parents[3]
     shown = re.search(r"```python\n(.*?)```", (root / "clients/python/README.md").read_text(), re.DOTALL)
     assert shown[1] in (root / "examples/python/quickstart.py").read_text()
+
+
+def test_calls_on_conflicts_check_their_arguments(db, done):
+    conflicts = db.keyspace("k").conflicts
+    calls = [
+        lambda: conflicts.undo(5),
+        lambda: conflicts.resolve("a", b"read"),
+        lambda: conflicts.resolve("a", b"read", pick=1),
+        lambda: conflicts.resolve("a", b"read", value="", delete=True),
+        lambda: conflicts.dry_run(),
+        lambda: conflicts.dry_run("lww", plugin_budget=-1),
+    ]
+    for call in calls:
+        with pytest.raises(merganser.InvalidArgument):
+            done(call())

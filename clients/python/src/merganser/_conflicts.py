@@ -19,6 +19,7 @@ from merganser.v1 import conflicts_pb2 as pb
 from merganser.v1.kv_pb2 import Dot, WriteReply
 
 T = TypeVar("T")
+Request = TypeVar("Request", bound=Message)
 
 _LIST = Method("Conflicts/List", pb.ListConflictsRequest, pb.ListConflictsReply)
 _EXPLAIN = Method("Conflicts/Explain", pb.ExplainRequest, pb.ExplainReply)
@@ -90,7 +91,9 @@ class Conflicts(Handle[Mode]):
         If the values exceed 4 MiB together, they are truncated, except that of the version `whole`.
         """
         partition, sort = key_parts(key)
-        request = pb.ExplainRequest(keyspace=self._scope.name, key=partition, sort_key=sort, whole=whole)
+        request = _build(
+            pb.ExplainRequest, keyspace=self._scope.name, key=partition, sort_key=sort, whole=whole
+        )
         return await self._read(_EXPLAIN, request)
 
     def log(self, key: Key | None = None) -> Listing[pb.ConflictEntry, Mode]:
@@ -109,7 +112,7 @@ class Conflicts(Handle[Mode]):
     @operation
     async def entry(self, entry_id: str, *, whole: Dot | None = None) -> pb.ConflictEntry:
         """Returns an entry of the log with its values. See `explain` for `whole`."""
-        request = pb.GetConflictEntryRequest(keyspace=self._scope.name, id=entry_id, whole=whole)
+        request = _build(pb.GetConflictEntryRequest, keyspace=self._scope.name, id=entry_id, whole=whole)
         return await self._read(_GET_ENTRY, request)
 
     @operation
@@ -120,7 +123,7 @@ class Conflicts(Handle[Mode]):
 
         Raises `Changed` if the key was written since, unless `force` is set. `ttl` sets a new expiry.
         """
-        return await self._write(_UNDO, pb.UndoRequest(id=entry_id, input=pick, force=force), ttl)
+        return await self._write(_UNDO, _build(pb.UndoRequest, id=entry_id, input=pick, force=force), ttl)
 
     @operation
     async def resolve(
@@ -140,8 +143,8 @@ class Conflicts(Handle[Mode]):
         """
         if (pick is not None) + (value is not None) + delete != 1:
             raise invalid("pick", "give exactly one of `pick`, `value` and `delete`")
-        request = pb.ResolveRequest(
-            context=opaque_bytes("context", context), pick=pick, content_type=content_type
+        request = _build(
+            pb.ResolveRequest, context=opaque_bytes("context", context), pick=pick, content_type=content_type
         )
         request.key, request.sort_key = key_parts(key)
         if value is not None:
@@ -164,7 +167,8 @@ class Conflicts(Handle[Mode]):
         """
         if (plugin is None) == (module is None):
             raise invalid("plugin", "give exactly one of `plugin` and `module`")
-        candidate = pb.DryRunRequest(
+        candidate = _build(
+            pb.DryRunRequest,
             plugin=plugin,
             module=None if module is None else module_bytes(module),
             plugin_config=None if plugin_config is None else to_bytes("plugin_config", plugin_config),
@@ -204,3 +208,14 @@ class Conflicts(Handle[Mode]):
             lambda node, limit: node.transport.call(method, request, limit),
             max(self._scope.timeout, timeout_min),
         )
+
+
+def _build(kind: type[Request], **fields: object) -> Request:
+    """Builds a message from the caller's arguments, and names one that has the wrong type."""
+    request = kind()
+    for name, value in fields.items():
+        try:
+            request.MergeFrom(kind(**{name: value}))
+        except (TypeError, ValueError) as error:
+            raise invalid(name, str(error)) from None
+    return request
