@@ -5,11 +5,11 @@
 
 use crate::driver::{DriverHandle, Input};
 use crate::niceness;
-use merganser_storage::{Db, VerifyCursor};
+use merganser_storage::{Damage, Db, VerifyCursor};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Bytes read in one step.
 const STEP_BYTES: u64 = 256 << 10;
@@ -17,6 +17,11 @@ const STEP_BYTES: u64 = 256 << 10;
 const REST: Duration = Duration::from_secs(60);
 /// Interval at which damage found by reads and compactions is collected.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of damaged ranges that core is given at a time. A lost value file has one for each of its
+/// values, which are more than core queues.
+const REPORTED_MAX: usize = 256;
+/// If no reported range is repaired for this long, the next ones are reported, and after them all again.
+const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 /// The verifier thread. Dropping it stops the thread.
 pub(crate) struct Verifier {
@@ -55,10 +60,16 @@ impl Drop for Verifier {
 
 fn run(db: &Db, driver: &DriverHandle, bytes_per_s: &AtomicU64, stopped: &mpsc::Receiver<()>) {
     niceness::lower_thread_priority();
-    let (mut cursor, mut told, mut rest) = (VerifyCursor::default(), 0, Duration::ZERO);
+    let (mut cursor, mut reports, mut rest) = (VerifyCursor::default(), Reports::default(), Duration::ZERO);
+    let began = Instant::now();
     loop {
         // Reads and compactions also find damage, while this thread pauses or before it gets there.
-        told = report_damage(driver, db.damaged(), told);
+        let due = reports.due(db.damaged(), began.elapsed());
+        if !due.is_empty() {
+            tracing::error!(count = due.len(), "damage_found");
+            let ranges = due.into_iter().map(|damage| (damage.keys.from, damage.keys.to)).collect();
+            driver.send(Input::Damaged { ranges });
+        }
         let nap = rest.min(POLL_INTERVAL);
         rest -= nap;
         if stopped.recv_timeout(nap) != Err(mpsc::RecvTimeoutError::Timeout) {
@@ -76,20 +87,71 @@ fn run(db: &Db, driver: &DriverHandle, bytes_per_s: &AtomicU64, stopped: &mpsc::
             }
             Err(error) => {
                 tracing::debug!(%error, "verify");
+                cursor = VerifyCursor::default();
                 REST
             }
         };
     }
 }
 
-/// Reports damage with a number above `told`, and returns the highest number.
-fn report_damage(driver: &DriverHandle, damage: Vec<merganser_storage::Damage>, told: u64) -> u64 {
-    let last = damage.iter().map(|damage| damage.number).fold(told, u64::max);
-    let new = damage.into_iter().filter(|damage| damage.number > told);
-    let ranges: Vec<_> = new.map(|damage| (damage.keys.from, damage.keys.to)).collect();
-    if !ranges.is_empty() {
-        tracing::error!(count = ranges.len(), "damage_found");
-        driver.send(Input::Damaged { ranges });
+/// Decides which damage to report to core.
+#[derive(Default)]
+struct Reports {
+    /// The numbers of the damage that core is repairing.
+    pending: std::ops::Range<u64>,
+    /// How many ranges had those numbers at the last call.
+    pending_count: usize,
+    /// When a range was last reported or repaired.
+    progressed_at: Duration,
+}
+
+impl Reports {
+    /// Returns what to report now, given all known damage in the order of its numbers.
+    fn due(&mut self, mut damage: Vec<Damage>, now: Duration) -> Vec<Damage> {
+        let mut count = damage.iter().filter(|damage| self.pending.contains(&damage.number)).count();
+        if count != self.pending_count {
+            self.progressed_at = now;
+        } else if now >= self.progressed_at + REPORT_AGAIN_AFTER {
+            let has_more = damage.last().is_some_and(|last| last.number >= self.pending.end);
+            let next = if has_more { self.pending.end } else { 0 };
+            (self.pending, count) = (next..next, 0);
+        }
+        damage.retain(|damage| damage.number >= self.pending.end);
+        damage.truncate(REPORTED_MAX.saturating_sub(count));
+        if let Some(last) = damage.last() {
+            (self.pending.end, self.progressed_at) = (last.number + 1, now);
+        }
+        self.pending_count = count + damage.len();
+        damage
     }
-    last
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use merganser_storage::KeySpan;
+
+    #[test]
+    fn much_damage_is_reported_as_repairs_make_room_and_again_if_they_stall() {
+        let damage = |number| Damage {
+            number,
+            table: 1,
+            offset: number,
+            keys: KeySpan::of_key(b"k"),
+            what: String::new(),
+        };
+        let mut reports = Reports::default();
+        for (seconds, unrepaired, expected) in [
+            (0, 1..401, 1..257),
+            (1, 1..401, 0..0),
+            (2, 11..401, 257..267),
+            (601, 11..401, 0..0),
+            (602, 11..401, 267..401),
+            (1_202, 11..401, 11..267),
+            (1_203, 401..402, 401..402),
+        ] {
+            let due = reports.due(unrepaired.map(damage).collect(), Duration::from_secs(seconds));
+            assert!(due.iter().map(|damage| damage.number).eq(expected), "after {seconds} s");
+        }
+    }
 }

@@ -7,6 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 use crate::key_span::KeySpan;
 
 /// An error of the storage engine.
@@ -120,9 +122,19 @@ impl Error {
         }
     }
 
-    /// Returns whether the stored bytes are wrong or unreadable. A file that fails to open is not damaged.
+    /// Returns whether the stored bytes are wrong or unreadable. A file that fails to open is damaged only
+    /// if the device or the file system says so, and not if, for example, its permissions are wrong.
     pub(crate) fn is_damage(&self) -> bool {
-        matches!(self, Error::Corruption { .. } | Error::Io { op: "read", .. })
+        match self {
+            Error::Corruption { .. } | Error::Io { op: "read", .. } => true,
+            Error::Io { source, .. } => match Errno::from_io_error(source) {
+                Some(Errno::IO | Errno::BADMSG) => true,
+                #[cfg(target_os = "linux")]
+                Some(Errno::UCLEAN) => true,
+                _ => false,
+            },
+            _ => false,
+        }
     }
 
     /// Sets the keys that this error makes unreadable.
@@ -162,5 +174,19 @@ impl Error {
     /// Returns the error for corruption at `offset` of `file`.
     pub(crate) fn corruption(file: &Path, offset: u64, what: impl Into<String>) -> Error {
         Error::Corruption { file: file.to_owned(), offset, what: what.into(), keys: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_open_is_damage_only_if_the_disk_is_at_fault() {
+        let is_damage = |errno: Errno| Error::io("open", Path::new("1.val"), errno.into()).is_damage();
+        assert_eq!(
+            [Errno::IO, Errno::BADMSG, Errno::ACCESS, Errno::NOMEM].map(is_damage),
+            [true, true, false, false]
+        );
     }
 }

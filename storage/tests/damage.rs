@@ -242,7 +242,25 @@ fn a_missing_value_file_damages_only_its_own_bodies_until_they_are_repaired() {
 }
 
 #[test]
-fn a_file_that_fails_to_open_is_not_damaged() {
+fn the_verifier_continues_past_a_file_that_fails_to_open_and_then_says_so() {
+    let (fs, _) = several_tables(1);
+    let (db, values) = (open_without_compaction(&fs), files_named(&fs, ".val"));
+    let path_contains = Some(values[0].display().to_string());
+    fs.inject(Fault {
+        kind: OpKind::Open,
+        path_contains,
+        skip: 0,
+        times: 1_000,
+        effect: FaultEffect::Denied,
+    });
+    fs.flip_bit(values.last().unwrap(), 20, 0).unwrap();
+    let verified = db.verify_some(VerifyCursor::default(), u64::MAX);
+    assert!(matches!(verified, Err(Error::Io { op: "verify", .. })), "{verified:?}");
+    assert_eq!(db.damaged().len(), 1);
+}
+
+#[test]
+fn a_file_that_fails_to_open_for_lack_of_permission_is_not_damaged() {
     let (fs, model) = several_tables(1);
     let db = open_without_compaction(&fs);
     fs.inject(Fault {
@@ -250,7 +268,7 @@ fn a_file_that_fails_to_open_is_not_damaged() {
         path_contains: None,
         skip: 0,
         times: 1_000_000,
-        effect: FaultEffect::Io,
+        effect: FaultEffect::Denied,
     });
     assert_eq!(contents(&db).unwrap_err().unreadable_keys(), None);
     assert!(model.0.keys().all(|key| !matches!(db.get(key), Ok(None))));

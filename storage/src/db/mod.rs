@@ -259,7 +259,8 @@ impl Db {
     }
 
     /// Verifies about `budget_bytes` of tables starting at `cursor`, bypassing the block cache. Call it
-    /// repeatedly, at any pace, from a thread that may block.
+    /// repeatedly, at any pace, from a thread that may block. A table whose files fail to open is skipped,
+    /// and the last step of the pass then fails.
     pub fn verify_some(&self, cursor: VerifyCursor, budget_bytes: u64) -> Result<VerifyProgress, Error> {
         self.inner.verify_some(cursor, budget_bytes)
     }

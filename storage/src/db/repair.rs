@@ -26,6 +26,8 @@ pub struct VerifyCursor {
     /// The first file number allocated after the pass began; those tables wait for the next pass. 0 before
     /// the first step.
     end: u64,
+    /// The number of tables that the pass could not verify.
+    skipped: u64,
 }
 
 /// The result of one verification step.
@@ -94,33 +96,19 @@ impl Inner {
         let left: BTreeMap<u64, &Arc<Table>> =
             left.filter(|(number, _)| (cursor.table..cursor.end).contains(number)).collect();
         let mut progress = VerifyProgress::default();
-        'budget: for (number, table) in left {
-            let Some(outline) = unless_damaged(table.outline())? else { continue };
-            if number != cursor.table {
-                cursor = VerifyCursor { table: number, partition: 0, block: 0, ..cursor };
-                progress.bytes += table.verify_meta_blocks();
-            }
-            while cursor.partition < outline.partitions.len() {
-                if progress.bytes >= budget_bytes && progress.blocks > 0 {
-                    progress.cursor = Some(cursor);
-                    break 'budget;
-                }
+        for (number, table) in left {
+            if let Err(error) = self.verify_table(table, &mut cursor, &mut progress, budget_bytes) {
                 self.check_usable()?;
-                if cursor.block == 0 {
-                    progress.bytes += unless_damaged(table.verify_partition(cursor.partition))?.unwrap_or(0);
-                }
-                if let Some(partition) = unless_damaged(table.partition(cursor.partition))? {
-                    let (bytes, values) = table.verify_block(&partition, cursor.block)?;
-                    cursor.block += 1;
-                    progress.bytes += bytes;
-                    progress.blocks += 1;
-                    progress.values += values;
-                    if cursor.block < partition.index.len() {
-                        continue;
-                    }
-                }
-                (cursor.partition, cursor.block) = (cursor.partition + 1, 0);
+                tracing::warn!(table = number, %error, "cannot verify a table; continuing with the next");
+                cursor.skipped += 1;
             }
+            if progress.cursor.is_some() {
+                break;
+            }
+        }
+        if progress.cursor.is_none() && cursor.skipped > 0 {
+            let what = format!("the files of {} tables could not be opened; see the log", cursor.skipped);
+            return Err(Error::io("verify", &self.dir, std::io::Error::other(what)));
         }
         progress.damage = self.damaged().into_iter().filter(|damage| damage.number > seen).collect();
         Counters::add(&self.counters.verified_bytes, progress.bytes);
@@ -129,6 +117,44 @@ impl Inner {
             self.background.wake();
         }
         Ok(progress)
+    }
+
+    /// Verifies a table to its end, or sets `progress.cursor` if the budget ends first.
+    fn verify_table(
+        &self,
+        table: &Arc<Table>,
+        cursor: &mut VerifyCursor,
+        progress: &mut VerifyProgress,
+        budget_bytes: u64,
+    ) -> Result<(), Error> {
+        let number = table.meta().number;
+        let Some(outline) = unless_damaged(table.outline())? else { return Ok(()) };
+        if number != cursor.table {
+            *cursor = VerifyCursor { table: number, partition: 0, block: 0, ..*cursor };
+            progress.bytes += table.verify_meta_blocks();
+        }
+        while cursor.partition < outline.partitions.len() {
+            if progress.bytes >= budget_bytes && progress.blocks > 0 {
+                progress.cursor = Some(*cursor);
+                break;
+            }
+            self.check_usable()?;
+            if cursor.block == 0 {
+                progress.bytes += unless_damaged(table.verify_partition(cursor.partition))?.unwrap_or(0);
+            }
+            if let Some(partition) = unless_damaged(table.partition(cursor.partition))? {
+                let (bytes, values) = table.verify_block(&partition, cursor.block)?;
+                cursor.block += 1;
+                progress.bytes += bytes;
+                progress.blocks += 1;
+                progress.values += values;
+                if cursor.block < partition.index.len() {
+                    continue;
+                }
+            }
+            (cursor.partition, cursor.block) = (cursor.partition + 1, 0);
+        }
+        Ok(())
     }
 }
 

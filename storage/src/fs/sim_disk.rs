@@ -38,6 +38,8 @@ pub enum FaultEffect {
     Io,
     /// The operation fails with ENOSPC.
     NoSpace,
+    /// The operation fails with `PermissionDenied`.
+    Denied,
     /// The operation succeeds, and its delay is added to `SimFs::slow_us`.
     SlowUs(u64),
 }
@@ -181,6 +183,7 @@ impl Disk {
             match fault.effect {
                 FaultEffect::Io => return Err(io::Error::from_raw_os_error(5)),
                 FaultEffect::NoSpace => return Err(io::ErrorKind::StorageFull.into()),
+                FaultEffect::Denied => return Err(io::ErrorKind::PermissionDenied.into()),
                 FaultEffect::SlowUs(us) => self.slow_us += us,
             }
         }
