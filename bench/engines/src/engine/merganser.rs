@@ -10,13 +10,15 @@ use merganser_storage::{Db, Durability, KeySpan, NewestWins, NoSink, Op, Options
 
 use super::{CACHE_BYTES, Engine, MEMTABLE_BYTES};
 
-/// Opens a database whose background work is not paced, like that of the other engines.
+/// Opens a database that, like the other engines and unlike a node, does not pace its background work and does
+/// not compress its oldest run harder.
 pub fn open(dir: &Path, is_leveled: bool) -> Result<Db> {
     let options = Options {
         memtable_bytes: MEMTABLE_BYTES as usize,
         log_file_bytes: MEMTABLE_BYTES,
         cache_bytes: CACHE_BYTES,
         background_bytes_per_s: u64::MAX,
+        bottom_zstd_level: Options::default().block_zstd_level,
         ballast_bytes: 0,
         value_files: true,
         ..Options::default()
