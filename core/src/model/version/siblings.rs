@@ -84,13 +84,15 @@ impl Siblings {
         left.into_iter().map(|first| self.versions[first].1.content.size_bytes()).sum()
     }
 
-    /// Returns, for each version, the index of the first one with the same content. Only values of equal
-    /// length are hashed, each once, so that a put does not compare many large siblings pairwise.
+    /// Returns, for each version, the index of the first one with the same content. Two versions are compared
+    /// directly. Among more, values of equal length are hashed, each once, to avoid comparing them pairwise.
     pub fn firsts(&self) -> Vec<usize> {
-        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
-        if firsts.len() <= 1 {
-            return firsts;
+        match &self.versions[..] {
+            [_] => return vec![0],
+            [(_, first), (_, second)] => return vec![0, usize::from(first.content != second.content)],
+            _ => {}
         }
+        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
         let mut by_length: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
         for (index, (_, version)) in self.versions.iter().enumerate() {
             by_length.entry(version.content.value().map(Bytes::len)).or_default().push(index);
