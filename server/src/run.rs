@@ -291,7 +291,7 @@ impl<N: Network> Parts<N> {
         let metrics = Arc::new(Metrics::default());
 
         let sink = Arc::new(Commits(handle.clone()));
-        let options = store::options(&config.storage, background, random.random());
+        let options = store::options(&config.storage, background, &mut random);
         let (db, recovery) = Db::open(files, &config.storage.dir, options, Arc::new(CoreFold), sink)?;
         tracing::info!(dir = %config.storage.dir.display(), ?recovery, "storage_opened");
         let node = boot(&mut config, &db, &mut random)?;

@@ -25,6 +25,7 @@ use merganser_storage::{
     Page, PageRequest, Record, Step, Winner, Write,
 };
 use parking_lot::Mutex;
+use rand::{Rng, rngs::StdRng};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -43,14 +44,19 @@ pub(crate) fn threads(config: &config::Storage) -> Background {
     Background::Threads { compaction: config.compaction_threads as usize }
 }
 
-/// Returns the engine's options. `hash_seed` is used only if the database is new. It must stay secret: with
-/// it, an attacker could write a value that looks like the end of a log, or keys that pass every filter.
-pub(crate) fn options(config: &config::Storage, background: Background, hash_seed: u64) -> Options {
+/// Returns the engine's options.
+pub(crate) fn options(config: &config::Storage, background: Background, random: &mut StdRng) -> Options {
     let mb = |mb: u64| mb << 20;
+    // Used only if the database is new. It must stay secret: with it, an attacker could write a value that
+    // looks like the end of a log, or keys that pass every filter.
+    let hash_seed = random.random();
+    // Replicas receive the same writes. With equal memtables they would all flush at once, and no quorum could
+    // avoid the slow ones.
+    let memtable_share = random.random_range(0.8..=1.0);
     Options {
         background,
         on_compaction_thread_start: niceness::lower_thread_priority,
-        memtable_bytes: mb(config.memtable_mb) as usize,
+        memtable_bytes: (mb(config.memtable_mb) as f64 * memtable_share) as usize,
         cache_bytes: mb(config.cache_mb),
         log_file_bytes: mb(config.log_file_mb),
         ballast_bytes: mb(config.ballast_mb),
