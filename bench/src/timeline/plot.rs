@@ -34,7 +34,7 @@ fn draw(area: &DrawingArea<SVGBackend, plotters::coord::Shift>, seconds: &[Secon
         .build_cartesian_2d(0..seconds.len(), (LATENCY_MS_MIN..highest_ms).log_scale())?;
     let mut mesh = chart.configure_mesh();
     mesh.disable_x_mesh()
-        .max_light_lines(0)
+        .light_line_style(WHITE)
         .label_style(FONT)
         .x_desc("seconds")
         .y_desc("latency, ms")
@@ -58,4 +58,17 @@ fn draw(area: &DrawingArea<SVGBackend, plotters::coord::Shift>, seconds: &[Secon
         }
     }
     Ok(area.present()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn five_minutes_make_a_small_plot_even_without_any_reply() {
+        let second =
+            |at| Second { events: EVENTS.map(|(event, _)| (event, at % 20)).into(), ..Second::default() };
+        let svg = svg(&(0..300).map(second).collect::<Vec<_>>()).unwrap();
+        assert!(svg.contains("log rotations") && svg.len() < 40_000, "{} bytes", svg.len());
+    }
 }
