@@ -11,6 +11,8 @@ const FILES: &[&str] = &[
     "merganser/v1/members.proto",
     "merganser/v1/cluster.proto",
     "merganser/v1/operations.proto",
+    "merganser/v1/conflicts.proto",
+    "merganser/v1/backups.proto",
     "merganser/internal/v1/peer.proto",
 ];
 

@@ -7,8 +7,9 @@
 
 use super::Driver;
 use merganser_core::base::id::Millis;
+use merganser_core::base::maintenance::Order;
 use merganser_core::cluster::membership::{RejoinReason, StandDown};
-use merganser_core::protocol::event::WriteOp;
+use merganser_core::protocol::event::{Event, WriteOp};
 
 /// A shutdown in progress.
 pub(crate) struct Stopping {
@@ -39,6 +40,7 @@ pub(crate) enum Stopped {
 impl Driver {
     pub(super) fn begin_stop(&mut self, now: Millis, drain_ms: u64) {
         if self.state.stopping.is_none() {
+            self.handle(now, Event::Order(Order::ReleaseWatches));
             let phase_ms = drain_ms / 2;
             self.state.stopping =
                 Some(Stopping { deadline: now.after(phase_ms), links_closed: false, phase_ms, failed: None });
