@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn five_minutes_make_a_small_plot_even_without_any_reply() {
-        let second =
-            |at| Second { events: EVENTS.map(|(event, _)| (event, at % 20)).into(), ..Second::default() };
+        let second = |at: u64| Second {
+            events: EVENTS.map(|(event, _)| (event, at % 20)).into(),
+            ..Second::default()
+        };
         let svg = svg(&(0..300).map(second).collect::<Vec<_>>()).unwrap();
         assert!(svg.contains("log rotations") && svg.len() < 40_000, "{} bytes", svg.len());
     }
