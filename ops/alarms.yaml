@@ -127,7 +127,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces."
-          advice: "notices_range_lost: All replicas of some keys were damaged or came back empty. The log event keys_may_be_lost names the keyspaces. Restore a copy of a data directory, or write the keys again."
+          advice: "notices_range_lost: All replicas of some keys were damaged or came back empty. The log event keys_may_be_lost names the keyspaces. Restore a backup, or write the keys again."
       - alert: MerganserDiskLies
         expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or increase(merganser_storage_folds_refused_total[1d]) > 0"
         for: 0m
@@ -163,3 +163,10 @@ groups:
         annotations:
           summary: "A resolver does not converge. The log of {{ $labels.node }} names the keys whose write-back was stopped."
           advice: "notices_breaker: A resolver does not converge. Its automatic write-back was stopped for the keys that the log names."
+      - alert: MerganserBackupTooOld
+        expr: "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600"
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob."
+          advice: "last_backup_timestamp_ms: Backups fail or are not scheduled. See the log of merganser backup create."
