@@ -137,6 +137,9 @@ async fn a_backup_of_format_1_restores_whole() {
 
 #[tokio::test]
 async fn killed_commands_harm_nothing_and_a_restore_resumes() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let site = Site::start(1).await;
     site.add_bulk().await;
     site.run("backup create saved").await;
