@@ -164,7 +164,7 @@ groups:
           summary: "A resolver does not converge. The log of {{ $labels.node }} names the keys whose write-back was stopped."
           advice: "notices_breaker: A resolver does not converge. Its automatic write-back was stopped for the keys that the log names."
       - alert: MerganserBackupTooOld
-        expr: "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600"
+        expr: "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600 and count by (cluster) (count_over_time(merganser_last_backup_timestamp_seconds[26h] offset 26h))"
         for: 1h
         labels: {severity: warning}
         annotations:

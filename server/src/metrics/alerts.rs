@@ -473,10 +473,12 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`last_backup_timestamp_ms`",
         "less than a day ago, on one node",
         "Backups fail or are not scheduled. See the log of `merganser backup create`.",
-        // The range bridges restarts of the one node that each backup reports to.
+        // The range bridges restarts of the one node that each backup reports to. The offset gives a new
+        // cluster time for its first backup.
         Some(alert(
             "BackupTooOld",
-            "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600",
+            "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600 \
+             and count by (cluster) (count_over_time(merganser_last_backup_timestamp_seconds[26h] offset 26h))",
             "1h",
             "warning",
             "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob.",
