@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A *point* is one benchmark configuration, taken from the command line or from the standard table in
-//! `report`. Results are printed as text or JSON, or written into docs/reference/performance.md. The command
+//! `report`. Results are printed as text or JSON, or written into a Markdown file. The command
 //! line and the results call the gRPC baseline the `floor`.
 //!
 //! Compare **server CPU per operation** first. Throughput also depends on the load generator, which shares
