@@ -18,7 +18,7 @@ pub(super) const BACKLOG_MAX: usize = 4_096;
 const KEYS_MAX: usize = 65_536;
 /// How long a subscription lasts after its last request.
 const IDLE_MS: u64 = 300_000;
-/// The same while more than half of `SUBSCRIPTIONS_MAX` exist, so that finished watches make room for new ones.
+/// The same while more than half of `SUBSCRIPTIONS_MAX` exist, so that finished watches do not block new ones.
 const CROWDED_IDLE_MS: u64 = 5_000;
 
 /// The storage keys that a subscription covers. Single keys are kept apart, so that a write finds their
