@@ -94,9 +94,19 @@ impl LocalCluster {
 
     /// Starts `nodes` nodes in `directory`, which is kept afterwards.
     pub async fn start_in(executable: &Path, directory: &Path, nodes: u16) -> anyhow::Result<LocalCluster> {
+        LocalCluster::start_with(executable, directory, &["--nodes", &nodes.to_string()]).await
+    }
+
+    /// Like [`LocalCluster::start_in`], with any options of `merganser dev`, such as `--datacenters`.
+    pub async fn start_with(
+        executable: &Path,
+        directory: &Path,
+        options: &[&str],
+    ) -> anyhow::Result<LocalCluster> {
         let mut supervisor = Command::new(executable)
-            .args(["dev", "--json", "--base-port", "0", "--nodes", &nodes.to_string(), "--dir"])
+            .args(["dev", "--json", "--base-port", "0", "--dir"])
             .arg(directory)
+            .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
