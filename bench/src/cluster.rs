@@ -1,10 +1,10 @@
-//! A local three-node cluster in which each node is a `merganser serve` process.
+//! A local cluster of three `merganser serve` processes, or of two such datacenters.
 //!
-//! The nodes connect directly, without proxies, and need a directory on a real disk. `Cluster::start` returns
-//! once every node is ready to serve the benchmark keyspaces. Dropping the cluster kills the nodes and
-//! removes their data.
+//! The nodes of a datacenter connect directly, without proxies, and need a directory on a real disk.
+//! `Cluster::start` returns once every node is ready to serve the benchmark keyspaces. Dropping the cluster
+//! kills the nodes and removes their data.
 
-use crate::point::Policy;
+use crate::{point::Policy, wan::Wan};
 use anyhow::{Context, Result, bail};
 use merganser_client::{Client, Error, Tls, proto as v1};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -19,7 +19,10 @@ use std::{
 use tempfile::TempDir;
 
 const CLUSTER: &str = "bench";
-const NAMES: [&str; 3] = ["a", "b", "c"];
+/// The number of nodes in a datacenter.
+pub(crate) const NODES: usize = 3;
+const NAMES: [&str; 2 * NODES] = ["a", "b", "c", "d", "e", "f"];
+const DATACENTERS: [&str; 2] = ["eu", "us"];
 /// Ports to listen on, below the ephemeral port range.
 const PORTS: std::ops::Range<u16> = 10_000..30_000;
 const READY_WITHIN: Duration = Duration::from_secs(30);
@@ -36,6 +39,37 @@ pub(crate) struct Cluster {
     pub(crate) tls: Option<Tls>,
     /// Removes the data when dropped. Declared last, so that the nodes are killed first.
     _temp_dir: TempDir,
+}
+
+/// A member as the configuration files list it.
+struct Member {
+    name: &'static str,
+    client_port: u16,
+    peer_port: u16,
+    /// The member's datacenter, and the port at which the other datacenter dials it.
+    site: Option<(&'static str, u16)>,
+}
+
+impl Member {
+    /// Returns the entry in the configuration of `reader`.
+    fn entry(&self, reader: &Member) -> Value {
+        let mut entry = json!({
+            "name": self.name,
+            "client_address": address(self.client_port),
+            "peer_address": address(self.peer_port),
+        });
+        if let Some(((datacenter, wan_port), (readers, _))) = self.site.zip(reader.site) {
+            entry["datacenter"] = datacenter.into();
+            if datacenter != readers {
+                entry["peer_address"] = address(wan_port).into();
+            }
+        }
+        entry
+    }
+}
+
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
 }
 
 struct Node {
@@ -73,16 +107,35 @@ impl Cluster {
     /// Starts the nodes under `dir` and waits until they are ready. `tables` are added to their
     /// configuration.
     pub(crate) async fn start(binary: &Path, dir: &Path, tables: Value, tls: bool) -> Result<Cluster> {
+        Cluster::start_across(binary, dir, tables, tls, None).await
+    }
+
+    /// Like [`Cluster::start`], with a second datacenter behind `wan`. The client uses the first one.
+    pub(crate) async fn start_across(
+        binary: &Path,
+        dir: &Path,
+        tables: Value,
+        tls: bool,
+        wan: Option<&Wan>,
+    ) -> Result<Cluster> {
         check_disk(dir)?;
         let root = tempfile::Builder::new()
             .prefix("merganser-bench-")
             .tempdir_in(dir)
             .with_context(|| format!("failed to make a directory in {}", dir.display()))?;
-        let tls = if tls { Some(create_certificates(binary, root.path())?) } else { None };
-        let ports = free_ports(2 * NAMES.len())?;
+        let names = if wan.is_some() { &NAMES[..] } else { &NAMES[..NODES] };
+        let tls = if tls { Some(create_certificates(binary, root.path(), names)?) } else { None };
+        let ports = free_ports(2 * names.len())?;
+        let mut members = Vec::new();
+        for (index, name) in names.iter().enumerate() {
+            let (client_port, peer_port) = (ports[2 * index], ports[2 * index + 1]);
+            let wan_port = wan.map(|wan| wan.forward(peer_port)).transpose()?;
+            let site = wan_port.map(|port| (DATACENTERS[index / NODES], port));
+            members.push(Member { name, client_port, peer_port, site });
+        }
         let mut nodes = Vec::new();
-        for (index, name) in NAMES.into_iter().enumerate() {
-            nodes.push(start_node(binary, root.path(), name, (&ports, index), &tables, tls.is_some())?);
+        for member in &members {
+            nodes.push(start_node(binary, root.path(), member, &members, &tables, tls.is_some())?);
         }
         let client = wait_until_ready(&mut nodes, tls.as_ref()).await?;
         for policy in [Policy::Siblings, Policy::Lww] {
@@ -161,9 +214,8 @@ pub(crate) fn binary() -> Result<PathBuf> {
 }
 
 /// Creates certificates for all nodes, and returns the client's credentials.
-fn create_certificates(binary: &Path, root: &Path) -> Result<Tls> {
-    let [a, b, c] = NAMES;
-    for arguments in [&["ca", CLUSTER][..], &["node", a, b, c], &["client", "bench"]] {
+fn create_certificates(binary: &Path, root: &Path, names: &[&str]) -> Result<Tls> {
+    for arguments in [&["ca", CLUSTER][..], &[&["node"][..], names].concat(), &["client", "bench"]] {
         let made = Command::new(binary).arg("cert").args(arguments).current_dir(root).output()?;
         if !made.status.success() {
             bail!("failed to create certificates: {}", String::from_utf8_lossy(&made.stderr));
@@ -196,19 +248,12 @@ pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
 fn start_node(
     binary: &Path,
     root: &Path,
-    name: &str,
-    (ports, index): (&[u16], usize),
+    own: &Member,
+    members: &[Member],
     tables: &Value,
     tls: bool,
 ) -> Result<Node> {
-    let address = |port: u16| format!("127.0.0.1:{port}");
-    let member = |(index, name): (usize, &&str)| {
-        json!({
-            "name": name,
-            "client_address": address(ports[2 * index]),
-            "peer_address": address(ports[2 * index + 1]),
-        })
-    };
+    let name = own.name;
     let mut config = json!({
         "node": { "name": name },
         "storage": { "dir": root.join(name).join("data") },
@@ -216,7 +261,7 @@ fn start_node(
         "cluster": {
             "name": CLUSTER,
             "secret": "known to all, and on loopback only",
-            "members": NAMES.iter().enumerate().map(member).collect::<Vec<_>>(),
+            "members": members.iter().map(|member| member.entry(own)).collect::<Vec<_>>(),
         },
     });
     for (name, table) in tables.as_object().into_iter().flatten() {
@@ -229,7 +274,7 @@ fn start_node(
     fs::create_dir(&root)?;
     let file = root.join("node.toml");
     fs::write(&file, toml::to_string(&config)?)?;
-    Node::start(binary, file, address(ports[2 * index]))
+    Node::start(binary, file, address(own.client_port))
 }
 
 /// Waits until all nodes are serving and connected to each other, and returns a client.
@@ -259,7 +304,7 @@ async fn all_up(addresses: &[String], tls: Option<&Tls>) -> Result<Client> {
     if let Some(tls) = tls {
         builder = builder.tls(tls.clone());
     }
-    let client = builder.connect(addresses.iter()).await?;
+    let client = builder.connect(&addresses[..NODES]).await?;
     for address in addresses {
         let status = client.admin().status_of(address).await?;
         if status.nodes.iter().any(|node| node.link() == v1::node_status::Link::Down) {

@@ -23,6 +23,7 @@ mod caller;
 mod cluster;
 mod compare;
 mod conflicts;
+mod datacenters;
 mod disk;
 mod http;
 mod load;
@@ -37,6 +38,7 @@ mod runner;
 mod running;
 mod steady;
 mod timeline;
+mod wan;
 mod watch;
 mod workload;
 
@@ -125,6 +127,13 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
+    /// Measure latency and WAN traffic with two datacenters, also during a network partition.
+    Datacenters {
+        #[command(flatten)]
+        datacenters: datacenters::Datacenters,
+        #[command(flatten)]
+        how: RunOptions,
+    },
     /// Run the same puts and gets against Merganser, etcd and Valkey or Redis, and print Markdown tables.
     Compare {
         /// Directory for the servers' data; it must be on a disk, not in memory.
@@ -209,6 +218,9 @@ async fn run(command: Command) -> Result<()> {
         Command::Conflicts { how } => conflicts::run(&cluster::binary()?, &how.settings()?, how.json).await,
         Command::Watch { watches, how } => {
             watch::run(&watches, &cluster::binary()?, &how.settings()?, how.json).await
+        }
+        Command::Datacenters { datacenters, how } => {
+            datacenters::run(&datacenters, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Run { target, tls, network_threads, point, how } => {
             let point = Point { target, tls, ..point };

@@ -204,7 +204,7 @@ impl Load {
             value,
             blind: context.is_empty(),
             context,
-            write: replicas(self.point.write),
+            write: quorum(&self.point, self.point.write),
             request_id,
             timeout_ms: TIMEOUT_MS,
             ..v1::PutRequest::default()
@@ -225,7 +225,7 @@ impl Load {
         let get = v1::GetRequest {
             keyspace: self.records.policy.keyspace().into(),
             key: self.records.key(record),
-            read: replicas(self.point.read),
+            read: quorum(&self.point, self.point.read),
             want: v1::Want::Resolved as i32,
             timeout_ms: TIMEOUT_MS,
             ..v1::GetRequest::default()
@@ -246,7 +246,7 @@ impl Load {
             keyspace: self.records.policy.keyspace().into(),
             key: self.records.key(record),
             path: self.records.value(&mut self.random.borrow_mut()),
-            read: replicas(self.point.read),
+            read: quorum(&self.point, self.point.read),
             timeout_ms: TIMEOUT_MS,
             ..v1::QueryRequest::default()
         };
@@ -273,9 +273,12 @@ fn is_value(reply: &v1::GetReply, value_bytes: usize) -> bool {
     }
 }
 
-fn replicas(count: u32) -> Option<v1::Quorum> {
-    let kind = Some(v1::quorum::Kind::Replicas(count));
-    Some(v1::Quorum { kind, ..v1::Quorum::default() })
+fn quorum(point: &Point, replicas: u32) -> Option<v1::Quorum> {
+    let kind = match point.level {
+        Some(level) => v1::quorum::Kind::Level(level.into()),
+        None => v1::quorum::Kind::Replicas(replicas),
+    };
+    Some(v1::Quorum { kind: Some(kind), ..v1::Quorum::default() })
 }
 
 async fn closed_loop(load: Rc<Load>) {

@@ -3,6 +3,7 @@
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
+use merganser_proto::v1::quorum::Level;
 use serde::Serialize;
 use std::fmt;
 
@@ -42,6 +43,10 @@ pub(crate) struct Point {
     /// Write quorum (W).
     #[arg(long, default_value_t = 2)]
     pub(crate) write: u32,
+    /// The level of all requests, in place of `read` and `write`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) level: Option<Level>,
     /// Conflict policy of the keyspace.
     #[arg(long, value_enum, default_value_t = Policy::Siblings)]
     pub(crate) policy: Policy,
@@ -140,6 +145,7 @@ impl Default for Point {
             records: 5_000,
             read: 2,
             write: 2,
+            level: None,
             policy: Policy::Siblings,
             tls: false,
         }
