@@ -10,7 +10,7 @@ use crate::repository::{CONCURRENCY, Inventory, Repository};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::cell::{Cell, RefCell};
 
-/// How often a keyspace is read, if it is truncated or gets another policy meanwhile.
+/// How often a keyspace is read, if it is truncated or gets another policy or N meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
 /// What to back up, and how.
@@ -108,12 +108,12 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         }
     }
 
-    /// Saves a keyspace under one id and policy epoch. Returns `None` if it is dropped meanwhile.
+    /// Saves a keyspace under one id, policy epoch and N. Returns `None` if it is dropped meanwhile.
     async fn save_until_stable(&self, mut keyspace: Keyspace) -> Result<Option<SavedKeyspace>, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let saved = self.save(&keyspace).await;
             match self.cluster.describe(Some(&keyspace.name)).await.map(|mut found| found.pop()) {
-                Ok(Some(now)) if (now.id, now.epoch) == (keyspace.id, keyspace.epoch) => {
+                Ok(Some(now)) if (now.id, now.epoch, now.n) == (keyspace.id, keyspace.epoch, keyspace.n) => {
                     return saved.map(Some);
                 }
                 Ok(Some(now)) => keyspace = now,
