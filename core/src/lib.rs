@@ -13,6 +13,8 @@
 pub mod base;
 pub mod cluster;
 #[cfg(test)]
+mod datacenters_test;
+#[cfg(test)]
 mod layers_test;
 #[cfg(test)]
 mod many_keyspaces_test;
@@ -27,4 +29,4 @@ pub mod services;
 #[cfg(test)]
 mod sizes_test;
 
-pub use node::{Node, Status};
+pub use node::{DatacenterView, Node, Status};

@@ -13,7 +13,7 @@ use crate::protocol::event::{Effect, Event, WriteOp};
 use crate::protocol::message::Message;
 use crate::runtime::step::Fixture;
 use crate::scenario::Cluster;
-use crate::services::anti_entropy::{AntiEntropy, Exchange};
+use crate::services::anti_entropy::Exchange;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -166,7 +166,9 @@ fn a_keyspace_that_the_peer_does_not_know_is_not_proven_though_it_is_empty_here(
     cluster.blocked_links.clear();
     cluster.now = cluster.now.after(1);
     let mut effects = Vec::new();
-    cluster.nodes[0].enter_anti_entropy(cluster.now, &mut effects, AntiEntropy::begin_round);
+    cluster.nodes[0].enter_anti_entropy(cluster.now, &mut effects, |trees, ctx, place| {
+        trees.begin_rounds(ctx, place, &[])
+    });
     effects.into_iter().for_each(|effect| cluster.perform(0, effect));
     cluster.run();
     let proven = proven(&mut cluster, 0);

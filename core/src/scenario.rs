@@ -6,7 +6,7 @@
 
 use crate::Node;
 use crate::base::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
-use crate::base::ring::{RingNode, VNODES_DEFAULT};
+use crate::base::ring::{Datacenter, RingNode, VNODES_DEFAULT};
 use crate::model::boot;
 use crate::model::catalog::{Change, PluginEntry, PluginRef, Policy, Revision, Settings};
 use crate::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
@@ -129,8 +129,17 @@ pub(crate) fn plugin(hash: PluginHash, name: &str, world: World) -> PluginEntry 
 
 impl Cluster {
     pub(crate) fn new(count: usize) -> Cluster {
+        Cluster::in_datacenters(&vec![Datacenter::DEFAULT; count])
+    }
+
+    /// Creates a cluster with one founder for each entry of `datacenters`.
+    pub(crate) fn in_datacenters(datacenters: &[Datacenter]) -> Cluster {
+        let count = datacenters.len();
         let name = |i: usize| format!("n{i}");
-        let ring = |i: usize| RingNode::new(NodeId::from_name(&name(i)), "", 1.0, VNODES_DEFAULT);
+        let ring = |i: usize| RingNode {
+            datacenter: datacenters[i],
+            ..RingNode::new(NodeId::from_name(&name(i)), "", 1.0, VNODES_DEFAULT)
+        };
         let members: Vec<Member> = (0..count).map(|i| Member { name: name(i), ring: ring(i) }).collect();
         let mut cluster = Cluster {
             nodes: Vec::new(),
@@ -239,10 +248,15 @@ impl Cluster {
 
     /// Invites a new node through node `via`, and starts it as a candidate. Returns its index.
     pub(crate) fn invite(&mut self, via: usize) -> usize {
+        self.invite_to(via, None)
+    }
+
+    /// Like [`Cluster::invite`], for a node in this datacenter.
+    pub(crate) fn invite_to(&mut self, via: usize, datacenter: Option<Datacenter>) -> usize {
         let node = self.members.len();
         let (name, zone) = (format!("n{node}"), String::new());
         let (client_address, peer_address) = (format!("{name}:7400"), format!("{name}:7401"));
-        let invitation = Invitation { name: name.clone(), zone, client_address, peer_address };
+        let invitation = Invitation { name: name.clone(), datacenter, zone, client_address, peer_address };
         let layout = match self.admin_request(via, AdminRequest::Invite(invitation)) {
             AdminReply::Layout(layout) => layout,
             other => panic!("{other:?}"),

@@ -122,9 +122,11 @@ fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() 
     cluster.run_for(3_000);
     leave_tombstones(&mut cluster, 2_000);
     cluster.crash(down, true);
-    let keyspace = cluster.nodes[0].catalog().keyspaces["k"].id;
+    let entry = &cluster.nodes[0].catalog().keyspaces["k"];
     let mut held_up = stored(&cluster);
-    held_up.retain(|key| cluster.nodes[0].ring().is_in_scope(cluster.id(down), token(keyspace, key), 3));
+    held_up.retain(|key| {
+        cluster.nodes[0].replica_map(entry).is_in_scope(cluster.id(down), token(entry.id, key))
+    });
     assert!((100..400).contains(&held_up.len()), "{}", held_up.len());
 
     let traffic = watch(&mut cluster, 20);

@@ -248,6 +248,24 @@ pub enum Mutant {
     ImportAfterOpen,
     /// A restored keyspace starts at policy epoch 1.
     EpochRestarts,
+    /// An acknowledgement from another datacenter counts for a local quorum.
+    RemoteCountsAsLocal,
+    /// A replaced disk counts for local reads only once it equals the other datacenters too.
+    RebuildWaitsForRemote,
+    /// A node that loses keys is paired with one that gains them in another datacenter.
+    PairsAcrossDcs,
+    /// Keys are handed over only within a datacenter.
+    PassOnlyLocal,
+    /// R and W stay the same when a keyspace gets more copies.
+    QuorumNotScaled,
+    /// The acknowledgement of one replica in another datacenter counts for all replicas there.
+    RelayAckIsAll,
+    /// A member counts as absent while its whole datacenter is unreachable.
+    ForgetsAcrossCut,
+    /// Replicas in other datacenters are given no more time than local ones.
+    RemoteFallbackTimer,
+    /// Replication lag is measured from the end of a comparison instead of its start.
+    LagFromRoundEnd,
 }
 
 impl Mutant {
@@ -259,7 +277,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`.
-    pub const ALL: [Mutant; 92] = [
+    pub const ALL: [Mutant; 101] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -352,5 +370,14 @@ impl Mutant {
         Mutant::RenewOnlyWhileRestoring,
         Mutant::ImportAfterOpen,
         Mutant::EpochRestarts,
+        Mutant::RemoteCountsAsLocal,
+        Mutant::RebuildWaitsForRemote,
+        Mutant::PairsAcrossDcs,
+        Mutant::PassOnlyLocal,
+        Mutant::QuorumNotScaled,
+        Mutant::RelayAckIsAll,
+        Mutant::ForgetsAcrossCut,
+        Mutant::RemoteFallbackTimer,
+        Mutant::LagFromRoundEnd,
     ];
 }

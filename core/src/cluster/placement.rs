@@ -4,8 +4,9 @@
 //! `Node` builds a [`Placement`] and lends it to a component for one step.
 
 use crate::base::id::NodeId;
-use crate::base::ring::{Ring, RingToken};
+use crate::base::ring::{ReplicaMap, Ring, RingToken};
 use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
 use crate::model::version::KeyState;
 use bytes::Bytes;
@@ -46,7 +47,17 @@ pub(crate) struct Members {
     pub(crate) is_draining: bool,
 }
 
-impl Placement<'_> {
+impl<'a> Placement<'a> {
+    /// Returns the replicas of a keyspace.
+    pub(crate) fn replica_map(&self, entry: &KeyspaceEntry) -> &'a ReplicaMap {
+        self.keyspaces.replica_map(entry)
+    }
+
+    /// Returns whether a member is in another datacenter.
+    pub(crate) fn is_remote(&self, node: NodeId) -> bool {
+        self.ring.are_remote(self.own, node)
+    }
+
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         node == self.own || self.members.reachable.contains(&node)
     }
@@ -54,19 +65,19 @@ impl Placement<'_> {
     /// Returns whether this node holds its own copy of the key at a storage key. Returns `true` for an
     /// unknown keyspace.
     pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
-        self.position(storage_key).is_none_or(|(token, n)| self.ring.holds(self.own, token, n))
+        self.position(storage_key).is_none_or(|(token, map)| map.holds(self.own, token))
     }
 
     /// Returns whether this node may store anything of the key at a storage key, either its own copy or
     /// hints.
     pub(crate) fn is_in_scope(&self, storage_key: &Bytes) -> bool {
-        self.position(storage_key).is_none_or(|(token, n)| self.ring.is_in_scope(self.own, token, n))
+        self.position(storage_key).is_none_or(|(token, map)| map.is_in_scope(self.own, token))
     }
 
-    /// Returns the ring token of the key at a storage key, and the replica count of its keyspace.
-    fn position(&self, storage_key: &Bytes) -> Option<(RingToken, usize)> {
+    /// Returns the ring token of the key at a storage key, and the replicas of its keyspace.
+    fn position(&self, storage_key: &Bytes) -> Option<(RingToken, &ReplicaMap)> {
         let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key))?;
-        Some((storage_key::token_of(storage_key)?, entry.settings.n as usize))
+        Some((storage_key::token_of(storage_key)?, self.replica_map(&entry)))
     }
 
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {

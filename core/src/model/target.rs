@@ -10,7 +10,8 @@ use std::sync::Arc;
 /// A key and its location on the ring and on disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// The keyspace's catalog entry when the work began.
+    /// The keyspace's catalog entry when the work began. Its replication factor may have changed since, so
+    /// replicas are looked up by its id.
     pub(crate) entry: Arc<KeyspaceEntry>,
     /// The key. It is a slice of `storage_key`, so that it does not pin the frame that it arrived in.
     pub(crate) key: Bytes,
@@ -44,10 +45,5 @@ impl Target {
     /// is.
     pub(crate) fn write_back_delay_ms(&self) -> Option<u32> {
         self.entry.settings.effective_write_back_delay_ms()
-    }
-
-    /// Returns the keyspace's replication factor, N.
-    pub(crate) fn n(&self) -> usize {
-        self.entry.settings.n as usize
     }
 }

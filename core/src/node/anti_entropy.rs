@@ -44,21 +44,33 @@ impl Node {
                 Action::Ingest { from, target, state, record, batch } => {
                     self.enter_replica(now, effects, |component, ctx, components| {
                         Replica::notify_of_gc_marker(ctx, components.gc_markers(), from, &target, &state);
-                        component.receive(
-                            ctx,
-                            components,
-                            target,
-                            state,
-                            record,
-                            vec![Completion::AntiEntropy { id: batch }],
-                        );
+                        let cluster_view = components.cluster_view();
+                        // What only a replaced disk lacks, the other replicas of its datacenter have.
+                        let is_news =
+                            cluster_view.is_remote(from) && !cluster_view.membership.is_rebuilding();
+                        let passed_on = is_news.then(|| (target.clone(), record.clone()));
+                        let completions = vec![Completion::AntiEntropy { id: batch }];
+                        component.receive(ctx, components, target, state, record, completions);
+                        if let Some((target, record)) = passed_on {
+                            component.pass_on(ctx, components, &target, &record, None);
+                        }
                     });
                 }
+                Action::RebuiltLocally => self.membership.set_rebuilt_locally(true),
                 Action::Rebuilt => {
+                    self.membership.set_rebuilt_locally(false);
                     self.enter_membership(now, effects, |component, ctx| component.rebuilt(ctx))
                 }
             }
         }
+    }
+
+    /// Starts the rounds that are due.
+    pub(super) fn begin_repair_rounds(&mut self, now: Millis, effects: &mut Effects) {
+        let replaying = self.hints.replaying_to();
+        self.enter_anti_entropy(now, effects, |component, ctx, place| {
+            component.begin_rounds(ctx, place, &replaying)
+        });
     }
 
     /// Resumes anti-entropy work that was waiting for its actions to run.

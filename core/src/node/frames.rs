@@ -51,9 +51,10 @@ enum Oversized {
 
 fn handle_oversized(message: &mut Message, size_bytes: usize) -> Oversized {
     match message {
-        Message::Replicate { op: Some(op), .. } | Message::Hint { op, .. } | Message::Import { op, .. } => {
-            Oversized::Refused(*op)
-        }
+        Message::Replicate { op: Some(op), .. }
+        | Message::Relay { op, .. }
+        | Message::Hint { op, .. }
+        | Message::Import { op, .. } => Oversized::Refused(*op),
         Message::ReadReply { answer, .. } => {
             *answer = ReadAnswer::Refused(Refusal::TooLarge);
             Oversized::Replaced

@@ -39,7 +39,10 @@ impl Node {
                     self.anti_entropy.forget_proofs_of(peer);
                     effects.extend(self.all_replicas_empty(peer).map(Effect::Notice));
                 }
-                Action::OwnDiskIsNew => self.anti_entropy.rebuild_begins(),
+                Action::OwnDiskIsNew => {
+                    self.membership.set_rebuilt_locally(false);
+                    self.anti_entropy.rebuild_begins();
+                }
                 Action::Rebuild => self.round_at(now),
                 Action::EntriesChanged => self.members_are_ready(now, effects),
                 Action::SendHead(to) => self.send_head(now, to, effects),
@@ -62,16 +65,17 @@ impl Node {
     /// Returns a notice if the new disk of `peer` leaves some range with no replica that kept its keys.
     fn all_replicas_empty(&self, peer: NodeId) -> Option<Notice> {
         let empty = self.membership.began_empty();
-        let (mut nodes, mut copies) = (BTreeSet::new(), BTreeSet::new());
-        for &n in self.keyspaces.replication_factors() {
-            for replicas in self.keyspaces.ring().territories(n).iter().map(|range| &range.primaries) {
+        let (mut nodes, mut factors) = (BTreeSet::new(), BTreeSet::new());
+        for replica_map in self.keyspaces.replica_maps() {
+            for replicas in replica_map.territories().iter().map(|range| &range.primaries) {
                 if replicas.contains(&peer) && replicas.iter().all(|node| empty.contains(node)) {
                     nodes.extend(replicas.iter());
-                    copies.insert(n);
+                    factors.insert(replica_map.factors());
                 }
             }
         }
-        let affected = self.keyspaces.all().filter(|entry| copies.contains(&(entry.settings.n as usize)));
+        let affected =
+            self.keyspaces.all().filter(|entry| factors.contains(self.replica_map(entry).factors()));
         let keyspaces = affected.take(KEYSPACES_NAMED_MAX).map(|entry| entry.name.clone()).collect();
         (!nodes.is_empty()).then_some(Notice::AllReplicasEmpty { nodes, keyspaces })
     }

@@ -6,12 +6,12 @@
 //! Decisions belong in the components, not here.
 
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::ring::Ring;
+use crate::base::ring::{ReplicaMap, Ring};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::purge::Purge;
 use crate::model::boot;
-use crate::model::catalog::Catalog;
+use crate::model::catalog::{Catalog, KeyspaceEntry};
 use crate::model::config::Config;
 use crate::model::layout::Ledger;
 use crate::model::request::Operation;
@@ -34,6 +34,7 @@ use crate::services::transfer::Transfers;
 mod anti_entropy;
 mod census;
 mod coordinator;
+mod datacenters;
 mod frames;
 mod handoff;
 mod maintenance;
@@ -52,6 +53,7 @@ mod tombstone_gc;
 mod transfer;
 mod writes;
 
+pub use datacenters::DatacenterView;
 pub use status::Status;
 
 /// The state machine of one cluster member.
@@ -133,6 +135,7 @@ impl Node {
         self.membership.drop_data_messages(&mut self.node_services.step_context(now, effects), first);
         self.tombstone_gc.gc_markers.gate(effects, first);
         self.enforce_message_limit(now, first, effects);
+        self.count_wan_states(first, effects);
     }
 
     fn dispatch(&mut self, now: Millis, event: Event, effects: &mut Effects) {
@@ -198,7 +201,13 @@ impl Node {
             return;
         }
         self.membership.note_message(from, now);
-        if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
+        if matches!(
+            message,
+            Message::Replicate { .. }
+                | Message::Relay { .. }
+                | Message::Read { .. }
+                | Message::Forward { .. }
+        ) {
             self.node_services.client_work.note(now);
         }
         match message {
@@ -208,6 +217,12 @@ impl Node {
                     component.replicate(ctx, components, sent, op)
                 });
             }
+            Message::Relay { op, coordinator, keyspace, key, record, .. } => {
+                let sent = PeerState { from, keyspace, key, record };
+                self.enter_replica(now, effects, |component, ctx, components| {
+                    component.relay(ctx, components, sent, op, coordinator)
+                });
+            }
             Message::Replicated { op, result, .. } => self.on_replicated(now, from, op, result, effects),
             Message::Hint { op, target, keyspace, key, record, .. } => {
                 let sent = PeerState { from, keyspace, key, record };
@@ -215,8 +230,8 @@ impl Node {
                     component.on_hint(ctx, components, sent, op, target)
                 });
             }
-            Message::Read { op, keyspace, key, unless, as_fallback, .. } => {
-                let read = PeerRead { from, op, unless };
+            Message::Read { op, keyspace, key, unless, as_fallback, is_local, .. } => {
+                let read = PeerRead { from, op, unless, is_local };
                 self.enter_replica(now, effects, |component, ctx, components| {
                     component.serve_read(ctx, &components.cluster_view(), read, keyspace, &key, as_fallback)
                 });
@@ -304,6 +319,11 @@ impl Node {
     /// Returns the current ring.
     pub fn ring(&self) -> &Ring {
         self.keyspaces.ring()
+    }
+
+    /// Returns the current replicas of a keyspace.
+    pub fn replica_map(&self, entry: &KeyspaceEntry) -> &ReplicaMap {
+        self.keyspaces.replica_map(entry)
     }
 }
 

@@ -177,6 +177,18 @@ impl Neighbours for ReplicaNeighbours<'_> {
         self.enter_writes(|component, issuer| component.replicate(ctx, &issuer.cluster_view(), draft, record))
     }
 
+    fn pass_on(
+        &mut self,
+        ctx: &mut StepContext,
+        target: &Target,
+        record: &Record,
+        coordinator: Option<(NodeId, OpId)>,
+    ) -> Vec<NodeId> {
+        self.enter_writes(|component, issuer| {
+            component.pass_on(ctx, &issuer.cluster_view(), (target, record), coordinator)
+        })
+    }
+
     fn refuse(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem) {
         self.enter_writes(|component, issuer| component.refuse(ctx, &issuer.cluster_view(), op, problem));
     }
@@ -190,9 +202,9 @@ impl Neighbours for ReplicaNeighbours<'_> {
     }
 
     fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState) {
-        let (config, ring, membership) = (self.config, self.ring, &*self.membership);
+        let (config, keyspaces, membership) = (self.config, self.keyspaces, &*self.membership);
         let collects =
-            || config.collect_period_ms > 0 && collector(ring, membership, target) == Some(config.node);
+            || config.collect_period_ms > 0 && collector(keyspaces, membership, target) == Some(config.node);
         self.tombstone_gc.note(now, target, state, membership, collects);
     }
 

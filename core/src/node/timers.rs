@@ -41,6 +41,9 @@ impl Node {
                 Timer::Fallback(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
                     component.fallbacks_due(ctx, cluster_view, op)
                 }),
+                Timer::Relay(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.relays_due(ctx, cluster_view, op)
+                }),
                 Timer::Hints => self.enter_hints(now, effects, Hints::woken),
                 Timer::Forward(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                     component.forward_timed_out(ctx, cluster_view, op)
@@ -48,8 +51,8 @@ impl Node {
                 Timer::Gossip => self.gossip_period(now, effects),
                 Timer::WriteBack => self.write_backs_due(now, effects),
                 Timer::LoadLeaves => self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx)),
-                Timer::AntiEntropy => self.enter_anti_entropy(now, effects, AntiEntropy::begin_round),
-                Timer::Exchange => self.enter_anti_entropy(now, effects, AntiEntropy::check_round),
+                Timer::AntiEntropy => self.begin_repair_rounds(now, effects),
+                Timer::Exchange => self.enter_anti_entropy(now, effects, AntiEntropy::check_rounds),
                 Timer::Rescans => self.enter_anti_entropy(now, effects, AntiEntropy::poll_rescans),
                 Timer::Budget => self.enter_anti_entropy(now, effects, AntiEntropy::resume_sending),
                 Timer::Scrub => {

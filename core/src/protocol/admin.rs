@@ -4,6 +4,7 @@
 //! server tracks it itself.
 
 use crate::base::id::NodeId;
+use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::model::catalog::{
     AccessToken, Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings,
 };
@@ -130,6 +131,8 @@ pub enum AdminRequest {
 pub struct Invitation {
     /// The node name: 1 to 64 characters of `a-z 0-9 - _ .`.
     pub name: String,
+    /// The node's datacenter. `None` means the cluster's only one, or the default one of several.
+    pub datacenter: Option<Datacenter>,
     /// The node's zone; may be empty.
     pub zone: String,
     /// The address that clients connect to.
@@ -171,7 +174,9 @@ pub struct Preview {
     pub behind: Vec<String>,
     /// The layout once the change has started.
     pub layout: Layout,
-    /// The forecast for the keyspaces with the highest replication factor.
+    /// The keyspaces whose replication factor changes.
+    pub keyspaces: Vec<CopiesChange>,
+    /// The forecast for the keyspaces with the highest replication factor, among those that the change affects.
     pub forecast: Forecast,
     /// The keyspaces whose replication factor would exceed the number of members that store data, each with
     /// that factor.
@@ -181,6 +186,21 @@ pub struct Preview {
     pub lost_share: f64,
     /// Unreachable members that the change would wait for.
     pub away: Vec<NodeId>,
+}
+
+/// How a change affects the replication of one keyspace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiesChange {
+    /// The keyspace's name.
+    pub keyspace: String,
+    /// Its replication factor before the change.
+    pub before: ReplicationFactor,
+    /// Its replication factor afterwards.
+    pub after: ReplicationFactor,
+    /// Its R afterwards.
+    pub r: u32,
+    /// Its W afterwards.
+    pub w: u32,
 }
 
 /// A change to a user.

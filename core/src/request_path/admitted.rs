@@ -1,9 +1,8 @@
 //! Plain values that `coordinator`, `reads` and `writes` pass to each other through the node.
 
 use crate::base::id::{Millis, OpId};
-use crate::base::ring::Primaries;
 use crate::model::plugin::PluginAnswer;
-use crate::model::quorum::Need;
+use crate::model::quorum::{Need, Requirement};
 use crate::model::request::{Problem, Want, WriteId};
 use crate::model::target::Target;
 use crate::model::version::KeyState;
@@ -19,8 +18,8 @@ pub(crate) struct Admitted {
     /// Whether fallback replicas count toward the quorum.
     pub(crate) sloppy: bool,
     pub(crate) deadline: Millis,
-    /// The key's primaries. This node is one of them, or a fallback replica.
-    pub(crate) primaries: Primaries,
+    /// What `need` means under the current plan. This node is one of these primaries, or a fallback replica.
+    pub(crate) required: Requirement,
 }
 
 /// The purpose of a read.

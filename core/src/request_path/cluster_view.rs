@@ -2,11 +2,12 @@
 
 use crate::base::id::NodeId;
 use crate::base::mutant::mutant;
-use crate::base::ring::{PlanVersion, Primaries, Ring};
+use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring};
 use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::Protocol;
 use crate::model::config::Config;
+use crate::model::quorum::{Need, Requirement};
 use crate::model::request::Problem;
 use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Shown};
@@ -24,33 +25,68 @@ pub(crate) struct ClusterView<'a> {
 }
 
 impl<'a> ClusterView<'a> {
+    pub(crate) fn replica_map(&self, target: &Target) -> &'a ReplicaMap {
+        self.keyspaces.replica_map(&target.entry)
+    }
+
+    /// Returns a key's primaries in all datacenters.
     pub(crate) fn primaries(&self, target: &Target) -> &'a Primaries {
-        self.ring.primaries(target.token, target.n())
+        self.replica_map(target).primaries(target.token)
+    }
+
+    /// Returns which of a key's primaries a request needs, and how many.
+    pub(crate) fn requirement(&self, target: &Target, need: Need) -> Requirement {
+        need.among(self.replica_map(target).read_set(target.token), self.membership.datacenter())
+    }
+
+    /// Returns what a write needs of a second set of primaries, while its key is moving.
+    pub(crate) fn second_requirement(&self, target: &Target, need: Need) -> Option<Requirement> {
+        let second = self.replica_map(target).second_set(target.token)?;
+        Some(need.among_second(second, self.membership.datacenter()))
+    }
+
+    /// Returns whether a member is in another datacenter.
+    pub(crate) fn is_remote(&self, node: NodeId) -> bool {
+        self.ring.are_remote(self.config.node, node)
     }
 
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         self.membership.is_reachable(node)
     }
 
-    /// Returns how many of these nodes are reachable.
-    pub(crate) fn count_reachable(&self, nodes: &[NodeId]) -> u32 {
-        nodes.iter().filter(|node| self.is_reachable(**node)).count() as u32
+    /// Returns those of these nodes that are reachable.
+    pub(crate) fn reachable<'n>(&'n self, nodes: &'n [NodeId]) -> impl Iterator<Item = NodeId> + Clone + 'n {
+        nodes.iter().copied().filter(|node| self.is_reachable(*node))
     }
 
-    /// Returns a key's reachable fallback replicas, nearest first. They may include this node.
-    pub(crate) fn reachable_fallbacks(&self, target: &Target) -> Vec<NodeId> {
-        let fallbacks = self.ring.fallbacks(target.token, target.n());
-        fallbacks
-            .iter()
-            .copied()
-            .filter(|node| self.is_reachable(*node) && self.ring.is_fallback(*node, target.token, target.n()))
-            .collect()
+    /// Returns how many of these nodes are reachable.
+    pub(crate) fn count_reachable(&self, nodes: &[NodeId]) -> u32 {
+        self.reachable(nodes).count() as u32
+    }
+
+    /// Returns a key's reachable fallback replicas in the datacenters of these primaries, nearest first. They may
+    /// include this node.
+    pub(crate) fn reachable_fallbacks(&self, target: &Target, primaries: &[NodeId]) -> Vec<NodeId> {
+        let replica_map = self.replica_map(target);
+        let is_beside = |node: NodeId| primaries.iter().any(|primary| !self.ring.are_remote(node, *primary));
+        let fallbacks = self.reachable(replica_map.fallbacks(target.token));
+        fallbacks.filter(|node| replica_map.is_fallback(*node, target.token) && is_beside(*node)).collect()
+    }
+
+    /// Returns one of `fallbacks` for each unreachable primary, from its own datacenter, as far as there are any.
+    pub(crate) fn substitutes(&self, primaries: &[NodeId], mut fallbacks: Vec<NodeId>) -> Vec<NodeId> {
+        let unreachable = primaries.iter().filter(|primary| !self.is_reachable(**primary));
+        let substitute = |primary: &NodeId| {
+            let nearest = fallbacks.iter().position(|node| !self.ring.are_remote(*node, *primary))?;
+            Some(fallbacks.remove(nearest))
+        };
+        unreachable.filter_map(substitute).collect()
     }
 
     /// Returns whether a node stores its own copy of a key: as a primary, a future primary, or a former one
     /// that still counts.
     pub(crate) fn holds(&self, node: NodeId, target: &Target) -> bool {
-        self.ring.holds(node, target.token, target.n())
+        self.replica_map(target).holds(node, target.token)
     }
 
     /// Returns whether this node must not store a key, because a membership change assigned it to other
@@ -75,9 +111,11 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether a key's absence here proves that this node never acknowledged it. That is not so while
-    /// the disk is being rebuilt (R17).
-    pub(crate) fn has_complete_data(&self) -> bool {
-        !self.membership.is_rebuilding() || mutant!(self.config, RebuildingAnswers)
+    /// the disk is being rebuilt (R17). A read that `is_local` asks only about its datacenter's quorums.
+    pub(crate) fn has_complete_data(&self, is_local: bool) -> bool {
+        !self.membership.is_rebuilding()
+            || (is_local && self.membership.is_rebuilt_locally())
+            || mutant!(self.config, RebuildingAnswers)
     }
 
     /// Encodes and signs a context as a token for clients.

@@ -5,7 +5,7 @@
 //! keeps its trim. Trims are computed once, by `layout::edits`, and stored in the layout, so releases need
 //! not agree on this search.
 
-use super::{Ring, RingNode, SLOT_BITS};
+use super::{LocalRing, Ring, RingNode, SLOT_BITS, by_datacenter};
 use std::collections::BTreeMap;
 
 /// The replication factor for which shares are balanced.
@@ -48,10 +48,15 @@ impl Trim {
     }
 }
 
-/// Trims the nodes until each is within 5% of its fair share. If that is impossible, they get the trims that
-/// come closest.
+/// Trims the nodes until each is within 5% of its fair share of its datacenter's keys. If that is impossible,
+/// they get the trims that come closest.
 pub fn balance(nodes: &mut Vec<RingNode>) {
-    let mut ring = Ring::new(nodes.clone());
+    let rings = by_datacenter(nodes).into_iter().map(|(name, nodes)| LocalRing::new(name, nodes));
+    *nodes = rings.flat_map(balanced).collect();
+}
+
+fn balanced(mut ring: LocalRing) -> Vec<RingNode> {
+    let mut nodes = Vec::new();
     let mut least_excess = f64::INFINITY;
     for _ in 0..ROUNDS_MAX {
         let loads = ring.loads();
@@ -68,19 +73,26 @@ pub fn balance(nodes: &mut Vec<RingNode>) {
         };
         let next: Vec<RingNode> = ring.nodes.iter().zip(loads).map(trimmed).collect();
         if next == ring.nodes {
-            return;
+            break;
         }
-        ring = Ring::new(next);
+        ring = LocalRing::new(ring.datacenter, next);
     }
+    nodes
 }
 
 impl Ring {
-    /// Returns, for each of [`Ring::nodes`], its share of a keyspace with three copies divided by its fair
-    /// share. It is 1 for a node without weight.
+    /// Returns, for each node by datacenter and id, its share of a keyspace with three copies there divided by
+    /// its fair share. It is 1 for a node without weight.
     ///
     /// Zone-aware placement determines what each zone holds. A node's fair share is its part of that by
     /// weight, but at most one copy of each key.
     pub fn loads(&self) -> Vec<f64> {
+        self.locals.iter().flat_map(|local| local.loads()).collect()
+    }
+}
+
+impl LocalRing {
+    fn loads(&self) -> Vec<f64> {
         let shares = self.shares();
         let mut zones: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.weight > 0.0) {

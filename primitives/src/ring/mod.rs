@@ -9,22 +9,25 @@
 //!
 //! The order in which the walk from a ring token meets distinct nodes is its preference list (DeCandia et
 //! al., Dynamo, SOSP 2007, sections 4.2 and 4.3). A node's ring tokens are derived from its seed, so a layout
-//! is as small as its list of members. During a membership change there are two rings (`overlap`). The ring
-//! does not know which nodes are up.
+//! is as small as its list of members. Each datacenter has a ring of its own, and during a change there
+//! are two; `replica_map` combines them for a keyspace. The ring does not know which nodes are up.
 
 mod arc;
 mod balance;
-mod overlap;
+mod datacenter;
 mod preference;
+mod replica_map;
 
 pub use arc::{Arcs, RingArc, SECTORS};
 pub use balance::{Trim, balance};
-pub use overlap::{Overlap, Transition, WriteRole};
+pub use datacenter::{DATACENTERS_MAX, Datacenter, N_MAX, ReplicationFactor};
 use preference::Territories;
 pub use preference::{FALLBACKS_MAX, Primaries, Scope, Territory};
+pub use replica_map::{Factors, LocalReplicas, Overlap, ReplicaMap, ReplicaSet, Transition, WriteRole};
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::key;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 /// The default number of virtual nodes for each unit of weight.
@@ -98,7 +101,9 @@ pub struct RingNode {
     /// The seed of its ring tokens. It is derived from the id, except that a replacement takes the seed of
     /// the node that it replaces, so that no other keys move.
     pub seed: u64,
-    /// Its failure domain, or empty if zones are not used.
+    /// Its datacenter, which never changes.
+    pub datacenter: Datacenter,
+    /// Its failure domain within the datacenter, or empty if zones are not used.
     pub zone: String,
     /// Its share of the keys, relative to the other nodes. With 0, it is a member that holds none.
     pub weight: f64,
@@ -109,9 +114,10 @@ pub struct RingNode {
 }
 
 impl RingNode {
-    /// Creates a node whose ring tokens are derived from its id.
+    /// Creates a node in the default datacenter, whose ring tokens are derived from its id.
     pub fn new(id: NodeId, zone: &str, weight: f64, vnodes: u32) -> RingNode {
-        RingNode { id, seed: id.0, zone: zone.to_owned(), weight, vnodes, trim: Trim::NONE }
+        let (datacenter, zone) = (Datacenter::DEFAULT, zone.to_owned());
+        RingNode { id, seed: id.0, datacenter, zone, weight, vnodes, trim: Trim::NONE }
     }
 
     /// Returns the weight after trimming, which determines the number of ring tokens.
@@ -148,27 +154,37 @@ impl TokenFunction {
     }
 }
 
-/// The ring: all virtual nodes in token order.
+/// The members of a cluster, and the ring of each datacenter.
 #[derive(Clone, Debug)]
 pub struct Ring {
     nodes: Vec<RingNode>,
-    /// Pairs of a ring token and an index into `nodes`, sorted by token. The tokens are unique.
-    points: Arc<[(u64, u32)]>,
-    /// The placement for each replication factor, computed on first use.
-    by_copies: Arc<[OnceLock<Territories>]>,
-    /// The number of nodes that have virtual nodes.
-    holders: usize,
-    /// Maximum number of fallback replicas of a key.
+    /// The rings of the datacenters, by name. Never empty.
+    locals: Vec<Arc<LocalRing>>,
+    /// Maximum number of fallback replicas of a key in one datacenter.
     fallbacks_max: usize,
     next: Option<Box<(Ring, Transition)>>,
     version: PlanVersion,
 }
 
-impl Ring {
-    /// Builds the ring of these members. Their order does not matter.
-    pub fn new(mut nodes: Vec<RingNode>) -> Ring {
+/// The ring of one datacenter: all its virtual nodes in token order.
+#[derive(Debug)]
+struct LocalRing {
+    datacenter: Datacenter,
+    /// The members, sorted by id.
+    nodes: Vec<RingNode>,
+    /// Their ids.
+    ids: Arc<[NodeId]>,
+    /// Pairs of a ring token and an index into `nodes`, sorted by token. The tokens are unique.
+    points: Vec<(u64, u32)>,
+    /// The placement for each number of copies, computed on first use.
+    by_copies: Vec<OnceLock<Territories>>,
+    /// The number of nodes that have virtual nodes.
+    holders: usize,
+}
+
+impl LocalRing {
+    fn new(datacenter: Datacenter, mut nodes: Vec<RingNode>) -> LocalRing {
         nodes.sort_by_key(|node| node.id);
-        nodes.dedup_by_key(|node| node.id);
         let mut points = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             points.extend(vnode_tokens(node).map(|token| (token, index as u32)));
@@ -176,10 +192,31 @@ impl Ring {
         // If two nodes have the same ring token, the smaller id keeps it, so that all nodes agree.
         points.sort_unstable();
         points.dedup_by_key(|(token, _)| *token);
-        let (points, by_copies) = (points.into(), vec![OnceLock::new(); nodes.len() + 1].into());
         let holders = nodes.iter().filter(|node| node.points() > 0).count();
-        let (fallbacks_max, version) = (FALLBACKS_MAX, PlanVersion::FIRST);
-        Ring { nodes, points, by_copies, holders, fallbacks_max, next: None, version }
+        let (ids, by_copies) =
+            (nodes.iter().map(|node| node.id).collect(), vec![OnceLock::new(); holders + 1]);
+        LocalRing { datacenter, nodes, ids, points, by_copies, holders }
+    }
+}
+
+/// Groups nodes by datacenter.
+fn by_datacenter(nodes: &[RingNode]) -> BTreeMap<Datacenter, Vec<RingNode>> {
+    let mut groups: BTreeMap<Datacenter, Vec<RingNode>> = BTreeMap::new();
+    nodes.iter().for_each(|node| groups.entry(node.datacenter).or_default().push(node.clone()));
+    groups
+}
+
+impl Ring {
+    /// Builds the ring of these members. Their order does not matter.
+    pub fn new(mut nodes: Vec<RingNode>) -> Ring {
+        nodes.sort_by_key(|node| node.id);
+        nodes.dedup_by_key(|node| node.id);
+        let mut groups = by_datacenter(&nodes);
+        if groups.is_empty() {
+            groups.insert(Datacenter::DEFAULT, Vec::new());
+        }
+        let locals = groups.into_iter().map(|(name, nodes)| Arc::new(LocalRing::new(name, nodes))).collect();
+        Ring { nodes, locals, fallbacks_max: FALLBACKS_MAX, next: None, version: PlanVersion::FIRST }
     }
 
     /// Like [`Ring::new`], but reuses this ring or its next one if that has the same members. A change has
@@ -208,9 +245,14 @@ impl Ring {
         self.version
     }
 
-    /// Returns the number of primaries for the replication factor `n`. It is lower if fewer nodes hold keys.
-    pub fn copies(&self, n: usize) -> usize {
-        n.min(self.holders)
+    /// Returns this ring in transition to `next`.
+    pub fn with_next(self, next: Ring, passage: Transition) -> Ring {
+        Ring { next: Some(Box::new((next, passage))), ..self }
+    }
+
+    /// Returns the ring that the keys are moving to, and their progress.
+    pub fn next(&self) -> Option<&(Ring, Transition)> {
+        self.next.as_deref()
     }
 
     /// Returns the members, sorted by id.
@@ -218,14 +260,42 @@ impl Ring {
         &self.nodes
     }
 
-    /// Returns the fraction of all slots for which `node` is the first primary.
+    /// Returns the datacenters that have members, by name.
+    pub fn datacenters(&self) -> impl ExactSizeIterator<Item = Datacenter> + '_ {
+        self.locals.iter().map(|local| local.datacenter)
+    }
+
+    /// Returns the datacenter of a member.
+    pub fn datacenter_of(&self, node: NodeId) -> Option<Datacenter> {
+        let index = self.nodes.binary_search_by_key(&node, |role| role.id).ok()?;
+        Some(self.nodes[index].datacenter)
+    }
+
+    /// Returns whether two members are in different datacenters.
+    pub fn are_remote(&self, one: NodeId, other: NodeId) -> bool {
+        self.locals.len() > 1 && self.datacenter_of(one) != self.datacenter_of(other)
+    }
+
+    /// Returns whether `node` has a share of this ring or the next one.
+    pub fn holds_any(&self, node: NodeId) -> bool {
+        self.nodes.iter().any(|role| role.id == node && role.weight > 0.0)
+            || self.next().is_some_and(|(next, _)| next.holds_any(node))
+    }
+
+    /// Returns the fraction of all slots for which `node` is the first primary in its datacenter.
     pub fn share(&self, node: NodeId) -> f64 {
+        self.locals.iter().find(|local| local.ids.contains(&node)).map_or(0.0, |local| local.share(node))
+    }
+}
+
+impl LocalRing {
+    fn share(&self, node: NodeId) -> f64 {
         let slot = |token: u64| u64::from(RingToken(token).slot().0);
         let Some((last, _)) = self.points.last() else { return 0.0 };
         // A point owns the slots that begin after the previous point and not after itself.
         let mut previous = None;
         let mut owned = 0;
-        for (token, index) in self.points.iter() {
+        for (token, index) in &self.points {
             if self.nodes[*index as usize].id == node {
                 owned += match previous {
                     Some(previous) => slot(*token) - slot(previous),
@@ -262,5 +332,7 @@ fn vnode_tokens(node: &RingNode) -> impl Iterator<Item = u64> {
     })
 }
 
+#[cfg(test)]
+mod replica_map_test;
 #[cfg(test)]
 mod ring_test;

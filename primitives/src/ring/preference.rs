@@ -5,8 +5,9 @@
 //! walked once for each N, and a request finds its nodes by binary search.
 
 use super::arc::SECTOR_SLOTS;
-use super::{Ring, RingToken, Slot};
+use super::{LocalRing, Ring, RingToken, Slot};
 use crate::id::NodeId;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The nodes that should hold a key, in walk order. Cloning copies only a pointer.
@@ -27,7 +28,7 @@ pub struct Territory {
     pub primaries: Primaries,
 }
 
-/// Maximum number of fallback replicas of a key. No node beyond them ever stores a copy of it (P2).
+/// Maximum number of fallback replicas of a key in one datacenter. No node beyond them ever stores a copy of it (P2).
 pub const FALLBACKS_MAX: usize = 8;
 
 /// The placement of all slots for one replication factor.
@@ -41,7 +42,90 @@ pub(super) struct Territories {
     fallbacks: Vec<(Slot, Box<[NodeId]>)>,
 }
 
+impl Territories {
+    /// Indexes territories and runs of fallback replicas, both in ring order.
+    fn new(by_primaries: Vec<Territory>, fallbacks: Vec<(Slot, Box<[NodeId]>)>) -> Territories {
+        let place = |slot: Slot| by_primaries.partition_point(|territory| territory.last < slot) as u16;
+        let by_sector = Slot::all().step_by(SECTOR_SLOTS.into()).chain([Slot(u16::MAX)]).map(place).collect();
+        Territories { by_primaries, by_sector, fallbacks }
+    }
+
+    /// Concatenates the replicas of several datacenters, with at most `fallbacks_max` fallback replicas from each.
+    pub(super) fn combine(parts: &[&Territories], fallbacks_max: usize) -> Territories {
+        let ends = |of: &dyn Fn(&Territories) -> Vec<Slot>| -> BTreeSet<Slot> {
+            parts.iter().flat_map(|part| of(part)).collect()
+        };
+        let mut territories: Vec<Territory> = Vec::new();
+        for last in ends(&|part| part.by_primaries.iter().map(|territory| territory.last).collect()) {
+            let first = territories.last().map_or(Slot(0), |before| Slot(before.last.0 + 1));
+            let primaries = parts.iter().flat_map(|part| part.at(last).primaries.iter().copied()).collect();
+            territories.push(Territory { first, last, primaries });
+        }
+        let fallbacks =
+            ends(&|part| part.fallbacks.iter().map(|(last, _)| *last).collect()).into_iter().map(|last| {
+                (
+                    last,
+                    parts
+                        .iter()
+                        .flat_map(|part| part.fallbacks(last).iter().take(fallbacks_max))
+                        .copied()
+                        .collect(),
+                )
+            });
+        Territories::new(territories, fallbacks.collect())
+    }
+
+    pub(super) fn all(&self) -> &[Territory] {
+        &self.by_primaries
+    }
+
+    /// Returns the territory of a slot. It exists, because the last territory ends with the last slot.
+    pub(super) fn at(&self, slot: Slot) -> &Territory {
+        let Territories { by_primaries, by_sector, .. } = self;
+        let sector = usize::from(slot.0 / SECTOR_SLOTS);
+        let (first, last) = (usize::from(by_sector[sector]), usize::from(by_sector[sector + 1]));
+        &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)]
+    }
+
+    pub(super) fn fallbacks(&self, slot: Slot) -> &[NodeId] {
+        &self.fallbacks[self.fallbacks.partition_point(|(last, _)| *last < slot)].1
+    }
+}
+
+/// Lookups in a ring of one datacenter, which is what a client sees. Nodes use a
+/// [`ReplicaMap`](super::ReplicaMap).
 impl Ring {
+    /// Returns the `n` primaries of `token` that are read, or all nodes if there are fewer.
+    pub fn primaries(&self, token: RingToken, n: usize) -> &Primaries {
+        let moved = self.next().filter(|(_, passage)| passage.reads_next.contains(token.slot()));
+        &moved.map_or(self, |(next, _)| next).locals[0].walked(n).at(token.slot()).primaries
+    }
+
+    /// Returns the fallback replicas of `token`, nearest first.
+    pub fn fallbacks(&self, token: RingToken, n: usize) -> &[NodeId] {
+        let nodes = self.locals[0].walked(n).fallbacks(token.slot());
+        &nodes[..nodes.len().min(self.fallbacks_max)]
+    }
+
+    /// Returns the first `count` nodes of the walk from the slot of `token`. This is the naive reference
+    /// implementation, which tests compare the precomputed lists with.
+    pub fn preference(&self, token: RingToken, n: usize, count: usize) -> Vec<NodeId> {
+        let ring = &self.locals[0];
+        let start = ring.points.partition_point(|(point, _)| *point < token.slot().first_token().0);
+        let mut walk = Vec::new();
+        for (_, index) in ring.points[start..].iter().chain(&ring.points[..start]) {
+            if walk.len() == ring.holders {
+                break;
+            } else if !walk.contains(index) {
+                walk.push(*index);
+            }
+        }
+        ring.spread(&mut walk, n);
+        walk.into_iter().take(count).map(|index| ring.ids[index as usize]).collect()
+    }
+}
+
+impl LocalRing {
     /// Visits each slot range, from last to first, with the indices of the nodes that a walk from there
     /// meets. The first `n` are spread over zones, and fallback replicas follow in walk order.
     ///
@@ -73,62 +157,9 @@ impl Ring {
         show(Slot(0), last, &walk);
     }
 
-    /// Returns the first `count` nodes of the walk from the slot of `token`. This is the naive reference
-    /// implementation, which tests compare the precomputed lists with.
-    pub fn preference(&self, token: RingToken, n: usize, count: usize) -> Vec<NodeId> {
-        let start = self.points.partition_point(|(point, _)| *point < token.slot().first_token().0);
-        let mut walk = Vec::new();
-        for (_, index) in self.points[start..].iter().chain(&self.points[..start]) {
-            if walk.len() == self.holders {
-                break;
-            } else if !walk.contains(index) {
-                walk.push(*index);
-            }
-        }
-        self.spread(&mut walk, n);
-        walk.into_iter().take(count).map(|index| self.nodes[index as usize].id).collect()
-    }
-
-    /// Returns the `n` primaries of `token`, or all nodes if there are fewer.
-    pub fn primaries(&self, token: RingToken, n: usize) -> &Primaries {
-        &self.sides(token.slot()).0.territory(token.slot(), n).primaries
-    }
-
-    /// Returns the territory of `slot` in this ring alone. It exists, because the last territory ends with
-    /// the last slot.
-    pub(super) fn territory(&self, slot: Slot, n: usize) -> &Territory {
-        let Territories { by_primaries, by_sector, .. } = self.walked(n);
-        let sector = usize::from(slot.0 / SECTOR_SLOTS);
-        let (first, last) = (usize::from(by_sector[sector]), usize::from(by_sector[sector + 1]));
-        &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)]
-    }
-
-    /// Returns the territories of this ring alone in order, for the replication factor `n`.
-    pub fn territories(&self, n: usize) -> &[Territory] {
-        &self.walked(n).by_primaries
-    }
-
-    /// Returns the fallback replicas of `token`, nearest first.
-    pub fn fallbacks(&self, token: RingToken, n: usize) -> &[NodeId] {
-        let runs = &self.walked(n).fallbacks;
-        let nodes = &runs[runs.partition_point(|(last, _)| *last < token.slot())].1;
-        &nodes[..nodes.len().min(self.fallbacks_max)]
-    }
-
-    /// Returns the scope of `token` outside of membership changes.
-    pub fn scope(&self, token: RingToken, n: usize) -> Scope {
-        let mut scope = [self.primaries(token, n), self.fallbacks(token, n)].concat();
-        scope.sort_unstable();
-        scope
-    }
-
-    /// Returns whether `node` is a primary of `token` in either ring, or one of its fallback replicas.
-    pub fn is_in_scope(&self, node: NodeId, token: RingToken, n: usize) -> bool {
-        self.holds(node, token, n) || self.fallbacks(token, n).contains(&node)
-    }
-
-    fn walked(&self, n: usize) -> &Territories {
-        self.by_copies[self.copies(n)].get_or_init(|| self.walk_all(n))
+    /// Returns the placement of `n` copies.
+    pub(super) fn walked(&self, n: usize) -> &Territories {
+        self.by_copies[n.min(self.holders)].get_or_init(|| self.walk_all(n))
     }
 
     fn walk_all(&self, n: usize) -> Territories {
@@ -149,9 +180,7 @@ impl Ring {
         });
         territories.reverse();
         fallbacks.reverse();
-        let place = |slot: Slot| territories.partition_point(|territory| territory.last < slot) as u16;
-        let by_sector = Slot::all().step_by(SECTOR_SLOTS.into()).chain([Slot(u16::MAX)]).map(place).collect();
-        Territories { by_primaries: territories, by_sector, fallbacks }
+        Territories::new(territories, fallbacks)
     }
 
     /// Moves nodes of zones not yet present to the front, among the first `n`, keeping the walk

@@ -125,7 +125,7 @@ fn territories_are_all_slots_in_order_and_say_what_a_walk_says() {
         [(plain(14), 3), (plain(3), 3), (plain(2), 5), (Ring::new(named.into()), 3), (Ring::new(vec![]), 3)]
     {
         let mut next = Some(0);
-        for territory in ring.territories(n) {
+        for territory in ring.replica_map(ReplicationFactor::of(n as u32), None).territories() {
             assert_eq!(Some(territory.first.0), next);
             for slot in [territory.first, territory.last] {
                 assert_eq!(territory.primaries[..], ring.preference(slot.first_token(), n, n));
@@ -156,12 +156,13 @@ fn more_weight_moves_slots_only_to_that_node_and_about_as_many_as_its_share_grow
 #[test]
 fn a_cluster_from_before_nested_tokens_keeps_one_token_in_each_equal_part() {
     let ring = Ring::new(vec![TokenFunction::EqualParts.apply(&node("a", "", 1.5))]);
-    assert!(ring.points.iter().map(|(token, _)| token / (u64::MAX / 384)).eq(0..384));
+    assert!(ring.locals[0].points.iter().map(|(token, _)| token / (u64::MAX / 384)).eq(0..384));
 }
 
 #[test]
 fn the_greatest_weights_beside_the_least_are_placed_and_trimmed_like_any() {
     let mut nodes = vec![node("a", "x", WEIGHT_MAX), node("b", "y", WEIGHT_MAX), node("c", "z", 0.001)];
     balance(&mut nodes);
-    assert!(Ring::new(nodes).territories(3).iter().all(|territory| territory.primaries.len() == 3));
+    let map = Ring::new(nodes).replica_map(ReplicationFactor::of(3), None);
+    assert!(map.territories().iter().all(|territory| territory.primaries.len() == 3));
 }

@@ -6,7 +6,7 @@
 use super::detector::Detector;
 use super::{Membership, Peer};
 use crate::base::id::NodeId;
-use crate::base::ring::PlanVersion;
+use crate::base::ring::{PlanVersion, RingNode};
 use crate::model::catalog::Protocol;
 use crate::model::layout::{Admission, Metadata};
 use crate::protocol::event::Effect;
@@ -43,8 +43,11 @@ impl Membership {
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
         gone.into_iter().for_each(|node| self.remove_peer(node));
-        for node in layout.nodes().filter(|node| *node != own) {
-            self.add_peer(ctx, node, layout.admission(node));
+        for role in layout.members.iter().map(|member| &member.ring) {
+            match role.id == own {
+                true => self.datacenter = role.datacenter,
+                false => self.add_peer(ctx, role, layout.admission(role.id)),
+            }
         }
         let is_per_member = metadata.catalog.protocol() >= Protocol::V4;
         self.records_dirty |=
@@ -52,7 +55,7 @@ impl Membership {
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
         self.index_dead_actors();
-        self.has_single_copies = metadata.catalog.stored().any(|entry| entry.settings.n == 1);
+        self.has_single_copies = metadata.catalog.stored().any(|entry| entry.settings.total_copies() == 1);
         self.follow_lost(ctx, &layout.lost);
         if layout.plan != PlanVersion::FIRST {
             // The majority of the clocks depends on the current members.
@@ -60,10 +63,12 @@ impl Membership {
         }
     }
 
-    fn add_peer(&mut self, ctx: &mut StepContext, node: NodeId, admission: Admission) {
+    fn add_peer(&mut self, ctx: &mut StepContext, role: &RingNode, admission: Admission) {
+        let node = role.id;
         // A new member's silence counts from now, not from this node's boot.
         let detector = Detector::since(self.time.local_ms());
         let peer = self.peers.entry(node).or_insert_with(|| Peer { detector, ..Peer::default() });
+        peer.datacenter = role.datacenter;
         (peer.is_invited, peer.is_candidate) =
             (admission == Admission::Invited, admission != Admission::Member);
         if let Some(NonMember { boot_id, protocol, is_linked }) = self.peer.remove(&node) {

@@ -12,6 +12,7 @@
 //! [`detector`]), so no decision depends on a clock that may jump.
 
 mod clocks;
+mod datacenters;
 mod deadlines;
 pub(crate) mod detector;
 mod drain;
@@ -38,6 +39,7 @@ pub use view::MemberView;
 
 use crate::base::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
 use crate::base::mutant::{Mutant, MutantSource};
+use crate::base::ring::Datacenter;
 use crate::base::uptime::UptimeEstimate;
 use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{CatalogDigest, Protocol};
@@ -105,6 +107,10 @@ pub(crate) struct Membership {
     peers: BTreeMap<NodeId, Peer>,
     /// Authenticated peers that are not members according to this node's metadata.
     peer: BTreeMap<NodeId, members::NonMember>,
+    /// This node's datacenter.
+    datacenter: Datacenter,
+    /// Whether the disk that is being rebuilt already equals the other replicas of its datacenter.
+    is_rebuilt_locally: bool,
     /// Whether the metadata names this node.
     is_member: bool,
     /// The actors of members that have left.
@@ -142,6 +148,9 @@ pub(crate) struct Membership {
 #[derive(Default)]
 struct Peer {
     entry: Option<Entry>,
+    datacenter: Datacenter,
+    /// The latest round-trip time of gossip with the member.
+    round_trip_ms: Option<u64>,
     /// Whether the member is invited and has not joined yet. It then counts in no majority.
     is_invited: bool,
     /// Whether the member has yet to be added by a membership change.
@@ -192,6 +201,13 @@ struct Peer {
     pushed: Option<(u64, CatalogDigest)>,
 }
 
+impl Peer {
+    /// Returns whether a heartbeat of the member has arrived in this boot, and it is not down.
+    fn is_heard(&self) -> bool {
+        self.detector.last_heard_ms().is_some() && self.detector.state() != MemberState::Down
+    }
+}
+
 /// Counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MemberCounts {
@@ -240,6 +256,8 @@ impl Membership {
             beat: 1,
             peers: others.map(|id| (id, Peer::default())).collect(),
             peer: BTreeMap::new(),
+            datacenter: Datacenter::DEFAULT,
+            is_rebuilt_locally: false,
             is_member: true,
             departed_actors: Vec::new(),
             lost: BTreeMap::new(),
@@ -356,10 +374,7 @@ impl Membership {
 
     /// Returns whether this node and the members that it hears from form a majority.
     fn hears_majority(&self) -> bool {
-        let is_heard = |peer: &&Peer| {
-            peer.detector.last_heard_ms().is_some() && peer.detector.state() != MemberState::Down
-        };
-        self.present().filter(is_heard).count() + 1 >= self.majority()
+        self.present().filter(|peer| peer.is_heard()).count() + 1 >= self.majority()
     }
 
     /// Returns a member's latest entry.

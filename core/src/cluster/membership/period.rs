@@ -81,11 +81,15 @@ impl Membership {
         // An isolated node must not count the others' downtime, because they may still reach each other
         // (R16).
         let may_forget = self.hears_majority() || mutant!(ctx, MinorityForgets);
+        let partitioned = self.partitioned_datacenters();
         for node in nodes {
             let Some(peer) = self.peers.get_mut(&node) else { continue };
             let went_down = peer.detector.poll(local_ms, &timeout, multiplier);
             self.counters.downs += u64::from(went_down);
-            if peer.detector.state() == MemberState::Down && may_forget {
+            if peer.detector.state() == MemberState::Down
+                && may_forget
+                && !partitioned.contains(&peer.datacenter)
+            {
                 peer.down_ms += timeout.period_ms;
             }
             peer.unfilled_ms = peer.unfilled_ms.saturating_sub(timeout.period_ms);

@@ -14,7 +14,7 @@
 //! durable on this node.
 
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
-use crate::base::ring::{PlanVersion, Ring};
+use crate::base::ring::{PlanVersion, ReplicaMap, Ring};
 use crate::cluster::membership::Membership;
 use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry};
 use crate::model::config::Config;
@@ -31,6 +31,7 @@ mod catalog_edits;
 mod consensus;
 mod plugin_distribution;
 mod rebalancing;
+mod replica_maps;
 mod restores;
 
 use catalog_edits::change_request::ChangeRequest;
@@ -39,6 +40,7 @@ use consensus::acceptor::Voting;
 use consensus::proposer::Proposals;
 use plugin_distribution::fetch::{Loading, module_op};
 use rebalancing::rebalancer;
+use replica_maps::ReplicaMaps;
 
 /// If no proposer has contacted a voter for this long, the voter completes an accepted decree itself.
 const ORPHANED_MS: u64 = 1_000;
@@ -63,6 +65,7 @@ impl step::Task for Task {
 pub(crate) struct MetadataService {
     ledger: Ledger,
     ring: Ring,
+    replica_maps: ReplicaMaps,
     /// The generation and `placed` version of the metadata from which `ring` was built.
     placed: (u64, PlanVersion),
     /// Set if the ring has changed since [`Self::take_replanning`] was last called. True if keys have
@@ -89,8 +92,6 @@ pub(crate) struct MetadataService {
     /// Modules that some keyspace uses or keeps for rollback. Cached, because each gossip period needs them
     /// and must not walk all keyspaces.
     retained_modules: BTreeSet<PluginHash>,
-    /// The distinct replication factors of all keyspaces, cached for the same reason.
-    replication_factors: BTreeSet<usize>,
     /// The keyspaces that were restored from backups, for which this node has already replaced its actor.
     restored: BTreeSet<KeyspaceId>,
     /// Signs context tokens with the catalog's keys.
@@ -100,15 +101,13 @@ pub(crate) struct MetadataService {
     tasks: Tasks<Task>,
 }
 
-fn replication_factors_of(catalog: &Catalog) -> BTreeSet<usize> {
-    catalog.stored().map(|entry| entry.settings.n as usize).collect()
-}
-
 impl MetadataService {
     pub(crate) fn new(ledger: Ledger, config: &Config) -> MetadataService {
         let Metadata { head, layout, catalog, .. } = ledger.metadata();
+        let ring = layout.ring().with_fallbacks(config.fallbacks_max);
         let mut keyspaces = MetadataService {
-            ring: layout.ring().with_fallbacks(config.fallbacks_max),
+            replica_maps: ReplicaMaps::new(ledger.metadata(), &ring),
+            ring,
             placed: (head.generation, layout.placed),
             replanning: None,
             rebalancer: rebalancer::Rebalancer::default(),
@@ -131,7 +130,6 @@ impl MetadataService {
             may_have_unused_modules: true,
             ids_to_purge: catalog.ids_to_purge(),
             retained_modules: catalog.retained_modules(),
-            replication_factors: replication_factors_of(catalog),
             restored: restores::restored_in(catalog, config),
             ledger,
         };
@@ -275,9 +273,20 @@ impl MetadataService {
         &self.ring
     }
 
-    /// Returns the distinct replication factors of all keyspaces.
-    pub(crate) fn replication_factors(&self) -> &BTreeSet<usize> {
-        &self.replication_factors
+    /// Replaces the ring, and with it the replicas of all keyspaces.
+    fn set_ring(&mut self, ring: Ring, config: &Config) {
+        self.ring = ring.with_fallbacks(config.fallbacks_max);
+        self.replica_maps = ReplicaMaps::new(self.ledger.metadata(), &self.ring);
+    }
+
+    /// Returns the current replicas of a keyspace, even if `entry` is outdated.
+    pub(crate) fn replica_map(&self, entry: &KeyspaceEntry) -> &ReplicaMap {
+        self.replica_maps.of(entry)
+    }
+
+    /// Returns the distinct replica maps of all keyspaces.
+    pub(crate) fn replica_maps(&self) -> impl Iterator<Item = &ReplicaMap> {
+        self.replica_maps.all()
     }
 
     /// Returns `Some` if the ring has changed since the last call, with true if keys have different replicas

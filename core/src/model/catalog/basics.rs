@@ -26,9 +26,11 @@ impl Protocol {
     pub const V5: Protocol = Protocol(5);
     /// Adds watches, conflict logs, restores from backups, compaction strategies and value files.
     pub const V6: Protocol = Protocol(6);
+    /// Adds datacenters and changes of the replication factor.
+    pub const V7: Protocol = Protocol(7);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.
-    pub const NEWEST: Protocol = Protocol::V6;
+    pub const NEWEST: Protocol = Protocol::V7;
 }
 
 impl Default for Protocol {

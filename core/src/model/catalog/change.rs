@@ -2,6 +2,7 @@
 
 use super::{Compaction, DeleteSemantics, OnUnvalidated, Policy, Settings};
 use crate::base::record::Durability;
+use crate::base::ring::ReplicationFactor;
 use bytes::Bytes;
 
 /// A partial update of a keyspace's settings. A field that is `None` is left unchanged.
@@ -9,6 +10,8 @@ use bytes::Bytes;
 pub struct Change {
     /// Replicas of each key. Must equal the current value.
     pub n: Option<u32>,
+    /// The replicas in each datacenter. Must equal the current value.
+    pub copies: Option<ReplicationFactor>,
     /// Replicas that must answer a read.
     pub r: Option<u32>,
     /// Replicas that must hold a write.
@@ -54,7 +57,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// Returns `settings` with this update applied.
+    /// Returns `settings` with this update applied, apart from `copies`.
     pub fn apply(&self, mut settings: Settings) -> Settings {
         fn set<T: Clone>(field: &mut T, named: &Option<T>) {
             if let Some(value) = named {

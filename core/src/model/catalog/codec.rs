@@ -10,6 +10,7 @@ use super::{
 };
 use crate::base::id::{NodeId, PluginHash};
 use crate::base::record::Durability;
+use crate::base::ring::ReplicationFactor;
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::plugin::{LawCheck, LawOutcome, World};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -23,6 +24,8 @@ const LEVELED: u8 = 1;
 const RESTORED: u8 = 2;
 const RESTORE_COMPLETE: u8 = 4;
 const PREVIOUS: u8 = 8;
+/// Since protocol 7.
+const COPIES: u8 = 16;
 
 pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {
     b.varint(revision.counter);
@@ -80,6 +83,7 @@ fn put_v6(b: &mut BytesMut, KeyspaceEntry { settings, previous, .. }: &KeyspaceE
         (RESTORED, settings.restore.is_some()),
         (RESTORE_COMPLETE, settings.restore.as_ref().is_some_and(|restore| restore.is_complete)),
         (PREVIOUS, previous.is_some()),
+        (COPIES, settings.copies.is_some()),
     ];
     b.put_u8(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     b.varint(settings.conflict_log_ms.unwrap_or(0));
@@ -93,6 +97,7 @@ fn put_v6(b: &mut BytesMut, KeyspaceEntry { settings, previous, .. }: &KeyspaceE
         b.bytes(plugin_config);
         b.varint(u64::from(plugin_budget.unwrap_or(0)));
     }
+    settings.copies.iter().for_each(|factor| factor.put(b));
 }
 
 fn read_v6(
@@ -100,7 +105,7 @@ fn read_v6(
     KeyspaceEntry { settings, previous, .. }: &mut KeyspaceEntry,
 ) -> Result<(), Malformed> {
     let flags = r.u8("keyspace flags")?;
-    if flags & !(LEVELED | RESTORED | RESTORE_COMPLETE | PREVIOUS) != 0 {
+    if flags & !(LEVELED | RESTORED | RESTORE_COMPLETE | PREVIOUS | COPIES) != 0 {
         return Err(Malformed("keyspace flags"));
     }
     if flags & LEVELED != 0 {
@@ -119,6 +124,7 @@ fn read_v6(
             plugin_budget: Some(r.varint_u32("plugin budget")?).filter(|budget| *budget > 0),
         });
     }
+    settings.copies = (flags & COPIES != 0).then(|| ReplicationFactor::read(r)).transpose()?;
     Ok(())
 }
 

@@ -21,6 +21,7 @@ pub use principal::{
     Principal, Principals, Right, Scope, TOKENS_MAX, TokenHash,
 };
 pub use revision::Revision;
+pub(crate) use settings::scaled_quorum;
 pub use settings::{
     ANCESTORS_DEFAULT, ANCESTORS_MAX, CONFLICT_LOG_MS_MAX, Compaction, DeleteSemantics, N_MAX, OnUnvalidated,
     PLUGIN_BUDGET_MAX, PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy, Restore, SIBLINGS_MAX_DEFAULT, Settings,
@@ -119,8 +120,9 @@ impl KeyspaceEntry {
 
     /// Returns whether the entry has fields that releases before protocol 6 cannot read.
     pub(crate) fn needs_v6(&self) -> bool {
-        let Settings { conflict_log_ms, compaction, restore, .. } = &self.settings;
+        let Settings { conflict_log_ms, compaction, restore, copies, .. } = &self.settings;
         conflict_log_ms.is_some()
+            || copies.is_some()
             || *compaction != Compaction::default()
             || restore.is_some()
             || self.previous.is_some()

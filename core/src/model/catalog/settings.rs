@@ -4,6 +4,8 @@
 
 use crate::base::id::PluginHash;
 use crate::base::record::Durability;
+pub use crate::base::ring::N_MAX;
+use crate::base::ring::ReplicationFactor;
 use crate::model::version::Kind;
 use bytes::Bytes;
 
@@ -21,8 +23,6 @@ pub const ANCESTORS_DEFAULT: u32 = 16;
 pub const ANCESTORS_MAX: u32 = 32;
 /// Maximum time to live: 100 years.
 pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
-/// Maximum number of replicas of a key.
-pub const N_MAX: u32 = 32;
 /// Maximum write-back delay: one week.
 pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
 /// Longest retention of a conflict log: one year.
@@ -118,11 +118,14 @@ pub struct Restore {
 /// A keyspace's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Replicas of each key.
+    /// Replicas of each key. With `copies`, the largest number in one datacenter.
     pub n: u32,
-    /// Replicas that must answer a read.
+    /// The replicas in each datacenter. `None` means `n` in the default datacenter or, for a keyspace that is yet
+    /// to be created, `n` in each.
+    pub copies: Option<ReplicationFactor>,
+    /// Of `n` replicas in a datacenter, how many must answer a read.
     pub r: u32,
-    /// Replicas that must hold a write durably.
+    /// Of `n` replicas in a datacenter, how many must hold a write durably.
     pub w: u32,
     /// How conflicts are resolved.
     pub policy: Policy,
@@ -157,12 +160,23 @@ pub struct Settings {
     pub restore: Option<Restore>,
 }
 
+/// Scales a quorum of `count` among `n` replicas to `replicas`. A majority stays a majority, and any other quorum
+/// keeps at least its fraction, so two quorums that overlap still do.
+pub(crate) fn scaled_quorum(count: u32, n: u32, replicas: u32) -> u32 {
+    if count == n / 2 + 1 {
+        replicas / 2 + 1
+    } else {
+        count.saturating_mul(replicas).div_ceil(n.max(1)).max(1)
+    }
+}
+
 impl Settings {
     /// Returns the default settings (N = 3, R = W = 2) with this policy. A cluster with fewer than N nodes
     /// keeps as many copies as it can.
     pub fn new(policy: Policy) -> Settings {
         Settings {
             n: 3,
+            copies: None,
             r: 2,
             w: 2,
             policy,
@@ -183,11 +197,36 @@ impl Settings {
         }
     }
 
+    /// Returns the number of replicas in each datacenter.
+    pub fn replication_factor(&self) -> ReplicationFactor {
+        self.copies.clone().unwrap_or_else(|| ReplicationFactor::of(self.n))
+    }
+
+    /// Returns the number of replicas in all datacenters together.
+    pub fn total_copies(&self) -> u32 {
+        self.copies.as_ref().map_or(self.n, ReplicationFactor::total)
+    }
+
+    /// Returns these settings with another replication factor, and with R and W scaled to it.
+    pub fn with_copies(self, factor: ReplicationFactor) -> Settings {
+        let n = factor.most();
+        let (r, w) = (scaled_quorum(self.r, self.n, n), scaled_quorum(self.w, self.n, n));
+        Settings { n, r, w, copies: Some(factor), ..self }
+    }
+
+    /// Returns the form that the catalog stores, in which earlier releases can read a keyspace that has no other
+    /// datacenter.
+    pub(crate) fn canonical(mut self) -> Settings {
+        self.copies.take_if(|factor| *factor == ReplicationFactor::of(self.n));
+        self
+    }
+
     /// Returns the settings of the internal keyspace that holds this one's conflict log, if it has one.
     pub fn of_conflict_log(&self) -> Option<Settings> {
         let (n, majority) = (self.n, self.n / 2 + 1);
         Some(Settings {
             n,
+            copies: self.copies.clone(),
             r: majority,
             w: majority,
             ttl_ms: Some(self.conflict_log_ms?),
@@ -210,6 +249,9 @@ impl Settings {
     pub fn check(&self) -> Result<(), (&'static str, String)> {
         if self.n == 0 || self.n > N_MAX {
             return Err(("n", format!("must be 1 to {N_MAX}, is {}", self.n)));
+        }
+        if let Some(most) = self.copies.as_ref().map(ReplicationFactor::most).filter(|most| *most != self.n) {
+            return Err(("n", format!("must be {most}, the most copies in one datacenter, is {}", self.n)));
         }
         for (field, value) in [("r", self.r), ("w", self.w)] {
             if value == 0 || value > self.n {

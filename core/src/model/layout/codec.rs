@@ -26,6 +26,8 @@ const HAS_QUEUE: u8 = 0x40;
 const HAS_TRIMS: u8 = 0x20;
 /// Flag in the token function byte: the change has several arcs, which follow the trims.
 const HAS_ARCS: u8 = 0x10;
+/// Flag in the token function byte: datacenters and replication factors follow the arcs (protocol 7).
+const HAS_DATACENTERS: u8 = 0x08;
 
 pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
@@ -68,6 +70,7 @@ impl Layout {
             (has_queue, HAS_QUEUE),
             (has_trims, HAS_TRIMS),
             (self.divided().is_some(), HAS_ARCS),
+            (self.needs_v7(), HAS_DATACENTERS),
         ];
         b.put_u8(
             bits.iter().filter(|(is_set, _)| *is_set).fold(self.tokens as u8, |byte, (_, bit)| byte | bit),
@@ -97,11 +100,14 @@ impl Layout {
             moving.arc.put(b);
             moving.moved.put(b);
         }
+        if self.needs_v7() {
+            self.put_datacenters(b);
+        }
     }
 
     fn read(r: &mut Reader) -> Result<Layout, Malformed> {
         let first = r.u8("token function")?;
-        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE | HAS_TRIMS | HAS_ARCS) {
+        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE | HAS_TRIMS | HAS_ARCS | HAS_DATACENTERS) {
             1 => TokenFunction::EqualParts,
             2 => TokenFunction::Nested,
             _ => return Err(Malformed("token function")),
@@ -132,6 +138,12 @@ impl Layout {
         }
         if first & HAS_ARCS != 0 {
             layout.read_arcs(r)?;
+        }
+        if first & HAS_DATACENTERS != 0 {
+            layout.read_datacenters(r)?;
+        }
+        if layout.needs_v7() != (first & HAS_DATACENTERS != 0) {
+            return Err(Malformed("datacenters"));
         }
         Ok(layout)
     }

@@ -7,7 +7,9 @@
 use super::members::Admission;
 use super::{Layout, Move, MoveRecord, Phase};
 use crate::base::id::{DiskId, Millis, NodeId};
-use crate::base::ring::{self, Arcs, RingArc, RingNode, TokenFunction, WEIGHT_MAX};
+use crate::base::ring::{
+    self, Arcs, Datacenter, ReplicationFactor, RingArc, RingNode, TokenFunction, WEIGHT_MAX,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +19,7 @@ pub const ZONE_BYTES_MAX: usize = 64;
 /// Maximum length of the stored summary of a change.
 const SUMMARY_CHARS_MAX: usize = 400;
 
-/// One edit of the membership. Members are identified by name.
+/// One edit of the membership or of a replication factor. Members and keyspaces are identified by name.
 ///
 /// The `Debug` output is hashed into [`PlanDigest`], so renaming a variant changes digests.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +36,20 @@ pub enum Edit {
     Replace(String, String),
     /// Declares that a member is stopped and its disk will never return. Changes no longer wait for it.
     Lose(String),
+    /// Like `Lose`, for all members of a datacenter.
+    LoseDatacenter(Datacenter),
+    /// Sets a keyspace's replication factor.
+    Copies(String, ReplicationFactor),
+    /// Sets the number of copies in each of a keyspace's datacenters. It is turned into `Copies` before it is
+    /// applied or queued.
+    CopiesInEach(String, u32),
+}
+
+impl Edit {
+    /// Returns whether the edit only declares disks lost, which moves no keys.
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self, Edit::Lose(_) | Edit::LoseDatacenter(_))
+    }
 }
 
 impl fmt::Display for Edit {
@@ -45,6 +61,9 @@ impl fmt::Display for Edit {
             Edit::Zone(name, zone) => write!(f, "zone {name}={zone}"),
             Edit::Replace(old, new) => write!(f, "replace {old}={new}"),
             Edit::Lose(name) => write!(f, "lose {name}"),
+            Edit::LoseDatacenter(datacenter) => write!(f, "lose-datacenter {datacenter}"),
+            Edit::Copies(keyspace, factor) => write!(f, "copies {keyspace}:{factor}"),
+            Edit::CopiesInEach(keyspace, n) => write!(f, "copies {keyspace}:{n}"),
         }
     }
 }
@@ -68,6 +87,11 @@ impl MoveRecord {
         let summary = if edits.is_empty() { "even the shares" } else { &summary };
         let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
         MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
+    }
+
+    /// Says in the summary that this move is the first of two.
+    pub(super) fn mark_as_first_move(&mut self) {
+        self.summary.push_str(" (first, one copy in each new datacenter)");
     }
 
     /// Marks a queued change as refused for this reason.
@@ -101,6 +125,7 @@ impl FromStr for PlanDigest {
 struct RoleDraft<'a> {
     layout: &'a Layout,
     roles: BTreeMap<NodeId, RingNode>,
+    copies: BTreeMap<String, ReplicationFactor>,
     joiners: BTreeSet<NodeId>,
     leavers: BTreeSet<NodeId>,
 }
@@ -127,8 +152,7 @@ impl Layout {
         disk_of: impl Fn(NodeId) -> Option<DiskId>,
     ) -> Result<Layout, String> {
         let mut next = self.clone();
-        for edit in edits {
-            let Edit::Lose(name) = edit else { continue };
+        for name in self.lost_by(edits) {
             let node = self.role_of(name)?.id;
             match disk_of(node).or(self.disks.get(&node).copied()) {
                 Some(disk) if !self.is_invited(node) => next.lose(node, disk),
@@ -138,7 +162,7 @@ impl Layout {
         if next.voters.iter().filter(|node| !next.is_absent(**node)).count() < next.votes_needed() {
             return Err("most voters would be lost; see `merganser cluster recover --help`".into());
         }
-        if !edits.is_empty() && edits.iter().all(|edit| matches!(edit, Edit::Lose(_))) {
+        if !edits.is_empty() && edits.iter().all(Edit::is_loss) {
             return Ok(next);
         }
         if let Some(MoveRecord { summary, .. }) = self.pending().next() {
@@ -150,24 +174,49 @@ impl Layout {
         let mut draft = RoleDraft {
             layout: &next,
             roles: BTreeMap::new(),
+            copies: BTreeMap::new(),
             joiners: BTreeSet::new(),
             leavers: BTreeSet::new(),
         };
         edits.iter().try_for_each(|edit| draft.apply(edit))?;
         // A replacement moves no other keys, and neither does an edit of a member that has no keys.
-        let has_keys = |role: &RingNode| role.weight > 0.0;
-        let moves_keys = draft.roles.values().any(has_keys)
-            || next.members.iter().any(|it| has_keys(&it.ring) && draft.roles.contains_key(&it.ring.id));
-        let only_replaces = edits.iter().all(|edit| matches!(edit, Edit::Replace(..) | Edit::Lose(_)));
-        if edits.is_empty() || (moves_keys && !only_replaces) {
-            draft.balance();
+        let moves_keys = |role: &&RingNode| {
+            draft.roles.get(&role.id).is_some_and(|edited| edited.weight > 0.0 || role.weight > 0.0)
+        };
+        let edited = next.members.iter().map(|member| &member.ring).filter(moves_keys);
+        let edited: BTreeSet<Datacenter> = edited.map(|role| role.datacenter).collect();
+        let keeps_shares =
+            |edit: &Edit| edit.is_loss() || matches!(edit, Edit::Replace(..) | Edit::Copies(..));
+        if edits.is_empty() {
+            draft.balance(&next.datacenters());
+        } else if !edits.iter().all(keeps_shares) {
+            draft.balance(&edited);
         }
         draft.check()?;
-        let RoleDraft { roles, joiners, leavers, .. } = draft;
+        let RoleDraft { roles, copies, joiners, leavers, .. } = draft;
         let record = MoveRecord::new(self.digest_of(edits), edits, at);
         let (phase, arc, moved) = (Phase::Copy, RingArc::WHOLE, Arcs::NONE);
-        next.moving = Some(Move { phase, arc, moved, roles, joiners, leavers, is_paused: false, record });
+        next.moving =
+            Some(Move { phase, arc, moved, roles, copies, joiners, leavers, is_paused: false, record });
         Ok(next)
+    }
+
+    /// Returns the names of the members whose disks these edits declare lost.
+    pub(crate) fn lost_by<'a>(&'a self, edits: &'a [Edit]) -> Vec<&'a str> {
+        let mut names = Vec::new();
+        for edit in edits {
+            match edit {
+                Edit::Lose(name) => names.push(name.as_str()),
+                Edit::LoseDatacenter(datacenter) => {
+                    let is_lost =
+                        |role: &RingNode| role.datacenter == *datacenter && !self.is_invited(role.id);
+                    let members = self.members.iter().filter(|member| is_lost(&member.ring));
+                    names.extend(members.map(|member| member.name.as_str()));
+                }
+                _ => {}
+            }
+        }
+        names
     }
 
     fn role_of(&self, name: &str) -> Result<&RingNode, String> {
@@ -193,10 +242,20 @@ impl RoleDraft<'_> {
             Edit::Replace(old, new) => {
                 let old_role = self.member(old)?.clone();
                 let role = self.join(new)?;
+                if role.datacenter != old_role.datacenter {
+                    return Err(format!(
+                        "{new} is in {}, so it cannot replace {old} in {1}; invite a node with --datacenter {1}",
+                        role.datacenter, old_role.datacenter
+                    ));
+                }
                 *role = RingNode { id: role.id, ..old_role };
                 self.leave(old)?;
             }
-            Edit::Lose(_) => {}
+            Edit::Copies(keyspace, factor) => drop(self.copies.insert(keyspace.clone(), factor.clone())),
+            Edit::CopiesInEach(keyspace, _) => {
+                return Err(format!("the datacenters of {keyspace} are unknown"));
+            }
+            Edit::Lose(_) | Edit::LoseDatacenter(_) => {}
         }
         Ok(())
     }
@@ -242,14 +301,15 @@ impl RoleDraft<'_> {
         }
     }
 
-    /// Trims members whose shares would be uneven. Does nothing under the token function in which a new
-    /// weight moves every ring token.
-    fn balance(&mut self) {
+    /// Trims the members of these datacenters whose shares would be uneven. Does nothing under the token function
+    /// in which a new weight moves every ring token.
+    fn balance(&mut self, datacenters: &BTreeSet<Datacenter>) {
         if self.layout.tokens == TokenFunction::Nested {
             let present = self.layout.members.iter().map(|member| &member.ring);
+            let present = present.filter(|role| datacenters.contains(&role.datacenter));
             let mut roles = present.map(|role| self.roles.get(&role.id).unwrap_or(role).clone()).collect();
             ring::balance(&mut roles);
-            self.roles = roles.into_iter().map(|role| (role.id, role)).collect();
+            self.roles.extend(roles.into_iter().map(|role| (role.id, role)));
         }
     }
 
@@ -257,7 +317,11 @@ impl RoleDraft<'_> {
     fn check(&mut self) -> Result<(), String> {
         let layout = self.layout;
         self.roles.retain(|_, role| layout.members.iter().all(|member| member.ring != *role));
-        if self.roles.is_empty() && self.joiners.is_empty() && self.leavers.is_empty() {
+        if self.roles.is_empty()
+            && self.copies.is_empty()
+            && self.joiners.is_empty()
+            && self.leavers.is_empty()
+        {
             return Err("nothing would change; specify an edit, or invite a node and start it".into());
         }
         let weighs = |role: &RingNode| self.roles.get(&role.id).unwrap_or(role).weight > 0.0;

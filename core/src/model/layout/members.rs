@@ -9,7 +9,7 @@
 
 use super::Layout;
 use crate::base::id::{ActorId, DiskId, NodeId};
-use crate::base::ring::RingNode;
+use crate::base::ring::{Datacenter, RingNode};
 use crate::model::config::Member;
 
 /// Maximum number of members in a cluster.
@@ -85,8 +85,8 @@ impl Layout {
         self.admission(node) == Admission::Invited
     }
 
-    /// Adds a member without keys, or updates the zone and addresses of one that has not joined yet.
-    pub(crate) fn invite(&mut self, name: &str, zone: &str, newcomer: Newcomer) {
+    /// Adds a member without keys, or updates the location and addresses of one that has not joined yet.
+    pub(crate) fn invite(&mut self, name: &str, (datacenter, zone): (Datacenter, &str), newcomer: Newcomer) {
         let id = NodeId::from_name(name);
         self.members.retain(|member| member.ring.id != id);
         let future = self.moving.iter().flat_map(|moving| moving.roles.values());
@@ -98,7 +98,7 @@ impl Layout {
             seed = seed.wrapping_add(1);
         }
         let vnodes = self.members.first().map_or(1, |member| member.ring.vnodes);
-        let ring = RingNode { seed, ..RingNode::new(id, zone, 0.0, vnodes) };
+        let ring = RingNode { seed, datacenter, ..RingNode::new(id, zone, 0.0, vnodes) };
         let place = self.members.partition_point(|member| member.name.as_str() < name);
         self.members.insert(place, Member { name: name.to_owned(), ring });
         self.newcomers.insert(id, newcomer);

@@ -8,10 +8,11 @@
 //! ```
 //!
 //! This file defines members and voters. Read it first, then [`Metadata`] and [`Decree`], [`Proposer`] (how
-//! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving` and `queue` cover
-//! membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
+//! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving`, `queue` and
+//! `datacenters` cover membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
 
 mod codec;
+mod datacenters;
 mod document;
 mod edits;
 mod ledger;
@@ -22,6 +23,7 @@ mod paxos;
 mod preview;
 mod queue;
 
+pub(crate) use datacenters::Holders;
 pub use document::{ChangeId, Decree, HISTORY_MAX, Head, InvalidChangeId, Metadata, Relation};
 pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;
@@ -29,10 +31,11 @@ pub use members::{Admission, Departed, MEMBERS_MAX, Newcomer};
 pub use moving::{Move, MoveRecord, Phase};
 pub use paxos::{Away, Ballot, Electorate, Offer, Progress, Proposer, Vote, VoteConditions, VoteRequest};
 pub use preview::Forecast;
+pub(crate) use queue::QUEUED_EDITS_MAX;
 pub use queue::Queued;
 
 use crate::base::id::{DiskId, NodeId};
-use crate::base::ring::{PlanVersion, TokenFunction};
+use crate::base::ring::{Datacenter, PlanVersion, RingNode, TokenFunction};
 use crate::model::config::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -162,21 +165,30 @@ impl Layout {
     }
 }
 
-/// Chooses the largest odd number of voters up to [`VOTERS_MAX`]: one from each zone, then a second from
-/// each, and so on.
+/// Chooses the largest odd number of voters up to [`VOTERS_MAX`]: one from each datacenter, then a second from
+/// each, and so on. Within a datacenter, the zones take turns in the same way.
 fn choose_voters(candidates: Vec<&Member>) -> BTreeSet<NodeId> {
-    let mut of_zone: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut ranked = Vec::new();
-    for member in candidates {
-        let rank = of_zone.entry(&member.ring.zone).or_default();
-        *rank += 1;
-        ranked.push((*rank, member.ring.id));
-    }
-    ranked.sort_by_key(|(rank, _)| *rank);
+    let by_zone = interleaved(candidates, |role| (role.datacenter, &role.zone));
+    let ranked = interleaved(by_zone, |role| (role.datacenter, ""));
     let odd = ranked.len().min(VOTERS_MAX).saturating_sub(1) | 1;
-    ranked.into_iter().take(odd).map(|(_, node)| node).collect()
+    ranked.into_iter().take(odd).map(|member| member.ring.id).collect()
 }
 
+/// Orders the members so that the first of each group comes first, then the second of each, and so on.
+fn interleaved(members: Vec<&Member>, group: fn(&RingNode) -> (Datacenter, &str)) -> Vec<&Member> {
+    let mut counts: BTreeMap<(Datacenter, &str), usize> = BTreeMap::new();
+    let mut ranked = Vec::new();
+    for member in members {
+        let rank = counts.entry(group(&member.ring)).or_default();
+        *rank += 1;
+        ranked.push((*rank, member));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, member)| member).collect()
+}
+
+#[cfg(test)]
+mod datacenters_test;
 #[cfg(test)]
 mod layout_test;
 #[cfg(test)]

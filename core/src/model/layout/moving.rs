@@ -1,4 +1,4 @@
-//! The phases of a membership or weight change.
+//! The phases of a change of the members, their weights or a replication factor.
 //!
 //! The ring is divided into arcs, which move one at a time. P and Q are a key's primaries before and after
 //! the change.
@@ -20,7 +20,7 @@
 use super::members::{Admission, DEPARTED_MAX, Departed};
 use super::{Layout, PlanDigest};
 use crate::base::id::{ActorId, Millis, NodeId};
-use crate::base::ring::{Arcs, PlanVersion, Ring, RingArc, RingNode, SECTORS, Transition};
+use crate::base::ring::{Arcs, PlanVersion, ReplicationFactor, Ring, RingArc, RingNode, SECTORS, Transition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of ended changes that are remembered.
@@ -54,6 +54,8 @@ pub struct Move {
     /// For each member that changes, the role that is not in [`Layout::members`]: the future one or, from
     /// Settled on, the former one.
     pub roles: BTreeMap<NodeId, RingNode>,
+    /// The replication factors that keyspaces get, by name. From Settled on, the catalog has them.
+    pub copies: BTreeMap<String, ReplicationFactor>,
     /// Candidates that become members.
     pub joiners: BTreeSet<NodeId>,
     /// Members that leave the cluster when the change ends.

@@ -9,7 +9,7 @@ use super::moving::ENDED_MAX;
 use super::queue::{QUEUED_EDITS_MAX, QUEUED_MAX};
 use super::{Admission, Departed, Edit, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest, Queued};
 use crate::base::id::{ActorId, DiskId, Millis, NodeId};
-use crate::base::ring::{Arcs, PlanVersion, RingArc, RingNode, Trim};
+use crate::base::ring::{Arcs, Datacenter, PlanVersion, ReplicationFactor, RingArc, RingNode, Trim};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::boot::read_u64s;
 use bytes::{BufMut, BytesMut};
@@ -111,6 +111,32 @@ impl Layout {
         if has_work && self.divided().is_some() { Ok(()) } else { Err(Malformed("arcs")) }
     }
 
+    pub(super) fn put_datacenters(&self, b: &mut BytesMut) {
+        self.members.iter().for_each(|member| member.ring.datacenter.put(b));
+        if let Some(Move { copies, .. }) = &self.moving {
+            b.varint(copies.len() as u64);
+            for (keyspace, factor) in copies {
+                b.bytes(keyspace.as_bytes());
+                factor.put(b);
+            }
+        }
+    }
+
+    /// Decodes the part that follows the arcs.
+    pub(super) fn read_datacenters(&mut self, r: &mut Reader) -> Result<(), Malformed> {
+        for role in self.members.iter_mut().map(|member| &mut member.ring) {
+            role.datacenter = Datacenter::read(r)?;
+            if let Some(other) = self.moving.as_mut().and_then(|moving| moving.roles.get_mut(&role.id)) {
+                other.datacenter = role.datacenter;
+            }
+        }
+        if let Some(moving) = &mut self.moving {
+            let read = |r: &mut Reader| Ok((r.string("keyspace")?, ReplicationFactor::read(r)?));
+            moving.copies = read_list(r, QUEUED_EDITS_MAX, read)?.into_iter().collect();
+        }
+        Ok(())
+    }
+
     fn read_move(&self, r: &mut Reader) -> Result<Move, Malformed> {
         let phases = [Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
         let byte = r.u8("phase")?;
@@ -122,7 +148,8 @@ impl Layout {
             leavers.extend(r.flag("leaver")?.then_some(id));
             roles.extend(read_option(r, |r| read_role(r, id))?.map(|role| (id, role)));
         }
-        Ok(Move { phase, arc: RingArc::WHOLE, moved: Arcs::NONE, roles, joiners, leavers, is_paused, record })
+        let (arc, moved, copies) = (RingArc::WHOLE, Arcs::NONE, BTreeMap::new());
+        Ok(Move { phase, arc, moved, roles, copies, joiners, leavers, is_paused, record })
     }
 }
 
@@ -147,6 +174,7 @@ fn read_role(r: &mut Reader, id: NodeId) -> Result<RingNode, Malformed> {
     Ok(RingNode {
         id,
         seed,
+        datacenter: Datacenter::DEFAULT,
         zone,
         weight: f64::from_bits(r.u64("weight")?),
         vnodes: r.varint_u32("vnodes")?,
@@ -157,23 +185,25 @@ fn read_role(r: &mut Reader, id: NodeId) -> Result<RingNode, Malformed> {
 impl Edit {
     fn put(&self, b: &mut BytesMut) {
         let (kind, name) = match self {
-            Edit::Add(name) => (1, name),
-            Edit::Leave(name) => (2, name),
-            Edit::Weight(name, _) => (3, name),
-            Edit::Zone(name, _) => (4, name),
-            Edit::Replace(name, _) => (5, name),
-            Edit::Lose(name) => (6, name),
+            Edit::Add(name) => (1, name.as_str()),
+            Edit::Leave(name) => (2, name.as_str()),
+            Edit::Weight(name, _) => (3, name.as_str()),
+            Edit::Zone(name, _) => (4, name.as_str()),
+            Edit::Replace(name, _) => (5, name.as_str()),
+            Edit::Copies(keyspace, _) => (7, keyspace.as_str()),
+            Edit::Lose(_) | Edit::LoseDatacenter(_) | Edit::CopiesInEach(..) => (6, ""),
         };
         b.put_u8(kind);
         b.bytes(name.as_bytes());
         match self {
             Edit::Weight(_, weight) => b.put_f64(*weight),
             Edit::Zone(_, word) | Edit::Replace(_, word) => b.bytes(word.as_bytes()),
-            Edit::Add(_) | Edit::Leave(_) | Edit::Lose(_) => {}
+            Edit::Copies(_, factor) => factor.put(b),
+            _ => {}
         }
     }
 
-    /// Decodes a queued edit. `Lose` is never queued.
+    /// Decodes a queued edit. The edits of kind 6 are never queued.
     fn read(r: &mut Reader) -> Result<Edit, Malformed> {
         match (r.u8("edit")?, r.string("member")?) {
             (1, name) => Ok(Edit::Add(name)),
@@ -181,6 +211,7 @@ impl Edit {
             (3, name) => Ok(Edit::Weight(name, f64::from_bits(r.u64("weight")?))),
             (4, name) => Ok(Edit::Zone(name, r.string("zone")?)),
             (5, name) => Ok(Edit::Replace(name, r.string("member")?)),
+            (7, keyspace) => Ok(Edit::Copies(keyspace, ReplicationFactor::read(r)?)),
             _ => Err(Malformed("edit")),
         }
     }

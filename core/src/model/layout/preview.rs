@@ -5,13 +5,13 @@
 
 use super::{Layout, Phase};
 use crate::base::id::{Millis, NodeId};
-use crate::base::ring::{Overlap, RingArc, SLOT_BITS};
+use crate::base::ring::{Datacenter, Overlap, ReplicationFactor, RingArc, SLOT_BITS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The predicted effect of a membership change, in fractions of all keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Forecast {
-    /// The replication factor that the shares assume.
+    /// The number of copies, in all datacenters together, that the shares after the change assume.
     pub copies: usize,
     /// Each member's share before and after the change.
     pub shares: BTreeMap<NodeId, (f64, f64)>,
@@ -30,10 +30,16 @@ impl Layout {
     /// Returns the members to which `source` must send the keys whose primaries change from `before` to
     /// `after`.
     ///
-    /// Each leaver is paired with a joiner; a joiner without a partner receives from all old primaries, and a
-    /// leaver without one sends to all new ones. Afterwards, each write is on as many new primaries as old
-    /// ones acknowledged it. Copying from an arbitrary replica would lose writes (CASSANDRA-2434).
-    pub(crate) fn receivers(&self, source: NodeId, before: &[NodeId], after: &[NodeId]) -> Vec<NodeId> {
+    /// Each leaver is paired with a joiner of its datacenter; a joiner without a partner receives from all old
+    /// primaries, and a leaver without one sends to all new ones. Afterwards, a write that had a quorum of the old
+    /// primaries has one of the new, both in each datacenter and overall. Copying from an arbitrary replica would
+    /// lose writes (CASSANDRA-2434).
+    pub(crate) fn receivers(
+        &self,
+        source: NodeId,
+        (before, after): (&[NodeId], &[NodeId]),
+        datacenter_of: impl Fn(NodeId) -> Option<Datacenter>,
+    ) -> Vec<NodeId> {
         let only_in = |some: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
             some.iter().copied().filter(|node| !others.contains(node)).collect()
         };
@@ -41,22 +47,29 @@ impl Layout {
         if !before.contains(&source) || self.is_absent(source) || leavers.len() + joiners.len() == 0 {
             return Vec::new();
         }
-        let place = leavers.iter().position(|node| *node == source);
+        let beside = |nodes: &[NodeId], node: NodeId| -> Vec<NodeId> {
+            nodes.iter().copied().filter(|other| datacenter_of(*other) == datacenter_of(node)).collect()
+        };
+        let partner_of = |node: NodeId, own_kind: &[NodeId], other_kind: &[NodeId]| {
+            let place = beside(own_kind, node).iter().position(|other| *other == node)?;
+            beside(other_kind, node).get(place).copied()
+        };
+        let partner = partner_of(source, &leavers, &joiners);
         let is_newcomer = |node: &NodeId| self.moving.as_ref().is_some_and(|it| it.joiners.contains(node));
         if joiners.iter().any(|node| self.is_absent(*node) && !is_newcomer(node)) {
             // A lost member that only gains some keys is rebuilt if it ever returns. Until then, the others
             // get every write.
             return only_in(&self.present_or_all(after), &[source]);
         }
-        let lacks_partner = place.is_some_and(|place| place >= joiners.len());
+        let lacks_partner = leavers.contains(&source) && partner.is_none();
         if lacks_partner || before.iter().any(|node| self.is_absent(*node)) {
             // A lost member that stays is rebuilt from the others. A lost newcomer is waited for, because the
             // change exists to add it.
             let needs = |node: &NodeId| *node != source && (joiners.contains(node) || !self.is_absent(*node));
             return after.iter().copied().filter(needs).collect();
         }
-        let partner = place.map(|place| joiners[place]);
-        partner.into_iter().chain(joiners.iter().copied().skip(leavers.len())).collect()
+        let unpaired = joiners.iter().copied().filter(|node| partner_of(*node, &joiners, &leavers).is_none());
+        partner.into_iter().chain(unpaired).collect()
     }
 
     /// Returns the primaries that are not lost. If all are lost, it returns all, so that they are waited for
@@ -66,22 +79,26 @@ impl Layout {
         if present.is_empty() { primaries.to_vec() } else { present }
     }
 
-    /// Predicts the effect of this layout's change on keys with this replication factor.
-    pub fn forecast(&self, copies: usize) -> Forecast {
+    /// Predicts the effect of this layout's change on keys with this replication factor, which may change to
+    /// `next_factor`.
+    pub fn forecast(&self, factor: ReplicationFactor, next_factor: Option<ReplicationFactor>) -> Forecast {
+        let (ring, copies) = (self.ring(), next_factor.as_ref().unwrap_or(&factor).total() as usize);
+        let replica_map = ring.replica_map(factor, next_factor);
         let mut after = self.clone();
         after.enter(Phase::Settled, Millis(0));
         after.advance(Millis(0), |_| Vec::new());
         let zone_of = |node: &NodeId| {
-            after.members.iter().find(|member| member.ring.id == *node).map(|member| &member.ring.zone)
+            let role = after.members.iter().map(|member| &member.ring).find(|role| role.id == *node);
+            role.map(|role| (role.datacenter, &role.zone))
         };
         let has_zones = after.members.iter().any(|member| !member.ring.zone.is_empty());
         let mut forecast = Forecast { copies, voters: after.voters.clone(), ..Forecast::default() };
-        for Overlap { first, last, read, other, .. } in self.ring().overlaps(RingArc::WHOLE, copies) {
+        for Overlap { first, last, read, other, .. } in replica_map.overlaps(RingArc::WHOLE) {
             let share = f64::from(u32::from(last.0 - first.0) + 1) / f64::from(1u32 << SLOT_BITS);
             for node in read.iter() {
                 forecast.shares.entry(*node).or_default().0 += share;
-                for receiver in self.receivers(*node, read, other).into_iter().filter(|to| !read.contains(to))
-                {
+                let receivers = self.receivers(*node, (read, other), |node| ring.datacenter_of(node));
+                for receiver in receivers.into_iter().filter(|to| !read.contains(to)) {
                     *forecast.flows.entry((*node, receiver)).or_default() += share;
                 }
             }

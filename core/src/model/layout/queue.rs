@@ -13,7 +13,7 @@ use crate::base::id::Millis;
 /// Maximum number of queued changes.
 pub(super) const QUEUED_MAX: usize = 8;
 /// Maximum number of edits in a queued change. The queue is part of every member's metadata.
-pub(super) const QUEUED_EDITS_MAX: usize = 128;
+pub(crate) const QUEUED_EDITS_MAX: usize = 128;
 
 /// A queued membership change.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +55,7 @@ impl Layout {
 
     /// Returns the layout with these edits queued. They must be valid on the projected members.
     pub(crate) fn with_queued(&self, edits: &[Edit], at: Millis) -> Result<Layout, String> {
-        if edits.iter().any(|edit| matches!(edit, Edit::Lose(_))) {
+        if edits.iter().any(Edit::is_loss) {
             return Err("`lose` cannot be queued; commit it alone and without --queue".into());
         }
         if edits.len() > QUEUED_EDITS_MAX {

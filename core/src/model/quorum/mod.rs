@@ -4,17 +4,20 @@
 //! - A primary and its fallback replicas count once in total.
 //! - A fallback replica counts only for a sloppy request.
 //! - A rebuilding replica counts like a fallback replica, and only while the read has a value (R17).
+//! - A level may count one datacenter, or each separately. A fallback replica then counts only in its own.
 //! - During a membership change, a write may need a quorum in each of two sets of primaries.
 //!
-//! [`read`] and [`write`](mod@write) apply the rule as replies arrive, and choose the next node to contact.
+//! `need` says what a level asks for. [`read`] and [`write`](mod@write) apply the rule as replies arrive, and choose the next node to contact.
 //! `read_cases.txt` and `write_cases.txt` contain examples. Scans count replicas per range themselves, in
 //! `scan`.
 
 use crate::base::id::NodeId;
-use crate::base::ring::Primaries;
-use crate::model::catalog::Settings;
-use crate::model::request::{Acks, Level, Problem};
+use crate::model::request::Acks;
+use need::Group;
 
+pub(crate) use need::{Count, Need, Requirement, Scope};
+
+mod need;
 #[cfg(test)]
 mod quorum_test;
 pub(crate) mod read;
@@ -31,59 +34,6 @@ pub(crate) enum Verdict {
     Met,
     /// A reply is missing, and there is no other node to try.
     Hopeless,
-}
-
-/// How many of a key's primaries must reply. Named levels scale with the number of primaries that exist, so
-/// that a keyspace works on one node and grows with its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Need {
-    /// `count` of `n`, or at least the same fraction if there are fewer primaries. Two shares that overlap in
-    /// `n` also overlap in fewer.
-    Share { count: u32, n: u32 },
-    /// More than half: any two such sets have a node in common.
-    Majority,
-    /// A fixed number, even if there are fewer primaries.
-    Exactly(u32),
-}
-
-impl Need {
-    /// Returns the requirement for a request's consistency level.
-    pub(crate) fn of_level(settings: &Settings, level: Level, is_write: bool) -> Result<Need, Problem> {
-        let n = settings.n;
-        match level {
-            Level::Keyspace => Ok(Need::Share { count: if is_write { settings.w } else { settings.r }, n }),
-            Level::One => Ok(Need::Exactly(1)),
-            Level::Quorum => Ok(Need::Majority),
-            Level::All => Ok(Need::Share { count: n, n }),
-            Level::Count(count) if (1..=n).contains(&count) => Ok(Need::Exactly(count)),
-            Level::Count(count) => {
-                let reason = format!("must be 1 to n = {n}, got {count}");
-                Err(Problem::InvalidArgument { field: "level", reason })
-            }
-        }
-    }
-
-    /// Returns how many of these primaries must reply.
-    pub(crate) fn among(self, primaries: &[NodeId]) -> u32 {
-        let there = primaries.len() as u32;
-        match self {
-            Need::Share { count, n } if there >= n => count,
-            Need::Share { count, n } => (count * there).div_ceil(n).max(1),
-            Need::Majority => there / 2 + 1,
-            Need::Exactly(count) => count,
-        }
-    }
-
-    /// Like `among`, for the second set during a membership change. The result is capped at the size of that
-    /// set.
-    pub(crate) fn among_second(self, primaries: &[NodeId]) -> u32 {
-        self.among(primaries).min(primaries.len() as u32)
-    }
-}
-
-/// Returns the smallest number of primaries that must overlap every write quorum: N - W + 1.
-pub(crate) fn overlapping_writes(settings: &Settings) -> u32 {
-    settings.n - settings.w.min(settings.n) + 1
 }
 
 /// One replica's reply, as counted toward a quorum.
@@ -111,19 +61,14 @@ pub(crate) struct QuorumTracker {
     sloppy: bool,
     /// At most one reply per node, including those that do not count.
     acks: Vec<Ack>,
-    joint: Option<Box<Joint>>,
+    /// The groups that each need their own count. Empty if any `needed` replies will do.
+    groups: Vec<Group>,
+    /// For a joint quorum, the groups of the second set of primaries.
+    second_groups: Vec<Group>,
     /// Whether the read currently has a live value. A later reply may contain a delete of it.
     pub(crate) has_value: bool,
     /// Enables `Mutant::DuplicateAcksCounted`.
     pub(crate) counts_messages: bool,
-}
-
-/// Two sets of primaries, in each of which a write needs a quorum.
-#[derive(Clone, Debug)]
-struct Joint {
-    first: Primaries,
-    second: Primaries,
-    needed_of_second: u32,
 }
 
 impl QuorumTracker {
@@ -134,20 +79,34 @@ impl QuorumTracker {
             needed,
             sloppy,
             acks: Vec::new(),
-            joint: None,
+            groups: Vec::new(),
+            second_groups: Vec::new(),
             has_value: false,
             counts_messages: false,
         }
     }
 
-    /// Makes the quorum joint: the original count applies to `first`, and `needed_of_second` to `second`.
-    pub(crate) fn with_joint(
-        self,
-        first: Primaries,
-        second: Primaries,
-        needed_of_second: u32,
-    ) -> QuorumTracker {
-        QuorumTracker { joint: Some(Box::new(Joint { first, second, needed_of_second })), ..self }
+    /// Creates a tracker for a requirement, and for a second one that must be met too.
+    pub(crate) fn of(first: Requirement, second: Option<Requirement>, sloppy: bool) -> QuorumTracker {
+        let tracker = QuorumTracker::new(first.needed, sloppy);
+        match second {
+            None => QuorumTracker { groups: first.groups, ..tracker },
+            Some(second) => {
+                QuorumTracker { groups: first.into_groups(), second_groups: second.into_groups(), ..tracker }
+            }
+        }
+    }
+
+    fn all_groups(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().chain(&self.second_groups)
+    }
+
+    /// Returns whether a reply belongs to a group. A fallback replica that represents no particular primary belongs
+    /// to every group of its datacenter.
+    fn is_in(&self, group: &Group, ack: &Ack) -> bool {
+        group.primaries.contains(&ack.place)
+            || (group.admits(ack.place)
+                && self.all_groups().all(|other| !other.primaries.contains(&ack.place)))
     }
 
     fn counts(&self, role: Role) -> bool {
@@ -172,15 +131,14 @@ impl QuorumTracker {
 
     /// Returns how many more replies are needed.
     pub(crate) fn missing(&self) -> u32 {
-        let Some(Joint { first, second, needed_of_second }) = self.joint.as_deref() else {
+        if self.groups.is_empty() {
             return self.needed.saturating_sub(self.counted().count() as u32);
+        }
+        let missing_in = |group: &Group| {
+            group.needed.saturating_sub(self.counted().filter(|ack| self.is_in(group, ack)).count() as u32)
         };
-        // A coordinating fallback replica represents no particular primary, so it counts for either set.
-        let of = |set: &Primaries, other: &Primaries| {
-            self.counted().filter(|ack| set.contains(&ack.place) || !other.contains(&ack.place)).count()
-                as u32
-        };
-        self.needed.saturating_sub(of(first, second)).max(needed_of_second.saturating_sub(of(second, first)))
+        let missing = |groups: &[Group]| groups.iter().map(missing_in).sum::<u32>();
+        missing(&self.groups).max(missing(&self.second_groups))
     }
 
     /// Returns how many replicas replied but do not count.
@@ -202,7 +160,11 @@ impl QuorumTracker {
     }
 
     /// Returns the replicas that counted, for the client's reply.
-    pub(crate) fn into_acks(self) -> Acks {
+    pub(crate) fn into_acks(mut self) -> Acks {
+        if !self.groups.is_empty() {
+            let is_wanted = |ack: &&Ack| self.all_groups().any(|group| self.is_in(group, ack));
+            self.acks = self.acks.iter().filter(is_wanted).copied().collect();
+        }
         let fallbacks = self.counted().filter(|ack| ack.role != Role::Primary);
         let acks = Acks {
             needed: self.needed,

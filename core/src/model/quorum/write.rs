@@ -127,9 +127,9 @@ impl WriteQuorum {
         self.writes.iter().map(|(op, _)| *op)
     }
 
-    /// Returns the primaries of all places.
-    pub(crate) fn primaries(&self) -> Vec<NodeId> {
-        self.places.iter().map(|place| place.primary).collect()
+    /// Returns the primaries for which no node has stored the state yet.
+    pub(crate) fn unheld(&self) -> Vec<NodeId> {
+        self.places.iter().filter(|place| !place.is_held).map(|place| place.primary).collect()
     }
 
     /// Returns the primary that `node` is, or substitutes for.

@@ -37,17 +37,34 @@ pub const OPERATION_BYTES_MAX: usize = 64 << 10;
 /// The consistency level: how many replicas must reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
-    /// The keyspace's own R or W.
+    /// The keyspace's own R or W, in this node's datacenter or, if that has no copy, in the keyspace's first.
     #[default]
     Keyspace,
     /// One replica.
     One,
-    /// A majority of N.
+    /// A majority of the replicas of all datacenters together.
     Quorum,
     /// All N replicas.
     All,
     /// This many replicas, from 1 to N.
     Count(u32),
+    /// One replica in this node's datacenter.
+    LocalOne,
+    /// A majority of the replicas in this node's datacenter.
+    LocalQuorum,
+    /// A majority of the replicas in each datacenter.
+    EachQuorum,
+}
+
+impl Level {
+    /// Returns the equivalent level that releases before protocol 7 know, for a cluster of one datacenter.
+    pub(crate) fn in_one_datacenter(self) -> Level {
+        match self {
+            Level::LocalOne => Level::One,
+            Level::LocalQuorum | Level::EachQuorum => Level::Quorum,
+            other => other,
+        }
+    }
 }
 
 /// Whether fallback replicas may substitute for unreachable primaries.

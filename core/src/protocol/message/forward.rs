@@ -13,6 +13,10 @@ use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, re
 use crate::model::version::context::read_stamp;
 
 const NEVER_FORWARDED: &str = "the node that receives this request serves it";
+/// The levels of protocol 7, which lie beyond every count.
+const LOCAL_ONE: u64 = 1 << 33;
+const LOCAL_QUORUM: u64 = LOCAL_ONE + 1;
+const EACH_QUORUM: u64 = LOCAL_ONE + 2;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -23,6 +27,9 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
         Level::Quorum => 2,
         Level::All => 3,
         Level::Count(count) => 4 + u64::from(count),
+        Level::LocalOne => LOCAL_ONE,
+        Level::LocalQuorum => LOCAL_QUORUM,
+        Level::EachQuorum => EACH_QUORUM,
     };
     b.varint(level);
     b.put_u8(match request.sloppiness {
@@ -117,6 +124,9 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         1 => Level::One,
         2 => Level::Quorum,
         3 => Level::All,
+        LOCAL_ONE => Level::LocalOne,
+        LOCAL_QUORUM => Level::LocalQuorum,
+        EACH_QUORUM => Level::EachQuorum,
         count => Level::Count(u32::try_from(count - 4).map_err(|_| Malformed("level"))?),
     };
     let sloppiness = match r.u8("sloppiness")? {

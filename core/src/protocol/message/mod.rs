@@ -29,11 +29,28 @@ use transfer::Transfer;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
     /// Asks a replica to merge a state. With an `op`, it acknowledges once its durable state covers this one.
+    /// A replica in another datacenter also passes the state on to the other replicas there.
     Replicate {
         /// The sender's plan version.
         plan: PlanVersion,
         /// The id for the acknowledgement, or `None` for a repair that nobody waits for.
         op: Option<OpId>,
+        /// The key's keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: Bytes,
+        /// The whole raw state.
+        record: Record,
+    },
+    /// Like `Replicate`, for a write that waits for another datacenter. The replicas to which the state is passed
+    /// on acknowledge it to the coordinator too.
+    Relay {
+        /// The sender's plan version.
+        plan: PlanVersion,
+        /// The id for the acknowledgement to the sender.
+        op: OpId,
+        /// The coordinator and its id for the acknowledgement, or `None` if the sender is the coordinator.
+        coordinator: Option<(NodeId, OpId)>,
         /// The key's keyspace.
         keyspace: KeyspaceId,
         /// The key.
@@ -93,6 +110,8 @@ pub enum Message {
         unless: Option<Digest>,
         /// Whether to read the receiver's hints for the key's primaries instead of its own copy.
         as_fallback: bool,
+        /// Whether the keyspace spans datacenters, and the read counts only the replicas in this one.
+        is_local: bool,
     },
     /// The reply to `Read`.
     ReadReply {
@@ -227,13 +246,13 @@ impl Message {
                 b.put_u64(op.0);
                 b.put_u8(result.map_or_else(refusal_byte, |()| 0));
             }
-            Message::Read { plan, op, keyspace, key, unless, as_fallback } => {
+            Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local } => {
                 b.put_u8(3);
                 b.varint(plan.0);
                 b.put_u64(op.0);
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
-                b.put_u8(u8::from(unless.is_some()) | u8::from(*as_fallback) << 1);
+                b.put_u8(u8::from(unless.is_some()) | u8::from(*as_fallback) << 1 | u8::from(*is_local) << 2);
                 if let Some(digest) = unless {
                     b.put_slice(&digest.0);
                 }
@@ -323,6 +342,19 @@ impl Message {
                 b.bytes(key);
                 codec::put_record(b, record);
             }
+            Message::Relay { plan, op, coordinator, keyspace, key, record } => {
+                b.put_u8(15);
+                b.varint(plan.0);
+                b.put_u64(op.0);
+                b.put_u8(u8::from(coordinator.is_some()));
+                if let Some((node, op)) = coordinator {
+                    b.put_u64(node.0);
+                    b.put_u64(op.0);
+                }
+                b.varint(u64::from(keyspace.0));
+                b.bytes(key);
+                codec::put_record(b, record);
+            }
             Message::Tree(_, exchange) => {
                 b.put_u8(11);
                 exchange.put(b);
@@ -371,7 +403,15 @@ impl Message {
                 let (plan, op, keyspace) = (read_plan(&mut r)?, OpId(r.u64("op")?), read_keyspace(&mut r)?);
                 let (key, flags) = (r.bytes("key")?, r.u8("read flags")?);
                 let unless = if flags & 1 == 0 { None } else { Some(Digest(r.array("digest")?)) };
-                Message::Read { plan, op, keyspace, key, unless, as_fallback: flags & 2 != 0 }
+                Message::Read {
+                    plan,
+                    op,
+                    keyspace,
+                    key,
+                    unless,
+                    as_fallback: flags & 2 != 0,
+                    is_local: flags & 4 != 0,
+                }
             }
             4 => Message::ReadReply {
                 plan: first,
@@ -418,6 +458,17 @@ impl Message {
                 key: r.bytes("key")?,
                 record: codec::read_record(&mut r)?,
             },
+            15 => Message::Relay {
+                plan: read_plan(&mut r)?,
+                op: OpId(r.u64("op")?),
+                coordinator: match r.flag("coordinator")? {
+                    true => Some((NodeId(r.u64("coordinator")?), OpId(r.u64("op")?))),
+                    false => None,
+                },
+                keyspace: read_keyspace(&mut r)?,
+                key: r.bytes("key")?,
+                record: codec::read_record(&mut r)?,
+            },
             11 => Message::Tree(first, Exchange::read(&mut r)?),
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
             33 => Message::Count(first, CountRequest::read(&mut r)?),
@@ -446,6 +497,7 @@ impl Message {
     pub(crate) fn plan(&self) -> Option<PlanVersion> {
         match self {
             Message::Replicate { plan, .. }
+            | Message::Relay { plan, .. }
             | Message::Hint { plan, .. }
             | Message::Import { plan, .. }
             | Message::Read { plan, .. }
@@ -476,6 +528,7 @@ impl Message {
         matches!(
             self,
             Message::Replicate { .. }
+                | Message::Relay { .. }
                 | Message::Hint { .. }
                 | Message::Transfer(_, Transfer::Give { .. })
                 | Message::Tree(_, Exchange::States { .. } | Exchange::Take { .. })
@@ -495,7 +548,10 @@ impl Message {
         };
         match self {
             Message::Replicate { op, keyspace, key, record, .. } => filter_one(*keyspace, key, *op, record),
-            Message::Hint { op, keyspace, key, record, .. } => filter_one(*keyspace, key, Some(*op), record),
+            Message::Relay { op, keyspace, key, record, .. }
+            | Message::Hint { op, keyspace, key, record, .. } => {
+                filter_one(*keyspace, key, Some(*op), record)
+            }
             Message::Transfer(_, Transfer::Give { keyspace, states, .. })
             | Message::Tree(
                 _,
@@ -515,10 +571,26 @@ impl Message {
         }
     }
 
+    /// Returns the number and total size of the states that the message replicates or repairs.
+    pub(crate) fn state_sizes(&self) -> (u64, u64) {
+        match self {
+            Message::Replicate { key, record, .. }
+            | Message::Relay { key, record, .. }
+            | Message::Hint { key, record, .. }
+            | Message::Import { key, record, .. } => (1, state_bytes(key, record)),
+            Message::Transfer(_, Transfer::Give { states, .. })
+            | Message::Tree(_, Exchange::States { states, .. } | Exchange::Take { states, .. }) => {
+                count_and_bytes(states)
+            }
+            _ => (0, 0),
+        }
+    }
+
     /// Returns the approximate encoded size.
     pub fn size_hint_bytes(&self) -> usize {
         64 + match self {
             Message::Replicate { key, record, .. }
+            | Message::Relay { key, record, .. }
             | Message::Hint { key, record, .. }
             | Message::Import { key, record, .. } => key.len() + record.head.len() + record.body.len(),
             Message::ReadReply {
@@ -534,6 +606,15 @@ impl Message {
             _ => 256,
         }
     }
+}
+
+fn state_bytes(key: &Bytes, record: &Record) -> u64 {
+    (key.len() + record.head.len() + record.body.len()) as u64
+}
+
+/// Returns the number of states and their total size in bytes.
+pub(crate) fn count_and_bytes(states: &[(Bytes, Record)]) -> (u64, u64) {
+    (states.len() as u64, states.iter().map(|(key, record)| state_bytes(key, record)).sum())
 }
 
 fn refusal_byte(refusal: Refusal) -> u8 {

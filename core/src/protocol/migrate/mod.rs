@@ -145,3 +145,5 @@ mod migrate_test;
 mod protocol_5_test;
 #[cfg(test)]
 mod protocol_6_test;
+#[cfg(test)]
+mod protocol_7_test;

@@ -5,6 +5,7 @@ use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{NodeId, OpId};
 use crate::base::record::Record;
 use crate::cluster::view;
+use crate::model::quorum::Requirement;
 use crate::model::request::{Acks, Inspection, Outcome, Problem};
 use crate::model::version::{Context, KeyState, codec};
 use crate::protocol::message::{Message, ReadAnswer, Refusal};
@@ -35,7 +36,7 @@ impl Coordinator {
         cluster_view: &ClusterView,
         admitted: Admitted,
     ) -> Result<(), Problem> {
-        let Admitted { target, primaries, .. } = &admitted;
+        let (target, primaries) = (&admitted.target, cluster_view.primaries(&admitted.target));
         let waiting: Vec<NodeId> =
             primaries.iter().copied().filter(|node| cluster_view.is_reachable(*node)).collect();
         if waiting.is_empty() {
@@ -45,7 +46,15 @@ impl Coordinator {
         let replies =
             Replies::Copies(primaries.iter().map(|node| (*node, Err(reason(node).to_owned()))).collect());
         let (op, keyspace, key) = (ctx.op(), target.entry.id, target.key.clone());
-        let message = Message::Read { plan: ctx.plan, op, keyspace, key, unless: None, as_fallback: false };
+        let message = Message::Read {
+            plan: ctx.plan,
+            op,
+            keyspace,
+            key,
+            unless: None,
+            as_fallback: false,
+            is_local: false,
+        };
         self.gather(ctx, op, &message, Gathering { admitted, waiting, replies });
         Ok(())
     }
@@ -58,16 +67,14 @@ impl Coordinator {
         admitted: Admitted,
         record: Record,
     ) -> Result<(), Problem> {
-        let Admitted { target, primaries, need, .. } = &admitted;
+        let Admitted { target, required, .. } = &admitted;
         if codec::kind(&record.head) != Ok(target.entry.settings.policy.kind()) || !codec::is_sound(&record) {
             let reason = "is damaged, or belongs to another kind of keyspace".to_owned();
             return Err(Problem::InvalidArgument { field: "state", reason });
         }
-        let (needed, reachable) = (need.among(primaries), cluster_view.count_reachable(primaries));
-        if reachable < needed {
-            return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
-        }
-        let others = cluster_view.ring.other_primaries(target.token, target.n());
+        required.check(cluster_view.reachable(&required.primaries))?;
+        let (primaries, others) =
+            (cluster_view.primaries(target), cluster_view.replica_map(target).other_primaries(target.token));
         let others =
             others.iter().flat_map(|(nodes, _)| nodes.iter()).filter(|node| !primaries.contains(node));
         let waiting =
@@ -186,15 +193,14 @@ fn inspected(
 /// Returns the outcome of an import. During a membership change it needs its quorum in both sets of primaries.
 fn imported(
     cluster_view: &ClusterView,
-    Admitted { target, primaries, need, .. }: &Admitted,
+    Admitted { target, required, need, .. }: &Admitted,
     replicas: Vec<NodeId>,
 ) -> Outcome {
-    let stored_in = |set: &[NodeId]| set.iter().filter(|node| replicas.contains(node)).count() as u32;
-    let (needed, second) =
-        (need.among(primaries), cluster_view.ring.second_primaries(target.token, target.n()));
-    let is_met = stored_in(primaries) >= needed
-        && second.is_none_or(|second| stored_in(second) >= need.among_second(second));
-    let acks = Acks { replicas, needed, ..Acks::default() };
+    let is_stored = |required: &Requirement| {
+        required.missing(required.primaries.iter().copied().filter(|node| replicas.contains(node))) == 0
+    };
+    let is_met = is_stored(required) && cluster_view.second_requirement(target, *need).iter().all(is_stored);
+    let acks = Acks { replicas, needed: required.needed, ..Acks::default() };
     match is_met {
         true => Outcome::Imported(acks),
         false => Outcome::Failed(Problem::Uncertain { dot: None, context: Bytes::new(), acks }),

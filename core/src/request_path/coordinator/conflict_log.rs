@@ -132,7 +132,7 @@ impl Coordinator {
         };
         let log = KeyspaceEntry::log_name(&writing.resolved.read.target.entry.name);
         let request =
-            Request { sloppiness: Sloppiness::Sloppy, ..Request::strict(log, key, Level::Quorum, put) };
+            Request { sloppiness: Sloppiness::Sloppy, ..Request::strict(log, key, Level::Keyspace, put) };
         ctx.set_timer(deadline, Timer::ConflictLog(op));
         self.conflict_log.writing.insert(op, Writing { deadline, ..writing });
         self.actions.push(Action::Coordinate { origin: Origin::ConflictLog(op), request, deadline });

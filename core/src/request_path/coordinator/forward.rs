@@ -9,6 +9,7 @@ use crate::base::mutant::mutant;
 use crate::base::record::Durability;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::MemberState;
+use crate::model::quorum::Requirement;
 use crate::model::request::{Acks, Outcome, Problem, Request};
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
@@ -33,26 +34,27 @@ pub(super) fn candidates(
     admitted: &Admitted,
     is_write: bool,
 ) -> Result<Option<Vec<NodeId>>, Problem> {
-    let Admitted { origin, ref target, need, sloppy, ref primaries, .. } = *admitted;
-    let (own, needed) = (cluster_view.config.node, need.among(primaries));
-    if let Some(second) = cluster_view.ring.second_primaries(target.token, target.n()).filter(|_| is_write) {
-        let fallbacks = if sloppy { cluster_view.reachable_fallbacks(target).len() as u32 } else { 0 };
-        let (needed, reachable) =
-            (need.among_second(second), cluster_view.count_reachable(second) + fallbacks);
-        if reachable < needed {
-            return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
-        }
+    let Admitted { origin, ref target, need, sloppy, ref required, .. } = *admitted;
+    let (own, primaries) = (cluster_view.config.node, &required.primaries);
+    let fallbacks_of =
+        |primaries| if sloppy { cluster_view.reachable_fallbacks(target, primaries) } else { Vec::new() };
+    let check = |required: &Requirement, fallbacks: Vec<NodeId>| {
+        let substitutes = cluster_view.substitutes(&required.primaries, fallbacks);
+        required.check(cluster_view.reachable(&required.primaries).chain(substitutes.iter().copied()))
+    };
+    let second = is_write.then(|| cluster_view.second_requirement(target, need)).flatten();
+    if let Some(second) = &second {
+        check(second, fallbacks_of(&second.primaries))?;
     }
     let primaries_up = cluster_view.count_reachable(primaries);
     let (is_primary, is_forwarded) =
         (primaries.contains(&own), matches!(origin, Origin::Peer { is_behind: false, .. }));
-    // Usually the primaries are enough.
     let may_fallback = !is_primary && (primaries_up == 0 || is_forwarded);
-    let needs_fallbacks = sloppy && (primaries_up < needed || may_fallback);
-    let fallbacks = if needs_fallbacks { cluster_view.reachable_fallbacks(target) } else { Vec::new() };
-    let reachable = (primaries_up + fallbacks.len() as u32).min(primaries.len() as u32);
-    if reachable < needed {
-        return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+    // Usually all primaries are reachable.
+    let is_short = (primaries_up as usize) < primaries.len() && check(required, Vec::new()).is_err();
+    let fallbacks = if is_short || may_fallback { fallbacks_of(primaries) } else { Vec::new() };
+    if is_short || primaries_up < required.needed {
+        check(required, fallbacks.clone())?;
     }
     // A peer that cannot reach a primary has chosen this node as a fallback replica.
     let is_asked = is_forwarded && fallbacks.contains(&own);
@@ -67,7 +69,9 @@ pub(super) fn candidates(
     }
     let mut candidates = primaries.to_vec();
     // A primary that just stopped responding may be dead, or paused for longer than the client's timeout.
-    candidates.sort_by_key(|node| cluster_view.membership.state_of(*node) != MemberState::Up);
+    candidates.sort_by_key(|node| {
+        (cluster_view.membership.state_of(*node) != MemberState::Up, cluster_view.is_remote(*node))
+    });
     candidates.extend(fallbacks);
     Ok(Some(candidates))
 }
@@ -83,7 +87,7 @@ impl Coordinator {
         candidates: &[NodeId],
     ) -> Result<(), Problem> {
         let Admitted { origin, deadline, .. } = *admitted;
-        let needed = admitted.need.among(&admitted.primaries);
+        let needed = admitted.required.needed;
         let (own, until_ms) = (ctx.config.node, cluster_view.membership.running_ms_at(ctx.now, deadline));
         let is_write = request.operation.is_write();
         let understands = |node: &NodeId| cluster_view.speaks(*node, request.operation.protocol());

@@ -25,12 +25,15 @@ mod watch;
 use crate::base::id::{Millis, OpId};
 use crate::base::key;
 use crate::base::mutant::mutant;
+use crate::base::ring::ReplicationFactor;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::Need;
 use crate::model::recent::ForwardedHere;
-use crate::model::request::{Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId};
+use crate::model::request::{
+    Level, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId,
+};
 use crate::model::target::Target;
 use crate::model::version::{Context, Kind};
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
@@ -132,6 +135,10 @@ impl Coordinator {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
         }
+        if cluster_view.keyspaces.catalog().protocol() < Protocol::V7 {
+            request.level = request.level.in_one_datacenter();
+        }
+        check_local_level(cluster_view, &entry, request.level)?;
         let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
             let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";
@@ -150,15 +157,18 @@ impl Coordinator {
             return Ok(());
         }
         let target = Target::new(entry, &request.key);
-        let primaries = cluster_view.primaries(&target).clone();
-        let origin = origin.with_copies(primaries.len(), target.n());
+        let (required, replica_map) =
+            (cluster_view.requirement(&target, need), cluster_view.replica_map(&target));
+        let wanted = replica_map.next_factor().into_iter().map(ReplicationFactor::total);
+        let wanted = wanted.fold(replica_map.factor().total(), u32::min);
+        let origin = origin.with_copies(replica_map.primaries(target.token).len(), wanted as usize);
         let sloppy = match request.sloppiness {
             _ if matches!(request.operation, Operation::Watch(_)) => false,
             Sloppiness::Keyspace => target.entry.settings.sloppy,
             Sloppiness::Strict => false,
             Sloppiness::Sloppy => true,
         };
-        let admitted = Admitted { origin, target, need, sloppy, deadline, primaries };
+        let admitted = Admitted { origin, target, need, sloppy, deadline, required };
         match request.operation {
             Operation::Watch(_) => return self.watch(ctx, cluster_view, admitted, request),
             Operation::Inspect => return self.inspect(ctx, cluster_view, admitted),
@@ -181,7 +191,7 @@ impl Coordinator {
     ) -> Result<(), Problem> {
         let target = &admitted.target;
         debug_assert!(
-            admitted.sloppy || admitted.primaries.contains(&ctx.config.node),
+            admitted.sloppy || admitted.required.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict request"
         );
         let is_internal = matches!(admitted.origin, Origin::Watch { .. })
@@ -273,6 +283,29 @@ fn check_admission(
     let cost = load::cost(&request.operation);
     ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
     Ok((cost, now.after(timeout)))
+}
+
+/// Refuses an explicit local level unless this node's datacenter has copies of the keyspace, and keeps them.
+fn check_local_level(cluster_view: &ClusterView, entry: &KeyspaceEntry, level: Level) -> Result<(), Problem> {
+    if !matches!(level, Level::LocalOne | Level::LocalQuorum) {
+        return Ok(());
+    }
+    let (own, (present, next)) =
+        (cluster_view.membership.datacenter(), cluster_view.keyspaces.replica_map(entry).factors());
+    let Some(lacking) = next.iter().chain([present]).find(|factor| factor.copies_in(own) == 0) else {
+        return Ok(());
+    };
+    let name = &entry.name;
+    let reason = match next {
+        Some(next) => format!("the copies of {name} are changing from {present} to {next}"),
+        None => format!("the copies of {name} are {present}"),
+    };
+    let reason = format!(
+        "a local level needs a copy in this node's datacenter, {own}, but {reason}; connect to a node in {}, use \
+         the keyspace's default level, or add copies with `merganser cluster preview --copies {name}:{lacking},{own}=N`",
+        lacking.first()
+    );
+    Err(Problem::InvalidArgument { field: "level", reason })
 }
 
 /// Refuses imports outside a restore, and all but imports and their verification during one.

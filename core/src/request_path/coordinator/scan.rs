@@ -276,10 +276,13 @@ impl Coordinator {
         self.pages.insert(op, page);
     }
 
-    /// Triggers read repair with a get at all reachable replicas. The get belongs to no page, so its result
-    /// is discarded.
+    /// Triggers read repair with a get at all reachable replicas or, across datacenters, at the scan's own level.
+    /// The get belongs to no page, so its result is discarded.
     fn repair(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, page: &Page, target: Target) {
-        let level = Level::Count(cluster_view.count_reachable(cluster_view.primaries(&target)).max(1));
+        let level = match cluster_view.replica_map(&target).spans_datacenters() {
+            true => page.level,
+            false => Level::Count(cluster_view.count_reachable(cluster_view.primaries(&target)).max(1)),
+        };
         self.get(page, Origin::Scan { page: ctx.op(), place: 0 }, target.key, level, Want::Siblings);
     }
 

@@ -11,8 +11,8 @@ use super::{Action, Awaits, Read, Reads, Task};
 use crate::base::id::{Dot, Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::cluster::placement::Copies;
-use crate::model::quorum::Verdict;
 use crate::model::quorum::read::Answer;
+use crate::model::quorum::{Scope, Verdict};
 use crate::model::request::Problem;
 use crate::model::version::{KeyState, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
@@ -34,6 +34,8 @@ impl Reads {
         let Some(read) = self.reads.get_mut(&op) else { return };
         debug_assert_eq!(read.awaits, Awaits::Start, "a read starts once");
         read.awaits = Awaits::Replicas;
+        read.is_local =
+            read.need.scope == Scope::Local && cluster_view.replica_map(&read.target).spans_datacenters();
         read.quorum.set_candidates(read.order(cluster_view, &self.latencies));
         if read.is_orphaned {
             return self.on_local_copy(
@@ -85,7 +87,7 @@ impl Reads {
             state => state,
         };
         let answer = match &state {
-            Ok(state) if cluster_view.has_complete_data() => Answer::Holds(state.digest()),
+            Ok(state) if cluster_view.has_complete_data(read.is_local) => Answer::Holds(state.digest()),
             Ok(state) => Answer::Rebuilding(state.digest()),
             // A damaged copy must not count as "not found". Other replicas are asked instead.
             Err(_) => Answer::Refused,
@@ -166,7 +168,8 @@ impl Reads {
             if read.quorum.tracker.is_sloppy() {
                 // A fallback replica may hold the missing write as a hint. It is asked only now, so that it
                 // cannot displace a primary in the quorum.
-                read.quorum.add_last_candidates(cluster_view.reachable_fallbacks(&read.target));
+                let fallbacks = cluster_view.reachable_fallbacks(&read.target, &read.quorum.primaries);
+                read.quorum.add_last_candidates(fallbacks);
             }
             while read.quorum.has_unasked() {
                 read.ask_best(ctx, op);
@@ -189,23 +192,30 @@ impl Reads {
 }
 
 impl Read {
-    /// Returns the other replicas, best last. Reachable replicas rank above unreachable ones, and fast above
-    /// slow.
+    /// Returns the other replicas, best last. Reachable replicas rank above unreachable ones, local above
+    /// remote, and fast above slow.
     fn order(&self, cluster_view: &ClusterView, latencies: &Latencies) -> Vec<NodeId> {
         let (own, primaries, tracker) =
             (cluster_view.config.node, &self.quorum.primaries, &self.quorum.tracker);
         let mut others: Vec<NodeId> = primaries.iter().copied().filter(|node| *node != own).collect();
         latencies.order(&mut others);
-        others.sort_by_key(|node| cluster_view.is_reachable(*node));
-        let reachable = cluster_view.count_reachable(primaries);
-        if tracker.is_sloppy() && reachable < tracker.needed() {
-            // Fallback replicas rank below reachable primaries and above unreachable ones.
-            let away = others.iter().filter(|node| !cluster_view.is_reachable(**node)).count();
-            let mut fallbacks = cluster_view.reachable_fallbacks(&self.target);
-            fallbacks.retain(|node| *node != own);
-            fallbacks.truncate(primaries.len() - reachable as usize);
-            others.splice(away..away, fallbacks.into_iter().rev());
+        others.sort_by_key(|node| (cluster_view.is_reachable(*node), !cluster_view.is_remote(*node)));
+        let away = others.iter().filter(|node| !cluster_view.is_reachable(**node)).count();
+        if away == 0 && self.need.scope != Scope::Each {
+            return others;
         }
+        let required = cluster_view.requirement(&self.target, self.need);
+        if tracker.is_sloppy() && required.missing(cluster_view.reachable(primaries)) > 0 {
+            // Fallback replicas rank below reachable primaries and above unreachable ones.
+            let mut fallbacks = cluster_view.reachable_fallbacks(&self.target, primaries);
+            fallbacks.retain(|node| *node != own);
+            others.splice(away..away, cluster_view.substitutes(primaries, fallbacks).into_iter().rev());
+        }
+        others.push(own);
+        others.reverse();
+        required.put_enough_first(&mut others);
+        others.retain(|node| *node != own);
+        others.reverse();
         others
     }
 
@@ -221,7 +231,8 @@ impl Read {
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(ctx.config.node);
         let as_fallback = !self.quorum.primaries.contains(&to);
-        ctx.send(to, Message::Read { plan: ctx.plan, op, keyspace, key, unless, as_fallback });
+        let is_local = self.is_local;
+        ctx.send(to, Message::Read { plan: ctx.plan, op, keyspace, key, unless, as_fallback, is_local });
     }
 
     /// Sets the timer that contacts one more replica if replies are late.

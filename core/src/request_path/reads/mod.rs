@@ -22,7 +22,7 @@ use crate::base::id::{Dot, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::read::ReadQuorum;
-use crate::model::quorum::{Need, QuorumTracker};
+use crate::model::quorum::{Need, QuorumTracker, Requirement};
 use crate::model::request::{Outcome, Problem};
 use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Stamp};
@@ -99,6 +99,8 @@ struct Read {
     at_least: Context,
     quorum: ReadQuorum,
     need: Need,
+    /// Whether the keyspace spans datacenters, and the read counts only one of them. Set when the read starts.
+    is_local: bool,
     /// Whether the read started under an earlier plan, and this node is no longer a primary of the key.
     is_orphaned: bool,
     /// The join of all replies so far.
@@ -163,6 +165,10 @@ impl Read {
     }
 }
 
+fn quorum_of(own: NodeId, required: Requirement, sloppy: bool) -> ReadQuorum {
+    ReadQuorum::new(own, required.primaries.clone(), QuorumTracker::of(required, None, sloppy))
+}
+
 impl Reads {
     /// Begins a read. Reads of a hot key may share a result.
     pub(crate) fn begin(
@@ -174,20 +180,19 @@ impl Reads {
         at_least: Context,
         is_hot: bool,
     ) {
-        let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
+        let Admitted { origin, target, need, sloppy, deadline, mut required } = admitted;
         debug_assert!(
-            sloppy || primaries.contains(&ctx.config.node),
+            sloppy || required.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict read"
         );
         debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
         ctx.counters.reads += 1;
-        let other = mutant!(ctx, JoinerAnswersReads)
-            .then(|| cluster_view.ring.other_primaries(target.token, target.n()));
-        let primaries = other
-            .flatten()
-            .filter(|(nodes, _)| nodes.contains(&ctx.config.node))
-            .map_or(primaries, |(nodes, _)| nodes.clone());
-        let tracker = QuorumTracker::new(need.among(&primaries), sloppy);
+        if mutant!(ctx, JoinerAnswersReads)
+            && let Some((other, _)) = cluster_view.replica_map(&target).other_set(target.token)
+            && other.primaries().contains(&ctx.config.node)
+        {
+            required = need.among(other, cluster_view.membership.datacenter());
+        }
         let read = Read {
             waiters: vec![Waiter { origin, deadline }],
             route: None,
@@ -195,7 +200,8 @@ impl Reads {
             target,
             goal,
             at_least,
-            quorum: ReadQuorum::new(ctx.config.node, primaries, tracker),
+            quorum: quorum_of(ctx.config.node, required, sloppy),
+            is_local: false,
             need,
             is_orphaned: false,
             call: None,
@@ -215,10 +221,9 @@ impl Reads {
         let is_gathering = |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas);
         let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
         for (mut op, mut read) in gathering {
-            let primaries = cluster_view.primaries(&read.target).clone();
-            let tracker = QuorumTracker::new(read.need.among(&primaries), read.quorum.tracker.is_sloppy());
-            read.is_orphaned = !primaries.contains(&own);
-            read.quorum = ReadQuorum::new(own, primaries, tracker);
+            let required = cluster_view.requirement(&read.target, read.need);
+            read.is_orphaned = !required.primaries.contains(&own);
+            read.quorum = quorum_of(own, required, read.quorum.tracker.is_sloppy());
             if std::mem::replace(&mut read.awaits, Awaits::Start) == Awaits::Replicas {
                 let former = std::mem::replace(&mut op, ctx.op());
                 read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));

@@ -49,7 +49,8 @@ impl Reads {
         debug_assert!(!others.contains(&ctx.config.node), "the local copy is repaired first, and once");
         // A read may outlast a membership change. Tombstone GC does not consult a node that has left the
         // key's scope, so such a node must not send states.
-        let is_in_scope = cluster_view.ring.is_in_scope(ctx.config.node, read.target.token, read.target.n());
+        let is_in_scope =
+            cluster_view.replica_map(&read.target).is_in_scope(ctx.config.node, read.target.token);
         for &to in others.iter().filter(|_| is_in_scope) {
             note_repair(ctx, to);
             let (keyspace, key, record) = (read.target.entry.id, read.target.key.clone(), record.clone());

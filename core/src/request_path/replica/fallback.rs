@@ -101,5 +101,5 @@ impl Replica {
 /// Returns whether `primary` is a primary of the key and this node is one of its fallback replicas.
 fn is_fallback_for(cluster_view: &ClusterView, of: &Target, primary: NodeId) -> bool {
     cluster_view.holds(primary, of)
-        && cluster_view.ring.is_fallback(cluster_view.config.node, of.token, of.n())
+        && cluster_view.replica_map(of).is_fallback(cluster_view.config.node, of.token)
 }

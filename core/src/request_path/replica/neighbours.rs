@@ -60,6 +60,15 @@ pub(crate) trait Neighbours {
     /// that need a marker.
     fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>);
 
+    /// Sends a state from another datacenter to the other replicas in this one. Returns those that need a marker.
+    fn pass_on(
+        &mut self,
+        ctx: &mut StepContext,
+        target: &Target,
+        record: &Record,
+        coordinator: Option<(NodeId, OpId)>,
+    ) -> Vec<NodeId>;
+
     /// Rejects a write that was not applied. Nothing is stored.
     fn refuse(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem);
 

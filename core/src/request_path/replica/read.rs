@@ -22,6 +22,8 @@ pub(crate) struct PeerRead {
     pub(crate) from: NodeId,
     pub(crate) op: OpId,
     pub(crate) unless: Option<Digest>,
+    /// Whether the read counts only this datacenter.
+    pub(crate) is_local: bool,
 }
 
 impl Replica {
@@ -115,14 +117,14 @@ impl Replica {
             return read.reply(ctx, ReadAnswer::Refused(Refusal::UnknownKeyspace));
         };
         if as_fallback {
-            let PeerRead { from: to, op, unless } = read;
+            let PeerRead { from: to, op, unless, .. } = read;
             return self
                 .actions
                 .push(Action::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
         }
         let storage_key = storage_key::object(keyspace, key);
         if let Some(state) = self.state(&storage_key) {
-            let answer = match cluster_view.has_complete_data() {
+            let answer = match cluster_view.has_complete_data(read.is_local) {
                 true => read.answer(state, || codec::record(state)),
                 false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),
             };
@@ -141,10 +143,12 @@ impl PeerRead {
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let answer = match result {
-            Ok(record) if !cluster_view.has_complete_data() => match record.as_ref().map(codec::state) {
-                Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
-                _ => ReadAnswer::Rebuilding(record),
-            },
+            Ok(record) if !cluster_view.has_complete_data(self.is_local) => {
+                match record.as_ref().map(codec::state) {
+                    Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
+                    _ => ReadAnswer::Rebuilding(record),
+                }
+            }
             Ok(None) => ReadAnswer::State(None),
             Ok(Some(record)) => match codec::state(&record) {
                 Ok(state) => self.answer(&state, || record),

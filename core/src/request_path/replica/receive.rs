@@ -23,6 +23,17 @@ pub(crate) struct PeerState {
     pub(crate) record: Record,
 }
 
+/// What happens to a state if it comes from another datacenter.
+#[derive(Clone, Copy)]
+enum PassOn {
+    /// It is only stored, because its sender reaches each replica itself.
+    Never,
+    /// It is passed on, and the other replicas acknowledge it only to this node.
+    Unacknowledged,
+    /// It is passed on, and the other replicas also acknowledge it to this coordinator.
+    AcknowledgedTo(NodeId, OpId),
+}
+
 impl PeerState {
     pub(super) fn decode(&self, keyspaces: &MetadataService) -> Result<(Target, KeyState), Refusal> {
         let state = codec::state(&self.record).map_err(|_| Refusal::Malformed)?;
@@ -35,7 +46,8 @@ impl PeerState {
 }
 
 impl Replica {
-    /// Handles a state from a peer. If `op` is set, acknowledges it once it is durable.
+    /// Handles a state from a peer. If `op` is set, acknowledges it once it is durable. A state from another
+    /// datacenter is passed on to the other replicas in this one.
     pub(crate) fn replicate(
         &mut self,
         ctx: &mut StepContext,
@@ -44,6 +56,32 @@ impl Replica {
         op: Option<OpId>,
     ) {
         let completions = op.map(|op| Completion::Peer { to: sent.from, op }).into_iter().collect();
+        self.receive_from_peer(ctx, components, sent, completions, PassOn::Unacknowledged);
+    }
+
+    /// Like [`Replica::replicate`], for a write whose coordinator waits for all replicas in this datacenter.
+    pub(crate) fn relay(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        sent: PeerState,
+        op: OpId,
+        coordinator: Option<(NodeId, OpId)>,
+    ) {
+        let waiting = [(sent.from, op)].into_iter().chain(coordinator);
+        let completions = waiting.map(|(to, op)| Completion::Peer { to, op }).collect();
+        let pass_on = PassOn::AcknowledgedTo(sent.from, op);
+        self.receive_from_peer(ctx, components, sent, completions, pass_on);
+    }
+
+    fn receive_from_peer(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        sent: PeerState,
+        completions: Vec<Completion>,
+        pass_on: PassOn,
+    ) {
         let cluster_view = components.cluster_view();
         let (target, state) = match sent.decode(cluster_view.keyspaces) {
             Ok(decoded) => decoded,
@@ -59,7 +97,31 @@ impl Replica {
             return self.overwrite(ctx, components, &target, sent.record, completions, durability);
         }
         Replica::notify_of_gc_marker(ctx, cluster_view.gc_markers, sent.from, &target, &state);
-        self.receive(ctx, components, target, state, sent.record, completions);
+        let coordinator = match pass_on {
+            PassOn::AcknowledgedTo(node, op) => Some((node, op)),
+            PassOn::Unacknowledged | PassOn::Never => None,
+        };
+        if !cluster_view.is_remote(sent.from) || matches!(pass_on, PassOn::Never) {
+            return self.receive(ctx, components, target, state, sent.record, completions);
+        }
+        self.receive(ctx, components, target.clone(), state, sent.record.clone(), completions);
+        self.pass_on(ctx, components, &target, &sent.record, coordinator);
+    }
+
+    /// Sends a state from another datacenter to the key's other replicas in this one, and keeps markers for those
+    /// that are unreachable.
+    pub(crate) fn pass_on(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: &Target,
+        record: &Record,
+        coordinator: Option<(NodeId, OpId)>,
+    ) {
+        if components.cluster_view().holds(ctx.config.node, target) {
+            let markers = components.pass_on(ctx, target, record, coordinator);
+            self.mark(ctx, components, target, &markers);
+        }
     }
 
     /// Like [`Replica::replicate`], for a state from a backup. After the restore, it could bring back a deleted value.
@@ -72,7 +134,8 @@ impl Replica {
     ) {
         let entry = components.cluster_view().keyspaces.by_id(sent.keyspace);
         if entry.is_some_and(|entry| entry.settings.is_restoring()) || mutant!(ctx, ImportAfterOpen) {
-            return self.replicate(ctx, components, sent, Some(op));
+            let completions = vec![Completion::Peer { to: sent.from, op }];
+            return self.receive_from_peer(ctx, components, sent, completions, PassOn::Never);
         }
         components.complete(ctx, vec![Completion::Peer { to: sent.from, op }], Err(Refusal::UnknownKeyspace));
     }

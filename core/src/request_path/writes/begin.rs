@@ -9,7 +9,7 @@ use crate::base::id::{ActorId, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::catalog::OnUnvalidated;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::quorum::Need;
+use crate::model::quorum::{Count, Scope};
 use crate::model::recent::RecentWrite;
 use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::target::Target;
@@ -33,17 +33,18 @@ impl Write {
         context: Option<Context>,
         change: Change,
     ) -> Write {
-        let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
+        let Admitted { origin, target, need, sloppy, deadline, required } = admitted;
         debug_assert!(!matches!(origin, Origin::Scan { .. }), "a scan writes nothing");
         debug_assert!(
-            sloppy || primaries.contains(&ctx.config.node),
+            sloppy || required.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict write"
         );
         Write {
             origins: vec![origin],
+            primaries: cluster_view.primaries(&target).clone(),
             target,
-            primaries,
             need,
+            needed: required.needed,
             sloppy,
             request_id: None,
             fingerprint: change.fingerprint(),
@@ -59,16 +60,18 @@ impl Write {
     }
 }
 
-/// Builds an internal request for a key that needs a majority of the primaries.
+/// Builds an internal request for a key that needs a majority of the primaries. A write-back counts only its
+/// own datacenter, so that each side of a network partition keeps resolving conflicts.
 pub(super) fn at_majority(
     ctx: &StepContext,
     cluster_view: &ClusterView,
     origin: Origin,
     target: Target,
 ) -> Admitted {
-    let primaries = cluster_view.primaries(&target).clone();
-    let deadline = ctx.now.after(ctx.config.timeout_ms);
-    Admitted { origin, target, need: Need::Majority, sloppy: false, deadline, primaries }
+    let need = Count::Majority.within(if origin == Origin::Owner { Scope::Local } else { Scope::Global });
+    let (required, deadline) =
+        (cluster_view.requirement(&target, need), ctx.now.after(ctx.config.timeout_ms));
+    Admitted { origin, target, need, sloppy: false, deadline, required }
 }
 
 impl Writes {

@@ -123,7 +123,8 @@ impl Write {
         let is_entitled = match self.origins.first() {
             Some(Origin::Owner) => write_back::owns(cluster_view, &self.target, &self.primaries),
             Some(Origin::Collection) => {
-                collector(cluster_view.ring, cluster_view.membership, &self.target) == Some(ctx.config.node)
+                collector(cluster_view.keyspaces, cluster_view.membership, &self.target)
+                    == Some(ctx.config.node)
             }
             _ => true,
         };

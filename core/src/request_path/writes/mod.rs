@@ -25,6 +25,7 @@ mod operation;
 mod outcome;
 mod pre_read;
 mod race;
+mod relay;
 mod replication;
 #[cfg(test)]
 mod retry_test;
@@ -104,8 +105,11 @@ struct Write {
     /// The original request, and the retries that arrived while it was in progress.
     origins: Vec<Origin>,
     target: Target,
+    /// The key's primaries in all datacenters.
     primaries: Primaries,
     need: Need,
+    /// The number of acknowledgements that this meant when the write was admitted.
+    needed: u32,
     /// Whether fallback replicas count toward the quorum.
     sloppy: bool,
     request_id: Option<RequestId>,

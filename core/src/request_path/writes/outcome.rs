@@ -135,7 +135,7 @@ impl Write {
     }
 
     fn no_acks(&self) -> Acks {
-        Acks { needed: self.need.among(&self.primaries), ..Acks::default() }
+        Acks { needed: self.needed, ..Acks::default() }
     }
 
     /// Records the write's dot, so that a retry is recognized.

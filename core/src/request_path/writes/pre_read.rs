@@ -12,7 +12,7 @@ use super::{Action, Change, Write, Writes};
 use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
-use crate::model::quorum::{self, Need};
+use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
 use crate::model::version::{Context, DotSet, KeyState, Register};
 use crate::request_path::admitted::{Admitted, PreReadResult};
@@ -71,37 +71,41 @@ impl Write {
     ) -> Result<Action, Problem> {
         let settings = &self.target.entry.settings;
         let read_first = |need, sloppy, deadline, seen| {
-            let (target, primaries) = (self.target.clone(), self.primaries.clone());
-            let admitted = Admitted { origin: Origin::Owner, target, need, sloppy, deadline, primaries };
+            let (target, required) = (self.target.clone(), cluster_view.requirement(&self.target, need));
+            let admitted = Admitted { origin: Origin::Owner, target, need, sloppy, deadline, required };
             Ok(Action::PreRead { write: op, admitted, at_least: Context { seen, ..Context::default() } })
         };
+        let scope = if self.need.scope == Scope::Local { Scope::Local } else { Scope::Global };
         // The read times out just before the write would, so that the client gets the specific reason.
         let just_in_time = Millis(self.deadline.0.saturating_sub(1)).max(ctx.now);
         match (&self.change, &self.context) {
             (Change::Retry(_), _) => Ok(self.store(ctx, op)),
             (Change::Op(_), Some(context)) if !context.seen.is_empty() => {
-                read_first(Need::Exactly(1), self.sloppy, just_in_time, context.seen.clone())
+                read_first(Count::Exactly(1).within(scope), self.sloppy, just_in_time, context.seen.clone())
             }
             _ if self.condition.is_some() => {
                 let count = if !mutant!(ctx, ConditionOfOwnCopy) { settings.r } else { 1 };
-                let need = Need::Share { count, n: settings.n };
-                let (needed, reachable) =
-                    (need.among(&self.primaries), cluster_view.count_reachable(&self.primaries));
+                let need = Count::Share { count, n: settings.n }.within(Scope::Local);
+                let required = cluster_view.requirement(&self.target, need);
                 // A fallback replica does not know what the primaries hold.
-                if !self.primaries.contains(&ctx.config.node) || reachable < needed {
-                    return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+                if !required.primaries.contains(&ctx.config.node) {
+                    return Err(required.unmet(cluster_view.count_reachable(&required.primaries)));
                 }
+                required.check(cluster_view.reachable(&required.primaries))?;
                 read_first(need, false, just_in_time, DotSet::new())
             }
             _ if settings.policy == Policy::Lww
                 && !mutant!(ctx, BlindBelow)
                 && cluster_view.membership.knows_stamp_ahead(cluster_view.membership.wall_time(ctx.now)) =>
             {
-                let reachable = cluster_view.count_reachable(&self.primaries);
-                let needed = quorum::overlapping_writes(settings).min(reachable).max(1);
+                // So many primaries overlap every quorum of W.
+                let primaries = cluster_view.requirement(&self.target, Count::All.within(scope)).primaries;
+                let copies = settings.n.max(primaries.len() as u32);
+                let overlapping = copies + 1 - settings.w.min(copies);
+                let needed = overlapping.min(cluster_view.count_reachable(&primaries)).max(1);
                 // A slow replica must not block the write.
                 read_first(
-                    Need::Exactly(needed),
+                    Count::Exactly(needed).within(scope),
                     self.sloppy,
                     ctx.now.after(self.deadline.since(ctx.now) / 3),
                     DotSet::new(),

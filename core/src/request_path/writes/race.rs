@@ -12,7 +12,7 @@ use super::{Action, Awaits, Condition, Write, Writes};
 use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
-use crate::model::quorum::Need;
+use crate::model::quorum::{Count, Scope};
 use crate::model::request::{Acks, Problem};
 use crate::model::version::{Context, KeyState, Register};
 use crate::request_path::admitted::{Admitted, PreReadResult};
@@ -101,15 +101,15 @@ impl Writes {
         if write.condition.is_none() || write.is_conditional_register() || mutant!(ctx, RaceUnreported) {
             return self.succeed(ctx, cluster_view, op);
         }
-        let primaries = cluster_view.primaries(&write.target).clone();
-        if !primaries.contains(&ctx.config.node) {
+        let need = Count::of_reads(&write.target.entry.settings).within(Scope::Local);
+        let required = cluster_view.requirement(&write.target, need);
+        if !required.primaries.contains(&ctx.config.node) {
             // The key has moved to other nodes. A retry there finds the write by its request id, and counts
             // its siblings.
             return self.give_up(ctx, cluster_view, op);
         }
         let (target, deadline) = (write.target.clone(), write.deadline.max(ctx.now));
-        let need = Need::Share { count: target.entry.settings.r, n: target.entry.settings.n };
-        let admitted = Admitted { origin: Origin::Owner, target, need, sloppy: false, deadline, primaries };
+        let admitted = Admitted { origin: Origin::Owner, target, need, sloppy: false, deadline, required };
         self.actions.push(Action::PreRead { write: op, admitted, at_least: Context::default() });
     }
 

@@ -7,14 +7,16 @@
 //!                                            none, a local marker, which does not count
 //! ```
 //!
-//! `quorum` decides which acknowledgements count and which fallback replica is next.
+//! `quorum` decides which acknowledgements count and which fallback replica is next. Primaries in other
+//! datacenters are reached through `relay`.
 
+use super::relay::Relays;
 use super::{Action, Awaits, Displaced, Writes};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::WriteRole;
 use crate::model::quorum::write::{Answer, WriteQuorum};
-use crate::model::quorum::{QuorumTracker, Verdict};
+use crate::model::quorum::{Need, QuorumTracker, Requirement, Verdict};
 use crate::model::request::Acks;
 use crate::model::target::Target;
 use crate::protocol::event::Record;
@@ -24,15 +26,18 @@ use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Draft};
 use crate::runtime::step::{StepContext, Timer};
 use std::borrow::Cow;
-use std::cell::LazyCell;
 
 /// A state that is being replicated.
 pub(super) struct Replication {
     pub(super) target: Target,
-    record: Record,
-    quorum: WriteQuorum,
-    /// When to send hints for the replicas that have not replied, or `None` if no more will be sent.
+    pub(super) record: Record,
+    pub(super) quorum: WriteQuorum,
+    /// When to send hints for the local replicas that have not replied, or `None` if no more will be sent.
     fallback_at: Option<Millis>,
+    /// The progress in other datacenters, if the key has replicas there.
+    pub(super) relays: Option<Box<Relays>>,
+    /// Whether this node only passes on the state for a node in another datacenter.
+    is_passed_on: bool,
 }
 
 impl Writes {
@@ -66,70 +71,112 @@ impl Writes {
         writes: &[OpId],
         to_self: bool,
     ) -> (OpId, Vec<NodeId>) {
-        let (op, own, first) = (ctx.op(), ctx.config.node, cluster_view.primaries(target));
-        let other = cluster_view.ring.other_primaries(target.token, target.n());
-        let is_counted = |duty| duty == WriteRole::Quorum && !mutant!(ctx, JoinWritesOldSetOnly);
-        let second = other.filter(|(_, duty)| is_counted(*duty)).map(|(second, _)| second);
-        let (mut timeout_ms, mut trackers) = (ctx.config.fallback_after_ms, Vec::with_capacity(writes.len()));
+        let (op, own) = (ctx.op(), ctx.config.node);
+        let (mut left_ms, mut trackers, mut awaits_remote) =
+            (u64::MAX, Vec::with_capacity(writes.len()), false);
         for id in writes {
             let Some(write) = self.writes.get_mut(id) else { continue };
             let Awaits::Replicas { replication, .. } = &mut write.awaits else {
                 unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let seen = if !mutant!(ctx, QuorumOfOwnView) {
-                first.len()
-            } else {
-                cluster_view.count_reachable(first).max(1) as usize
-            };
-            let mut tracker = QuorumTracker::new(write.need.among(&first[..seen]), write.sloppy);
-            if let Some(second) = second {
-                tracker = tracker.with_joint(first.clone(), second.clone(), write.need.among_second(second));
-            }
+            let (first, second) = requirements(ctx, cluster_view, target, write.need);
+            let is_remote = |it: &Requirement| it.primaries.iter().any(|node| cluster_view.is_remote(*node));
+            awaits_remote |= is_remote(&first) || second.iter().any(is_remote);
+            let mut tracker = QuorumTracker::of(first, second, write.sloppy);
             tracker.counts_messages = mutant!(ctx, DuplicateAcksCounted);
             trackers.push((*id, tracker));
-            timeout_ms = timeout_ms.min(write.deadline.since(ctx.now) / 3);
+            left_ms = left_ms.min(write.deadline.since(ctx.now));
         }
-        let mut places = Cow::Borrowed(&first[..]);
-        let further =
-            other.iter().flat_map(|(nodes, _)| nodes.iter().copied()).filter(|node| !first.contains(node));
-        let counts_further = second.is_some() || mutant!(ctx, CopyCountsAsAck);
-        if counts_further {
-            places.to_mut().extend(further.clone());
+        let mut holders = Holders::of(ctx, cluster_view, target);
+        let relays = cluster_view.replica_map(target).spans_datacenters().then(|| {
+            let awaited_ms = awaits_remote.then_some(left_ms);
+            Relays::send(ctx, cluster_view, op, (target, record), &holders, awaited_ms)
+        });
+        if relays.is_some() && !awaits_remote {
+            holders.keep_local(cluster_view);
         }
-        let uncounted = further.filter(|_| !counts_further).map(|node| (node, None));
-        for (to, op) in places.iter().map(|node| (*node, Some(op))).chain(uncounted) {
-            if (to != own || to_self) && cluster_view.is_reachable(to) {
-                let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
-                ctx.send(to, Message::Replicate { plan: ctx.plan, op, keyspace, key, record });
-            }
+        for (to, op) in holders.recipients(cluster_view, op).filter(|(to, _)| *to != own || to_self) {
+            let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
+            ctx.send(to, Message::Replicate { plan: ctx.plan, op, keyspace, key, record });
         }
-        let fallback_at = ctx.now.after(timeout_ms.max(1));
-        let quorum = WriteQuorum::new(own, &places, trackers);
-        let mut replication = Replication {
+        let (relays, unreached) = relays.unzip();
+        let fallback_at = ctx.now.after(ctx.config.fallback_after_ms.min(left_ms / 3).max(1));
+        let replication = Replication {
             target: target.clone(),
             record: record.clone(),
-            quorum,
+            quorum: WriteQuorum::new(own, &holders.counted, trackers),
             fallback_at: Some(fallback_at),
+            relays: relays.map(Box::new),
+            is_passed_on: false,
         };
-        let markers = replication.cover(
-            ctx,
-            cluster_view,
-            op,
-            places.iter().copied().filter(|node| !cluster_view.is_reachable(*node)),
-        );
-        ctx.set_timer(fallback_at, Timer::Fallback(op));
-        self.replications.insert(op, Box::new(replication));
+        let is_primary = replication.quorum.primary_of(own).is_some();
+        let mut markers = self.track(ctx, cluster_view, op, replication, &holders.counted);
+        markers.extend(unreached.into_iter().flatten().filter(|_| is_primary));
         if mutant!(ctx, AckWithoutOwnWrite) {
             self.acknowledged(ctx, cluster_view, op, own);
         }
         (op, markers)
     }
 
+    /// Sends a state from another datacenter to the other replicas in this one. They also acknowledge it to
+    /// `coordinator`, if there is one. Returns the primaries that need a local marker.
+    pub(crate) fn pass_on(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (target, record): (&Target, &Record),
+        coordinator: Option<(NodeId, OpId)>,
+    ) -> Vec<NodeId> {
+        let (op, own, mut holders) = (ctx.op(), ctx.config.node, Holders::of(ctx, cluster_view, target));
+        holders.keep_local(cluster_view);
+        ctx.counters.relayed_states += 1;
+        for (to, op) in holders.recipients(cluster_view, op).filter(|(to, _)| *to != own) {
+            let (plan, keyspace, key, record) =
+                (ctx.plan, target.entry.id, target.key.clone(), record.clone());
+            ctx.send(
+                to,
+                match op.filter(|_| coordinator.is_some()) {
+                    Some(op) => Message::Relay { plan, op, coordinator, keyspace, key, record },
+                    None => Message::Replicate { plan, op, keyspace, key, record },
+                },
+            );
+        }
+        let replication = Replication {
+            target: target.clone(),
+            record: record.clone(),
+            quorum: WriteQuorum::new(own, &holders.counted, Vec::new()),
+            fallback_at: Some(ctx.now.after(ctx.config.fallback_after_ms)),
+            relays: None,
+            is_passed_on: true,
+        };
+        let markers = self.track(ctx, cluster_view, op, replication, &holders.counted);
+        self.forget_if_over(ctx, op);
+        markers
+    }
+
+    /// Starts to wait for the acknowledgements of a state that was sent to `primaries`. Returns those that need a
+    /// local marker.
+    fn track(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        mut replication: Replication,
+        primaries: &[NodeId],
+    ) -> Vec<NodeId> {
+        let unreachable = primaries.iter().copied().filter(|node| !cluster_view.is_reachable(*node));
+        let markers = replication.cover(ctx, cluster_view, op, unreachable);
+        replication.fallback_at.into_iter().for_each(|at| ctx.set_timer(at, Timer::Fallback(op)));
+        self.replications.insert(op, Box::new(replication));
+        markers
+    }
+
     /// Handles a plan change, which invalidates all acknowledgements so far.
     ///
     /// A write without a dot continues if this node's role for its key is unchanged, and is returned for
     /// routing otherwise. Each state in flight is sent again with the same dots, which clients do not notice.
+    /// One that was only passed on is left to its coordinator.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) -> Vec<Displaced> {
         let (own, mut displaced) = (ctx.config.node, Vec::new());
         for (op, write) in self.writes.iter_mut() {
@@ -143,8 +190,11 @@ impl Writes {
         }
         let displaced = displaced.into_iter().flat_map(|op| self.hand_back(ctx, cluster_view, op)).collect();
         for (former, replication) in self.replications.take_all() {
-            let Replication { target, record, quorum, fallback_at } = *replication;
-            fallback_at.into_iter().for_each(|at| ctx.clear_timer(at, Timer::Fallback(former)));
+            replication.clear_timers(ctx, former);
+            let Replication { target, record, quorum, is_passed_on, .. } = *replication;
+            if is_passed_on {
+                continue;
+            }
             let writes: Vec<OpId> = quorum.awaited().collect();
             let (_, markers) = self.send(ctx, cluster_view, (&target, &record), &writes, true);
             self.actions.push(Action::Mark(target, markers));
@@ -161,6 +211,18 @@ impl Writes {
         node: NodeId,
     ) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
+        replication.relays.iter_mut().for_each(|relays| relays.acknowledged(cluster_view, node));
+        if mutant!(ctx, RelayAckIsAll) && cluster_view.is_remote(node) {
+            let beside =
+                replication.quorum.unheld().into_iter().filter(|it| !cluster_view.ring.are_remote(*it, node));
+            beside.for_each(|other| self.count_durable(ctx, cluster_view, op, other));
+        }
+        self.count_durable(ctx, cluster_view, op, node);
+        self.forget_if_over(ctx, op);
+    }
+
+    fn count_durable(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, node: NodeId) {
+        let Some(replication) = self.replications.get_mut(&op) else { return };
         if replication.quorum.add_result(node, Answer::Durable) == Verdict::Met {
             while let Some((id, acks)) =
                 self.replications.get_mut(&op).and_then(|it| it.quorum.take_met().next())
@@ -168,7 +230,6 @@ impl Writes {
                 self.quorum_met(ctx, cluster_view, id, acks);
             }
         }
-        self.forget_if_over(ctx, op);
     }
 
     /// Handles a replica's rejection by trying the next fallback replica immediately.
@@ -184,12 +245,13 @@ impl Writes {
         self.actions.push(Action::Mark(replication.target.clone(), markers));
     }
 
-    /// Sends hints to fallback replicas for the primaries that have not replied in time.
+    /// Sends hints to fallback replicas for the local primaries that have not replied in time.
     pub(crate) fn fallbacks_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         debug_assert!(replication.fallback_at.is_some(), "a replication knows of its timer");
         let before = replication.quorum.fallbacks_asked();
-        let markers = replication.cover(ctx, cluster_view, op, replication.quorum.primaries().into_iter());
+        let silent = replication.quorum.unheld().into_iter().filter(|node| !cluster_view.is_remote(*node));
+        let markers = replication.cover(ctx, cluster_view, op, silent);
         // The new fallback replicas may fail to reply too.
         let again = replication.quorum.fallbacks_asked() > before && replication.quorum.is_awaited();
         replication.fallback_at = again.then(|| ctx.now.after(ctx.config.fallback_after_ms));
@@ -208,36 +270,102 @@ impl Writes {
     }
 
     /// Drops a replication once no write waits for it and no more hints need to be sent.
-    fn forget_if_over(&mut self, ctx: &mut StepContext, op: OpId) {
+    pub(super) fn forget_if_over(&mut self, ctx: &mut StepContext, op: OpId) {
         let Some(replication) = self.replications.get(&op) else { return };
-        match replication.fallback_at {
-            _ if replication.quorum.is_awaited() => return,
-            Some(_) if !replication.quorum.is_held_everywhere() => return,
-            Some(at) => ctx.clear_timer(at, Timer::Fallback(op)),
-            None => {}
+        if replication.quorum.is_awaited()
+            || (replication.fallback_at.is_some() && !replication.quorum.is_held_everywhere())
+            || replication.relays.as_ref().is_some_and(|relays| relays.is_waiting())
+        {
+            return;
         }
+        replication.clear_timers(ctx, op);
         self.replications.remove(&op);
     }
 }
 
+/// Returns what a write needs of its key's primaries, and of a second set while the key is moving.
+fn requirements(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    target: &Target,
+    need: Need,
+) -> (Requirement, Option<Requirement>) {
+    let mut first = cluster_view.requirement(target, need);
+    if mutant!(ctx, QuorumOfOwnView) {
+        let seen = cluster_view.count_reachable(&first.primaries).max(1) as usize;
+        first = Requirement::of_any(need.count.among(&first.primaries[..seen]), first.primaries);
+    } else if mutant!(ctx, RemoteCountsAsLocal) {
+        first = Requirement::of_any(first.needed, cluster_view.primaries(target).clone());
+    }
+    (first, cluster_view.second_requirement(target, need).filter(|_| !mutant!(ctx, JoinWritesOldSetOnly)))
+}
+
+/// The nodes to which a state of a key is replicated.
+pub(super) struct Holders<'a> {
+    /// The primaries whose acknowledgements may count.
+    pub(super) counted: Cow<'a, [NodeId]>,
+    /// The nodes that are gaining the key, and for which nobody waits yet.
+    pub(super) uncounted: Vec<NodeId>,
+}
+
+impl<'a> Holders<'a> {
+    fn of(ctx: &StepContext, cluster_view: &ClusterView<'a>, target: &Target) -> Holders<'a> {
+        let replica_map = cluster_view.replica_map(target);
+        let first = replica_map.primaries(target.token);
+        let mut holders = Holders { counted: Cow::Borrowed(first), uncounted: Vec::new() };
+        if let Some((others, duty)) = replica_map.other_primaries(target.token) {
+            let further = others.iter().copied().filter(|node| !first.contains(node));
+            let counts = duty == WriteRole::Quorum && !mutant!(ctx, JoinWritesOldSetOnly);
+            match counts || mutant!(ctx, CopyCountsAsAck) {
+                true => holders.counted.to_mut().extend(further),
+                false => holders.uncounted.extend(further),
+            }
+        }
+        holders
+    }
+
+    fn keep_local(&mut self, cluster_view: &ClusterView) {
+        self.counted.to_mut().retain(|node| !cluster_view.is_remote(*node));
+    }
+
+    /// Returns all holders, each with the id under which it should acknowledge.
+    pub(super) fn all(&self, op: OpId) -> impl Iterator<Item = (NodeId, Option<OpId>)> + Clone + '_ {
+        let counted = self.counted.iter().map(move |node| (*node, Some(op)));
+        counted.chain(self.uncounted.iter().map(|node| (*node, None)))
+    }
+
+    /// Like [`Holders::all`], for the reachable ones in this datacenter.
+    fn recipients<'s>(
+        &'s self,
+        cluster_view: &'s ClusterView,
+        op: OpId,
+    ) -> impl Iterator<Item = (NodeId, Option<OpId>)> + 's {
+        self.all(op).filter(|(node, _)| cluster_view.is_reachable(*node) && !cluster_view.is_remote(*node))
+    }
+}
+
 impl Replication {
-    /// Sends hints on behalf of the missing nodes. Returns the primaries for which this node must store a
+    fn clear_timers(&self, ctx: &mut StepContext, op: OpId) {
+        self.fallback_at.into_iter().for_each(|at| ctx.clear_timer(at, Timer::Fallback(op)));
+        self.relays.iter().for_each(|relays| relays.clear_timer(ctx, op));
+    }
+
+    /// Sends hints on behalf of the missing nodes. Returns the local primaries for which this node must store a
     /// marker instead.
-    fn cover(
+    pub(super) fn cover(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         op: OpId,
         missing: impl Iterator<Item = NodeId>,
     ) -> Vec<NodeId> {
-        let sloppy = self.quorum.is_sloppy();
-        let fallbacks =
-            LazyCell::new(
-                || if sloppy { cluster_view.reachable_fallbacks(&self.target) } else { Vec::new() },
-            );
         let mut markers = Vec::new();
         for node in missing {
             let Some(primary) = self.quorum.primary_of(node) else { continue };
+            let fallbacks = match self.quorum.is_sloppy() {
+                true => cluster_view.reachable_fallbacks(&self.target, &[primary]),
+                false => Vec::new(),
+            };
             match self.quorum.add_result(node, Answer::Missing { fallbacks: &fallbacks }) {
                 Verdict::Ask(to) => {
                     debug_assert_eq!(
@@ -254,7 +382,10 @@ impl Replication {
                 }
                 // A coordinating fallback replica needs no marker, because its copy is a hint for every
                 // primary.
-                Verdict::Hopeless if self.quorum.primary_of(ctx.config.node).is_some() => {
+                Verdict::Hopeless
+                    if self.quorum.primary_of(ctx.config.node).is_some()
+                        && !cluster_view.is_remote(primary) =>
+                {
                     markers.push(primary)
                 }
                 Verdict::Hopeless | Verdict::Wait | Verdict::Met => {}

@@ -21,6 +21,8 @@ pub(crate) enum Timer {
     Hedge(OpId),
     /// Primaries have not acknowledged a replication in time, so fallback replicas may be used.
     Fallback(OpId),
+    /// Another datacenter has not acknowledged a replication in time.
+    Relay(OpId),
     /// Hints may be replayed.
     Hints,
     /// A forwarded request timed out.

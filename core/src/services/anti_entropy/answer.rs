@@ -7,7 +7,6 @@
 use super::ingest::Waiter;
 use super::rescans::AfterRescan;
 use super::round::{branch_sums, leaf_sums, root_sum, send};
-use super::schedule::count_and_bytes;
 use super::{AntiEntropy, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
@@ -17,6 +16,7 @@ use crate::model::slot_range::SlotRange;
 use crate::model::storage_key;
 use crate::model::version::{Digest, codec};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
+use crate::protocol::message::count_and_bytes;
 use crate::protocol::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::runtime::step::{PageSize, StepContext};
 use bytes::Bytes;

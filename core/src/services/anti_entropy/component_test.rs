@@ -59,19 +59,23 @@ fn messages(effects: Effects) -> Vec<Exchange> {
     effects.into_iter().filter_map(exchange).collect()
 }
 
+fn begin_round(trees: &mut AntiEntropy, ctx: &mut StepContext, place: &Placement) {
+    trees.begin_rounds(ctx, place, &[]);
+}
+
 #[test]
 fn a_round_between_equals_is_a_question_and_its_answer_and_proves_both() {
     let [mut one, mut other] = [1, 2].map(Replica::new);
     one.writes("key");
     other.writes("key");
-    let mut asked = messages(one.step(AntiEntropy::begin_round));
+    let mut asked = messages(one.step(begin_round));
     assert!(matches!(asked[..], [Exchange::Root { stale: false, .. }]), "{asked:?}");
     let mut answered = other.receive(asked.remove(0));
     assert!(matches!(answered[..], [Exchange::Same { .. }]), "{answered:?}");
     assert_eq!(one.receive(answered.remove(0)), []);
     assert!(one.is_proven() && other.is_proven());
     other.writes("another");
-    let question = messages(one.step(AntiEntropy::begin_round)).remove(0);
+    let question = messages(one.step(begin_round)).remove(0);
     assert!(matches!(other.receive(question)[..], [Exchange::Branches { .. }]));
 }
 
@@ -99,7 +103,7 @@ fn states_of_a_peer_are_asked_to_be_taken_in_and_acknowledged_once_they_are_dura
 fn a_new_disk_is_full_once_it_was_found_equal_to_everybody() {
     let [mut new, mut other] = [1, 2].map(Replica::new);
     new.alone.members.is_rebuilding = true;
-    let question = messages(new.step(AntiEntropy::begin_round)).remove(0);
+    let question = messages(new.step(begin_round)).remove(0);
     let answer = other.receive(question).remove(0);
     assert!(new.component.take_actions().is_empty());
     new.receive(answer);
@@ -109,14 +113,20 @@ fn a_new_disk_is_full_once_it_was_found_equal_to_everybody() {
 /// Returns whether a round ends after two passes that each repaired many keys, as happens under a steady
 /// stream of writes.
 fn ends_after_two_passes(mut replica: Replica) -> bool {
-    let mut asked = messages(replica.step(AntiEntropy::begin_round));
+    let mut asked = messages(replica.step(begin_round));
     for _ in 0..2 {
         let [Exchange::Root { op, .. }] = asked[..] else { panic!("{asked:?}") };
-        replica.component.round.as_mut().and_then(|round| round.pass.as_mut()).expect("a pass").repaired =
-            1_000;
+        replica
+            .component
+            .rounds
+            .values_mut()
+            .next()
+            .and_then(|round| round.pass.as_mut())
+            .expect("a pass")
+            .repaired = 1_000;
         asked = replica.receive(Exchange::Same { op });
     }
-    asked.is_empty() && replica.component.round.is_none()
+    asked.is_empty() && replica.component.rounds.is_empty()
 }
 
 #[test]

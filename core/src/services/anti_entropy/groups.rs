@@ -61,12 +61,12 @@ fn joined(one: Option<Sum>, other: Option<Sum>) -> Option<Sum> {
 
 impl AntiEntropy {
     /// Opens a round by sending the sum over all keyspaces, if the peer's release supports that request.
-    pub(super) fn ask_all(&mut self, ctx: &mut StepContext, place: &Placement) {
-        let Some(round) = &self.round else { return };
-        if round.unasked.len() >= KEYSPACES_MIN && !place.members.earlier.contains(&round.peer) {
-            let (peer, keyspaces) = (round.peer, Vec::from(round.unasked.clone()));
+    pub(super) fn ask_all(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
+        let Some(round) = self.rounds.get(&peer) else { return };
+        if round.unasked.len() >= KEYSPACES_MIN && !place.members.earlier.contains(&peer) {
+            let keyspaces = Vec::from(round.unasked.clone());
             let sum = self.groups(place, peer, &keyspaces).total();
-            self.ask_peer(ctx, RequestKind::All, |op| Exchange::All { op, sum });
+            self.ask_peer(ctx, peer, RequestKind::All, |op| Exchange::All { op, sum });
         }
     }
 
@@ -89,21 +89,27 @@ impl AntiEntropy {
     }
 
     /// Handles a reply that the sums match: all keyspaces are proven equal and leave the round.
-    pub(super) fn all_answered(&mut self, ctx: &mut StepContext) {
-        let Some(round) = self.round.as_mut() else { return };
-        let (peer, proven) = (round.peer, std::mem::take(&mut round.unasked));
+    pub(super) fn all_answered(&mut self, ctx: &mut StepContext, peer: NodeId) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
+        let proven = std::mem::take(&mut round.unasked);
         proven.into_iter().for_each(|keyspace| self.all_proven(ctx.now, peer, keyspace));
     }
 
     /// Handles the peer's group sums: the keyspaces of equal groups leave the round.
-    pub(super) fn groups_answered(&mut self, ctx: &mut StepContext, place: &Placement, theirs: &Sums) {
-        let Some(round) = self.round.as_mut() else { return };
-        let (peer, keyspaces) = (round.peer, Vec::from(std::mem::take(&mut round.unasked)));
+    pub(super) fn groups_answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        peer: NodeId,
+        theirs: &Sums,
+    ) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
+        let keyspaces = Vec::from(std::mem::take(&mut round.unasked));
         let mine = self.groups(place, peer, &keyspaces).sums();
         for keyspace in keyspaces {
             if mine.is_same(theirs, group_of(keyspace)) {
                 self.all_proven(ctx.now, peer, keyspace);
-            } else if let Some(round) = self.round.as_mut() {
+            } else if let Some(round) = self.rounds.get_mut(&peer) {
                 round.unasked.push_back(keyspace);
             }
         }

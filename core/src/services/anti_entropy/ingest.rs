@@ -58,7 +58,7 @@ impl AntiEntropy {
     ) {
         let peer = match waiter {
             Waiter::Peer(peer, _) => Some(peer),
-            Waiter::Work(_) => self.round.as_ref().map(|round| round.peer),
+            Waiter::Work(id) => self.peer_of_work(id),
         };
         let Some(peer) = peer else { return };
         let shared = self.shared_with(place, peer, keyspace);
@@ -92,7 +92,7 @@ impl AntiEntropy {
     pub(super) fn resume_round(&mut self, ctx: &mut StepContext, place: &Placement) {
         match self.ingests.dispatching.is_some() {
             true => self.ingests.round_waits = true,
-            false => self.advance_round(ctx, place),
+            false => self.advance_rounds(ctx, place),
         }
     }
 
@@ -138,7 +138,7 @@ impl AntiEntropy {
         }
         let Some(id) = self.ingests.done.pop() else {
             if std::mem::take(&mut self.ingests.round_waits) {
-                self.advance_round(ctx, place);
+                self.advance_rounds(ctx, place);
             }
             return;
         };

@@ -3,6 +3,7 @@
 //! ```text
 //!   a write ─▶ its leaf, in the same batch                           tree, upkeep, rescans, lost_leaves
 //!   a timer ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, groups, roots, round
+//!              (in other datacenters, less often)                    datacenters
 //!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
 //!   a peer's request ─▶ a reply                                      answer
@@ -16,6 +17,7 @@
 mod answer;
 mod compare;
 mod counting;
+mod datacenters;
 mod groups;
 mod ingest;
 mod lost_leaves;
@@ -46,7 +48,7 @@ use crate::runtime::step::{self, Component, StepContext, Tasks};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The anti-entropy component: this node's Merkle trees, its current round, and the results of past
+/// The anti-entropy component: this node's Merkle trees, its current rounds, and the results of past
 /// comparisons.
 #[derive(Default)]
 pub(crate) struct AntiEntropy {
@@ -70,8 +72,10 @@ pub(crate) struct AntiEntropy {
     repair_requested_at: Option<Millis>,
     /// When the last round with each peer began.
     last_round_with: BTreeMap<NodeId, Millis>,
-    /// The round that this node started, if any.
-    round: Option<round::RepairRound>,
+    /// When the last complete round with each peer began. The peer has everything that was durable here then.
+    compared_at: BTreeMap<NodeId, Millis>,
+    /// The rounds that this node started, by peer. There is at most one with each datacenter.
+    rounds: BTreeMap<NodeId, round::RepairRound>,
     ingests: ingest::Ingests,
     /// The number of scans in flight for peers.
     serving: usize,
@@ -118,6 +122,8 @@ pub(crate) enum Action {
     Ingest { from: NodeId, target: Target, state: KeyState, record: Record, batch: OpId },
     /// The rebuild is complete: this node's disk holds what the other replicas hold (R17).
     Rebuilt,
+    /// The disk holds what the other replicas in its datacenter hold.
+    RebuiltLocally,
 }
 
 impl AntiEntropy {

@@ -60,8 +60,8 @@ struct Wait {
 /// What to do once the stale leaves of a branch have been rescanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AfterRescan {
-    /// Request the peer's leaves, for this node's own round.
-    Ask { branch: u8 },
+    /// Request a peer's leaves, for this node's own round.
+    Ask { peer: NodeId, branch: u8 },
     /// Reply to a peer's request.
     Answer { to: NodeId, op: OpId, branch: u8 },
 }
@@ -161,7 +161,7 @@ impl AntiEntropy {
         then: AfterRescan,
     ) {
         match then {
-            AfterRescan::Ask { branch } => self.ask_leaves(ctx, keyspace, branch),
+            AfterRescan::Ask { peer, branch } => self.ask_leaves(ctx, peer, keyspace, branch),
             AfterRescan::Answer { to, op, branch } => {
                 self.answer_leaves(ctx, place, to, op, keyspace, branch)
             }

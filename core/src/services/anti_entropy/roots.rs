@@ -26,15 +26,15 @@ pub(super) struct CachedRoots {
 impl AntiEntropy {
     /// Queues the round's next keyspaces for a pass, and sends their roots so that the peer can report those
     /// that are equal.
-    pub(super) fn ask_roots(&mut self, ctx: &mut StepContext, place: &Placement) {
-        let Some(round) = self.round.as_mut() else { return };
-        let (peer, count) = (round.peer, round.unasked.len().min(ROOTS_MAX));
+    pub(super) fn ask_roots(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
+        let count = round.unasked.len().min(ROOTS_MAX);
         let keyspaces: Vec<KeyspaceId> = round.unasked.drain(..count).collect();
         round.todo.extend(keyspaces.iter().map(|keyspace| (*keyspace, 0)));
         if count >= ROOTS_MIN {
             let with_root = |keyspace| Some((keyspace, self.root(place, peer, keyspace)?));
             let sums = keyspaces.into_iter().filter_map(with_root).collect();
-            self.ask_peer(ctx, RequestKind::Roots, |op| Exchange::Roots { op, sums });
+            self.ask_peer(ctx, peer, RequestKind::Roots, |op| Exchange::Roots { op, sums });
         }
     }
 
@@ -52,13 +52,12 @@ impl AntiEntropy {
         send(ctx, from, Exchange::Equal { op, keyspaces });
     }
 
-    pub(super) fn roots_answered(&mut self, ctx: &mut StepContext, equal: &[KeyspaceId]) {
-        let Some(round) = self.round.as_mut() else { return };
+    pub(super) fn roots_answered(&mut self, ctx: &mut StepContext, peer: NodeId, equal: &[KeyspaceId]) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         let asked = round.todo.split_off(round.todo.len().saturating_sub(ROOTS_MAX));
         let (proven, differing): (Vec<_>, Vec<_>) =
             asked.into_iter().partition(|(keyspace, _)| equal.contains(keyspace));
         round.todo.extend(differing);
-        let peer = round.peer;
         proven.into_iter().for_each(|(keyspace, _)| self.all_proven(ctx.now, peer, keyspace));
     }
 

@@ -31,6 +31,8 @@ use std::sync::Arc;
 const BRANCHES_MAX: usize = 2;
 /// The maximum number of slot ranges whose keys are compared at a time.
 const WORKS_MAX: usize = 8;
+/// With a peer in another datacenter, so many times more is in flight, because each request takes longer.
+const WAN_WINDOW_FACTOR: usize = 8;
 /// The budget charged for comparing one slot range, in addition to the states that it transfers.
 const WORK_COST_BYTES: usize = 4 << 10;
 /// The next branch is not started while this many slots are queued.
@@ -47,7 +49,9 @@ const UNANSWERED_MAX: u32 = 4;
 
 /// A round with one peer.
 pub(crate) struct RepairRound {
-    pub(super) peer: NodeId,
+    began: Millis,
+    /// The factor on the limits of what is in flight.
+    window: usize,
     /// The keyspaces whose roots have not been compared yet.
     pub(super) unasked: VecDeque<KeyspaceId>,
     /// The keyspaces that need a pass, each with the number of that pass.
@@ -58,6 +62,8 @@ pub(crate) struct RepairRound {
     unanswered: u32,
     /// Whether no difference has been found.
     pub(super) idle: bool,
+    /// Whether every key so far was compared, and stored by the peer if that lacked it.
+    pub(super) is_complete: bool,
 }
 
 /// One comparison of one keyspace.
@@ -91,15 +97,18 @@ pub(super) enum RequestKind {
 }
 
 impl RepairRound {
-    pub(super) fn new(peer: NodeId, keyspaces: Vec<KeyspaceId>) -> RepairRound {
-        let (unasked, todo) = (keyspaces.into(), VecDeque::new());
-        RepairRound { peer, unasked, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
-    }
-
-    /// Returns the slot work with this id, and its keyspace.
-    pub(super) fn work(&mut self, id: OpId) -> Option<(&mut SlotWork, KeyspaceId)> {
-        let pass = self.pass.as_mut()?;
-        pass.works.get_mut(&id).map(|work| (work, pass.keyspace))
+    pub(super) fn new(now: Millis, is_remote: bool, keyspaces: Vec<KeyspaceId>) -> RepairRound {
+        RepairRound {
+            began: now,
+            window: if is_remote { WAN_WINDOW_FACTOR } else { 1 },
+            unasked: keyspaces.into(),
+            todo: VecDeque::new(),
+            pass: None,
+            asked: BTreeMap::new(),
+            unanswered: 0,
+            idle: true,
+            is_complete: true,
+        }
     }
 }
 
@@ -150,15 +159,16 @@ pub(super) fn send(ctx: &mut StepContext, to: NodeId, exchange: Exchange) {
 }
 
 impl AntiEntropy {
-    /// Sends a request to the round's peer.
+    /// Sends a request to a round's peer.
     pub(super) fn ask_peer(
         &mut self,
         ctx: &mut StepContext,
+        peer: NodeId,
         about: RequestKind,
         question: impl FnOnce(OpId) -> Exchange,
     ) {
-        if let Some((to, op)) = self.register_request(ctx, about) {
-            send(ctx, to, question(op));
+        if let Some(op) = self.register_request(ctx, peer, about) {
+            send(ctx, peer, question(op));
         }
     }
 
@@ -166,56 +176,62 @@ impl AntiEntropy {
     pub(super) fn ask_peer_paced(
         &mut self,
         ctx: &mut StepContext,
+        peer: NodeId,
         about: RequestKind,
         question: impl FnOnce(OpId) -> Exchange,
     ) {
-        if let Some((to, op)) = self.register_request(ctx, about) {
-            self.send_paced(ctx, to, question(op));
+        if let Some(op) = self.register_request(ctx, peer, about) {
+            self.send_paced(ctx, peer, question(op));
         }
     }
 
-    fn register_request(&mut self, ctx: &mut StepContext, about: RequestKind) -> Option<(NodeId, OpId)> {
+    fn register_request(&mut self, ctx: &mut StepContext, peer: NodeId, about: RequestKind) -> Option<OpId> {
         let op = ctx.op();
         // The peer may have to read from disk first, and rate-limits its replies.
         let until = ctx.now.after(TIMEOUT_FACTOR * ctx.config.timeout_ms);
-        let round = self.round.as_mut()?;
+        let round = self.rounds.get_mut(&peer)?;
         round.asked.insert(op, Outstanding { until, about });
-        Some((round.peer, op))
+        Some(op)
     }
 
-    /// Advances the round as far as it can go without waiting.
-    pub(super) fn advance_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+    /// Advances the rounds as far as they can go without waiting.
+    pub(super) fn advance_rounds(&mut self, ctx: &mut StepContext, place: &Placement) {
+        let peers: Vec<NodeId> = self.rounds.keys().copied().collect();
+        peers.into_iter().for_each(|peer| self.advance_round(ctx, place, peer));
+    }
+
+    fn advance_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
         loop {
-            let Some(round) = self.round.as_mut() else { return };
+            let Some(round) = self.rounds.get_mut(&peer) else { return };
             let Some(pass) = round.pass.as_mut() else {
                 if !round.asked.is_empty() {
                     return;
                 }
                 if !round.unasked.is_empty() {
-                    self.ask_roots(ctx, place);
+                    self.ask_roots(ctx, place, peer);
                     continue;
                 }
                 match round.todo.pop_front() {
-                    Some((keyspace, number)) => self.begin_comparison(ctx, place, keyspace, number),
-                    None => return self.end_round(ctx, place),
+                    Some((keyspace, number)) => self.begin_comparison(ctx, place, peer, keyspace, number),
+                    None => return self.end_round(ctx, place, peer),
                 }
                 continue;
             };
-            if pass.works.len() < WORKS_MAX && !pass.slots.is_empty() {
+            if pass.works.len() < WORKS_MAX * round.window && !pass.slots.is_empty() {
                 let rate = ctx.repair_rate();
                 match self.budget.check(ctx.now, rate) {
-                    Ok(()) => self.begin_next_slot_range(ctx),
+                    Ok(()) => self.begin_next_slot_range(ctx, peer),
                     Err(at) => return ctx.set_timer(at, Timer::Budget),
                 }
                 continue;
             }
-            if pass.in_flight.len() < BRANCHES_MAX
-                && pass.slots.len() < SLOTS_AHEAD
+            if pass.in_flight.len() < BRANCHES_MAX * round.window
+                && pass.slots.len() < SLOTS_AHEAD * round.window
                 && let Some(branch) = pass.branches.pop_front()
             {
                 pass.in_flight.insert(branch);
                 let (keyspace, shared) = (pass.keyspace, pass.shared.clone());
-                self.freshen(ctx, place, keyspace, &shared, branch, AfterRescan::Ask { branch });
+                self.freshen(ctx, place, keyspace, &shared, branch, AfterRescan::Ask { peer, branch });
                 continue;
             }
             let in_flight = !pass.works.is_empty() || !pass.in_flight.is_empty() || !round.asked.is_empty();
@@ -233,8 +249,8 @@ impl AntiEntropy {
 
     /// Starts comparing the next queued slots. The first pass groups consecutive slots. Later passes take one
     /// slot at a time, because only a scan of a single slot can settle its leaf.
-    fn begin_next_slot_range(&mut self, ctx: &mut StepContext) {
-        let pass = self.round.as_mut().and_then(|round| round.pass.as_mut());
+    fn begin_next_slot_range(&mut self, ctx: &mut StepContext, peer: NodeId) {
+        let pass = self.rounds.get_mut(&peer).and_then(|round| round.pass.as_mut());
         let Some((pass, first)) = pass.and_then(|pass| pass.slots.pop_front().map(|first| (pass, first)))
         else {
             return;
@@ -247,21 +263,21 @@ impl AntiEntropy {
             pass.slots.pop_front();
         }
         self.budget.spend(WORK_COST_BYTES);
-        self.begin_work(ctx, slots);
+        self.begin_work(ctx, peer, slots);
     }
 
     fn begin_comparison(
         &mut self,
         ctx: &mut StepContext,
         place: &Placement,
+        peer: NodeId,
         keyspace: KeyspaceId,
         number: u32,
     ) {
-        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
         let Some(shared) = self.shared_with(place, peer, keyspace) else { return };
         let tree = self.trees.get(&keyspace);
         let sum = root_sum(tree, &shared);
-        let Some(round) = self.round.as_mut() else { return };
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         round.pass = Some(Pass {
             keyspace,
             shared,
@@ -274,45 +290,49 @@ impl AntiEntropy {
             differing: 0,
         });
         let (stale, sum) = (sum.is_none(), sum.unwrap_or_default());
-        self.ask_peer(ctx, RequestKind::Root, |op| Exchange::Root { op, keyspace, sum, stale });
+        self.ask_peer(ctx, peer, RequestKind::Root, |op| Exchange::Root { op, keyspace, sum, stale });
     }
 
-    /// Handles a reply. Replies that do not match an outstanding request to the round's peer are ignored.
+    /// Handles a reply. Replies that do not match an outstanding request to that peer are ignored.
     pub(super) fn on_reply(
         &mut self,
         ctx: &mut StepContext,
         place: &Placement,
-        from: NodeId,
+        peer: NodeId,
         answer: Exchange,
     ) {
-        let Some(round) = self.round.as_mut().filter(|round| round.peer == from) else { return };
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         let Some(question) = round.asked.remove(&answer.op()) else { return };
         match (question.about, answer) {
-            (RequestKind::All, Exchange::Same { .. }) => self.all_answered(ctx),
-            (RequestKind::All, Exchange::Branches { sums, .. }) => self.groups_answered(ctx, place, &sums),
-            (RequestKind::Roots, Exchange::Equal { keyspaces, .. }) => self.roots_answered(ctx, &keyspaces),
-            (RequestKind::Root, Exchange::Same { .. }) => self.root_answered(ctx, from),
-            (RequestKind::Root, Exchange::Branches { sums, .. }) => self.branches_answered(ctx, sums),
+            (RequestKind::All, Exchange::Same { .. }) => self.all_answered(ctx, peer),
+            (RequestKind::All, Exchange::Branches { sums, .. }) => {
+                self.groups_answered(ctx, place, peer, &sums)
+            }
+            (RequestKind::Roots, Exchange::Equal { keyspaces, .. }) => {
+                self.roots_answered(ctx, peer, &keyspaces)
+            }
+            (RequestKind::Root, Exchange::Same { .. }) => self.root_answered(ctx, peer),
+            (RequestKind::Root, Exchange::Branches { sums, .. }) => self.branches_answered(ctx, peer, sums),
             (RequestKind::Branch(branch), Exchange::Leaves { sums, .. }) => {
-                self.leaves_answered(ctx, branch, &sums)
+                self.leaves_answered(ctx, peer, branch, &sums)
             }
             (RequestKind::Work(id), answer) => self.slot_answered(ctx, place, id, answer),
             // The peer is unable to answer, or sent an unexpected reply.
-            (about, _) => self.unanswered(about),
+            (about, _) => self.unanswered(peer, about),
         }
         self.resume_round(ctx, place);
     }
 
     fn root_answered(&mut self, ctx: &mut StepContext, peer: NodeId) {
-        let pass = self.round.as_ref().and_then(|round| round.pass.as_ref());
+        let pass = self.rounds.get(&peer).and_then(|round| round.pass.as_ref());
         if let Some(keyspace) = pass.map(|pass| pass.keyspace) {
             self.all_proven(ctx.now, peer, keyspace);
         }
     }
 
     /// Gives up on a request that will not be answered.
-    fn unanswered(&mut self, about: RequestKind) {
-        let Some(round) = self.round.as_mut() else { return };
+    fn unanswered(&mut self, peer: NodeId, about: RequestKind) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         round.unanswered += 1;
         let Some(pass) = round.pass.as_mut() else { return };
         match about {
@@ -326,16 +346,16 @@ impl AntiEntropy {
         }
     }
 
-    fn branches_answered(&mut self, ctx: &mut StepContext, theirs: Sums) {
-        let Some(round) = self.round.as_mut() else { return };
+    fn branches_answered(&mut self, ctx: &mut StepContext, peer: NodeId, theirs: Sums) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         let Some(pass) = round.pass.as_mut() else { return };
-        let (keyspace, peer, shared) = (pass.keyspace, round.peer, pass.shared.clone());
+        let (keyspace, shared) = (pass.keyspace, pass.shared.clone());
         let mine = branch_sums(self.trees.get(&keyspace), &shared);
         let (same, others): (Vec<u8>, Vec<u8>) =
             shared.branches().partition(|branch| mine.is_same(&theirs, *branch));
         // Start at a random branch, so that two peers that repair a third node do not send it the same keys.
         let first = ctx.random_below(others.len().max(1) as u64) as usize;
-        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
+        if let Some(pass) = self.rounds.get_mut(&peer).and_then(|round| round.pass.as_mut()) {
             pass.branches.extend(others[first..].iter().chain(&others[..first]));
         }
         same.iter().for_each(|branch| self.proven(ctx.now, peer, keyspace, *branch));
@@ -343,19 +363,25 @@ impl AntiEntropy {
     }
 
     /// Requests the peer's leaves of a branch, after the local stale ones were rescanned.
-    pub(super) fn ask_leaves(&mut self, ctx: &mut StepContext, keyspace: KeyspaceId, branch: u8) {
+    pub(super) fn ask_leaves(
+        &mut self,
+        ctx: &mut StepContext,
+        peer: NodeId,
+        keyspace: KeyspaceId,
+        branch: u8,
+    ) {
         // The round that started the rescan may be over.
-        let pass = self.round.as_ref().and_then(|round| round.pass.as_ref());
+        let pass = self.rounds.get(&peer).and_then(|round| round.pass.as_ref());
         if pass.is_some_and(|pass| pass.keyspace == keyspace && pass.in_flight.contains(&branch)) {
             let question = |op| Exchange::AskLeaves { op, keyspace, branch };
-            self.ask_peer(ctx, RequestKind::Branch(branch), question);
+            self.ask_peer(ctx, peer, RequestKind::Branch(branch), question);
         }
     }
 
-    fn leaves_answered(&mut self, ctx: &mut StepContext, branch: u8, theirs: &Sums) {
-        let Some(round) = self.round.as_mut() else { return };
+    fn leaves_answered(&mut self, ctx: &mut StepContext, peer: NodeId, branch: u8, theirs: &Sums) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         let Some(pass) = round.pass.as_mut() else { return };
-        let (keyspace, peer) = (pass.keyspace, round.peer);
+        let keyspace = pass.keyspace;
         pass.in_flight.remove(&branch);
         let mine = leaf_sums(self.trees.get(&keyspace), &pass.shared, branch);
         let before = pass.slots.len();
@@ -369,33 +395,42 @@ impl AntiEntropy {
         }
     }
 
+    /// Handles the timer that checks the rounds in progress.
+    pub(crate) fn check_rounds(&mut self, ctx: &mut StepContext, place: &Placement) {
+        let peers: Vec<NodeId> = self.rounds.keys().copied().collect();
+        peers.into_iter().for_each(|peer| self.check_round(ctx, place, peer));
+    }
+
     /// Expires overdue requests, and abandons the round if the peer is unresponsive or unreachable.
-    pub(crate) fn check_round(&mut self, ctx: &mut StepContext, place: &Placement) {
-        let Some(round) = self.round.as_mut() else { return };
+    pub(super) fn check_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
+        let Some(round) = self.rounds.get_mut(&peer) else { return };
         let late: Vec<OpId> =
             round.asked.iter().filter(|(_, question)| question.until <= ctx.now).map(|(op, _)| *op).collect();
-        let peer = round.peer;
         for op in late {
-            let round = self.round.as_mut();
+            let round = self.rounds.get_mut(&peer);
             if let Some(question) = round.and_then(|round| round.asked.remove(&op)) {
-                self.unanswered(question.about);
+                self.unanswered(peer, question.about);
             }
         }
-        let silent = self.round.as_ref().is_some_and(|round| round.unanswered >= UNANSWERED_MAX);
+        let silent = self.rounds.get(&peer).is_some_and(|round| round.unanswered >= UNANSWERED_MAX);
         if silent || !place.is_reachable(peer) {
-            self.round = None;
+            self.rounds.remove(&peer);
             return self.after_round(ctx, place);
         }
         ctx.set_timer(ctx.now.after(ctx.config.timeout_ms), Timer::Exchange);
-        self.advance_round(ctx, place);
+        self.advance_round(ctx, place, peer);
     }
 
-    fn end_round(&mut self, ctx: &mut StepContext, place: &Placement) {
-        if let Some(round) = self.round.take()
+    fn end_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
+        if let Some(round) = self.rounds.remove(&peer)
             && round.unanswered == 0
         {
             ctx.counters.exchanges += 1;
             ctx.counters.exchanges_idle += u64::from(round.idle);
+            if round.is_complete {
+                self.compared_at
+                    .insert(peer, if !mutant!(ctx, LagFromRoundEnd) { round.began } else { ctx.now });
+            }
         }
         self.after_round(ctx, place);
     }

@@ -1,7 +1,8 @@
 //! Schedules anti-entropy rounds, rate-limits outgoing states, and records which ranges were proven equal.
 //!
 //! A round starts once per jittered period, or more often if the node has many partners. It goes to the peer
-//! whose last round was longest ago. No round starts while another is running. The recorded proofs end a
+//! whose last round was longest ago. No round starts while another with the same datacenter is running.
+//! The recorded proofs end a
 //! rebuild and an operator's repair, and operators see them as [`RepairView`]s.
 
 use super::round::{RepairRound, send};
@@ -10,11 +11,10 @@ use super::{Action, AntiEntropy};
 use crate::base::budget::KEY_COST_BYTES;
 use crate::base::counters::Counters;
 use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::ring::{Datacenter, Factors};
 use crate::cluster::placement::Placement;
-use crate::protocol::event::Record;
 use crate::protocol::message::exchange::Exchange;
 use crate::runtime::step::{StepContext, Timer, Timers};
-use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,12 +54,12 @@ impl RepairStatus {
 /// Comparison results by keyspace and peer.
 pub(crate) type Proofs = BTreeMap<(KeyspaceId, NodeId), RepairStatus>;
 
-/// The repair status between this node and a peer, summarized over all keyspaces with the same replica count.
+/// The repair status between this node and a peer, summarized over all keyspaces with the same replication factor.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RepairView {
-    /// The number of replicas.
+    /// The number of replicas, in all datacenters together.
     pub replicas: usize,
-    /// The number of keyspaces with that replica count.
+    /// The number of keyspaces with that replication factor.
     pub keyspaces: usize,
     /// The name of the keyspace that was proven equal longest ago. Ties go to the one with the most differing
     /// branches.
@@ -80,28 +80,22 @@ pub struct RepairView {
     pub bytes_sent: u64,
 }
 
-/// Returns the number of states and their total size in bytes.
-pub(super) fn count_and_bytes(states: &[(Bytes, Record)]) -> (u64, u64) {
-    let bytes = |(key, record): &(Bytes, Record)| key.len() + record.head.len() + record.body.len();
-    (states.len() as u64, states.iter().map(bytes).sum::<usize>() as u64)
-}
-
 impl AntiEntropy {
-    /// Returns the repair status for each peer and replica count.
+    /// Returns the repair status for each peer and replication factor.
     pub(crate) fn views(&mut self, now: Millis, place: &Placement) -> Vec<RepairView> {
-        let mut classes = BTreeMap::<usize, Vec<_>>::new();
+        let mut classes = BTreeMap::<&Factors, Vec<_>>::new();
         for entry in place.keyspaces.all() {
-            classes.entry(entry.settings.n as usize).or_default().push(entry);
+            classes.entry(place.replica_map(&entry).factors()).or_default().push(entry);
         }
         let (mut views, unknown) = (Vec::new(), RepairStatus::default());
-        for (replicas, entries) in classes {
-            for peer in self.shared.peers(place.ring, place.own, replicas) {
-                let Some(shared) = self.shared.with(place.ring, place.own, peer, replicas) else { continue };
+        for ((factor, _), entries) in classes {
+            let replicas = factor.total() as usize;
+            for (&peer, shared) in self.shared.sets(place.replica_map(&entries[0]), place.own) {
                 let of = |id| self.proofs.get(&(id, peer)).unwrap_or(&unknown);
                 let known: Vec<_> = entries.iter().map(|entry| (&entry.name, of(entry.id))).collect();
                 let lags = known
                     .iter()
-                    .map(|(name, known)| (known.equal_since(&shared), Reverse(known.differing.len()), *name));
+                    .map(|(name, known)| (known.equal_since(shared), Reverse(known.differing.len()), *name));
                 let Some((equal_since, _, keyspace)) = lags.min() else { continue };
                 let known = || known.iter().map(|(_, known)| known);
                 views.push(RepairView {
@@ -161,7 +155,11 @@ impl AntiEntropy {
         let awaits_listing =
             place.keyspaces.layout().moving.is_some() && !place.keyspaces.is_listed(place.own);
         let is_proven = !awaits_listing && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
-        self.actions.extend(is_proven.then_some(Action::Rebuilt));
+        if is_proven {
+            self.actions.push(Action::Rebuilt);
+        } else if !awaits_listing && place.ring.datacenters().len() > 1 && self.is_proven_locally(place) {
+            self.actions.push(Action::RebuiltLocally);
+        }
         is_proven
     }
 
@@ -184,14 +182,18 @@ impl AntiEntropy {
 
     /// Returns whether every shared range has been found equal since `since`, with every peer except those
     /// that `is_excused` accepts.
-    fn is_proven(&mut self, place: &Placement, since: Millis, is_excused: impl Fn(NodeId) -> bool) -> bool {
+    pub(super) fn is_proven(
+        &mut self,
+        place: &Placement,
+        since: Millis,
+        is_excused: impl Fn(NodeId) -> bool,
+    ) -> bool {
         if !self.loaded {
             return false;
         }
         let entries: Vec<_> = place.keyspaces.all().collect();
         entries.iter().all(|entry| {
-            let n = entry.settings.n as usize;
-            let peers: Vec<NodeId> = self.shared.peers(place.ring, place.own, n);
+            let peers = self.shared.peers(place.replica_map(entry), place.own);
             peers.into_iter().all(|peer| {
                 let Some(shared) = self.shared_with(place, peer, entry.id) else { return false };
                 let proven = self.proofs.get(&(entry.id, peer)).and_then(|known| known.equal_since(&shared));
@@ -204,12 +206,13 @@ impl AntiEntropy {
     pub(crate) fn rebuild_begins(&mut self) {
         self.proofs.clear();
         self.last_round_with.clear();
+        self.compared_at.clear();
     }
 
-    /// Handles a plan change: the shared slots may differ, and the round's requests will no longer be
+    /// Handles a plan change: the shared slots may differ, and the rounds' requests will no longer be
     /// answered.
     pub(crate) fn replan(&mut self) {
-        (self.shared, self.roots, self.round) = Default::default();
+        (self.shared, self.roots, self.rounds, self.compared_at) = Default::default();
         self.outbox.clear();
         self.proofs
             .values_mut()
@@ -220,10 +223,13 @@ impl AntiEntropy {
     pub(crate) fn forget_proofs_of(&mut self, peer: NodeId) {
         self.proofs.retain(|(_, of), _| *of != peer);
         self.last_round_with.remove(&peer);
+        self.compared_at.remove(&peer);
+        self.rounds.get_mut(&peer).into_iter().for_each(|round| round.is_complete = false);
     }
 
-    /// Handles the period timer: schedules the next one, and starts a round if possible.
-    pub(crate) fn begin_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+    /// Handles the period timer: schedules the next one, and starts a round with each datacenter if possible.
+    /// `replaying` lists the nodes to which hints are being delivered.
+    pub(crate) fn begin_rounds(&mut self, ctx: &mut StepContext, place: &Placement, replaying: &[NodeId]) {
         let period = ctx.config.anti_entropy_period_ms;
         let period = (period.saturating_mul(PERIODS_FOR_ALL) / self.shared.partners().max(1) as u64)
             .min(period)
@@ -232,34 +238,48 @@ impl AntiEntropy {
         let at = ctx.now.after(period * 3 / 4 + jitter);
         self.begin_round_at(ctx.timers(), at);
         // A disk that is not known to be current is not compared with any peer.
-        if self.round.is_some() || !self.loaded || !place.members.is_serving {
+        if !self.loaded || !place.members.is_serving {
             return;
         }
-        let copies: BTreeSet<usize> = place.keyspaces.all().map(|entry| entry.settings.n as usize).collect();
-        let peers: BTreeSet<NodeId> =
-            copies.into_iter().flat_map(|n| self.shared.peers(place.ring, place.own, n)).collect();
-        let reachable = peers.into_iter().filter(|peer| place.is_reachable(*peer));
-        // Each node starts after its own id. Otherwise all nodes would pick the same partner at once.
-        let longest_ago =
-            reachable.min_by_key(|peer| (self.last_round_with.get(peer).copied(), *peer < place.own));
-        let Some(peer) = longest_ago else {
-            // A disk that shares no keys has no peer to wait for. That cannot be decided until a keyspace is
-            // known.
-            if place.keyspaces.all().next().is_some() {
-                self.end_rebuild(place);
+        let mut reachable = BTreeMap::<Option<Datacenter>, Vec<NodeId>>::new();
+        let peers: BTreeSet<NodeId> = place
+            .keyspaces
+            .replica_maps()
+            .flat_map(|replica_map| self.shared.peers(replica_map, place.own))
+            .collect();
+        for peer in peers.into_iter().filter(|peer| place.is_reachable(*peer)) {
+            reachable.entry(place.ring.datacenter_of(peer)).or_default().push(peer);
+        }
+        // A disk that shares no keys has no peer to wait for. That cannot be decided until a keyspace is known.
+        if reachable.is_empty() && self.rounds.is_empty() && place.keyspaces.all().next().is_some() {
+            self.end_rebuild(place);
+        }
+        for (datacenter, peers) in reachable {
+            // Each node starts after its own id. Otherwise all nodes would pick the same partner at once.
+            let longest_ago =
+                peers.iter().min_by_key(|peer| (self.last_round_with.get(peer).copied(), **peer < place.own));
+            let Some(&peer) = longest_ago else { continue };
+            let is_remote = place.is_remote(peer);
+            if self.rounds.keys().any(|busy| place.ring.datacenter_of(*busy) == datacenter)
+                || (is_remote && !self.is_remote_round_due(ctx, place, &peers, replaying))
+            {
+                continue;
             }
-            return;
-        };
-        self.last_round_with.insert(peer, ctx.now);
-        self.round = Some(RepairRound::new(peer, self.keyspaces_with(place, peer)));
-        self.ask_all(ctx, place);
-        self.check_round(ctx, place);
+            self.last_round_with.insert(peer, ctx.now);
+            let round = RepairRound::new(ctx.now, is_remote, self.keyspaces_with(place, peer));
+            self.rounds.insert(peer, round);
+            self.ask_all(ctx, place, peer);
+            self.check_round(ctx, place, peer);
+        }
     }
 
     /// Returns the keyspaces in which this node and a peer share at least one slot.
     pub(super) fn keyspaces_with(&mut self, place: &Placement, peer: NodeId) -> Vec<KeyspaceId> {
-        let mut is_shared = |n: u32| self.shared.with(place.ring, place.own, peer, n as usize).is_some();
-        place.keyspaces.all().filter(|entry| is_shared(entry.settings.n)).map(|entry| entry.id).collect()
+        let shared = place
+            .keyspaces
+            .all()
+            .filter(|entry| self.shared.sets(place.replica_map(entry), place.own).contains_key(&peer));
+        shared.map(|entry| entry.id).collect()
     }
 
     /// Returns the slots of a keyspace that this node and a peer both hold.
@@ -269,8 +289,8 @@ impl AntiEntropy {
         peer: NodeId,
         keyspace: KeyspaceId,
     ) -> Option<Arc<SlotSet>> {
-        let n = place.keyspaces.by_id(keyspace)?.settings.n as usize;
-        self.shared.with(place.ring, place.own, peer, n)
+        let entry = place.keyspaces.by_id(keyspace)?;
+        self.shared.with(place.replica_map(&entry), place.own, peer)
     }
 
     /// Like [`AntiEntropy::shared_with`], but returns `None` until the trees are loaded.
@@ -283,10 +303,10 @@ impl AntiEntropy {
         if self.loaded { self.shared_with(place, peer, keyspace) } else { None }
     }
 
-    /// Resumes sending and the round, once the rate limit allows it again.
+    /// Resumes sending and the rounds, once the rate limit allows it again.
     pub(crate) fn resume_sending(&mut self, ctx: &mut StepContext, place: &Placement) {
         self.flush_outbox(ctx);
-        self.advance_round(ctx, place);
+        self.advance_rounds(ctx, place);
     }
 
     /// Queues a message with states behind the rate limit. Drops it if the outbox is full.

@@ -1,10 +1,10 @@
 //! Computes which slots two nodes both hold as primaries.
 //!
-//! The sets are derived from the ring on first use, and cached per peer and replica count.
+//! The sets are derived from the ring on first use, and cached per peer and replication factor.
 
 use super::tree::slots_of;
 use crate::base::id::NodeId;
-use crate::base::ring::{Ring, Slot};
+use crate::base::ring::{Factors, ReplicaMap, Slot};
 use crate::model::slot_range::SlotRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +17,20 @@ const WORDS: usize = 1 << 10;
 pub(crate) struct SlotSet(Box<[u64; WORDS]>);
 
 impl SlotSet {
-    fn new() -> SlotSet {
+    pub(super) fn new() -> SlotSet {
         SlotSet(Box::new([0; WORDS]))
+    }
+
+    /// Returns the union of some sets.
+    pub(super) fn union<'a>(sets: impl Iterator<Item = &'a SlotSet>) -> SlotSet {
+        let mut union = SlotSet::new();
+        sets.for_each(|set| union.add(set));
+        union
+    }
+
+    /// Inserts the slots of another set.
+    pub(super) fn add(&mut self, other: &SlotSet) {
+        self.0.iter_mut().zip(other.0.iter()).for_each(|(word, other)| *word |= other);
     }
 
     /// Inserts all slots from `first` to `last`, inclusive.
@@ -61,14 +73,24 @@ impl SlotSet {
     }
 }
 
-/// The slots that one node shares with each peer, by replica count.
+/// The slots that one node shares with each peer, by replication factor.
 #[derive(Default)]
-pub(crate) struct Shared(BTreeMap<usize, BTreeMap<NodeId, Arc<SlotSet>>>);
+pub(crate) struct Shared(BTreeMap<Factors, BTreeMap<NodeId, Arc<SlotSet>>>);
 
 impl Shared {
-    /// Returns the slots that `own` and `peer` both hold with `n` replicas, or `None` if there are none.
-    pub(crate) fn with(&mut self, ring: &Ring, own: NodeId, peer: NodeId, n: usize) -> Option<Arc<SlotSet>> {
-        self.0.entry(n).or_insert_with(|| sets(ring, own, n)).get(&peer).cloned()
+    /// Returns the peers that share at least one slot with `own`, each with those slots.
+    pub(crate) fn sets(&mut self, replica_map: &ReplicaMap, own: NodeId) -> &BTreeMap<NodeId, Arc<SlotSet>> {
+        self.0.entry(replica_map.factors().clone()).or_insert_with(|| sets(replica_map, own))
+    }
+
+    /// Returns the slots that `own` and `peer` both hold, or `None` if there are none.
+    pub(crate) fn with(
+        &mut self,
+        replica_map: &ReplicaMap,
+        own: NodeId,
+        peer: NodeId,
+    ) -> Option<Arc<SlotSet>> {
+        self.sets(replica_map, own).get(&peer).cloned()
     }
 
     /// Returns the largest number of peers in any of the sets computed so far.
@@ -76,15 +98,15 @@ impl Shared {
         self.0.values().map(BTreeMap::len).max().unwrap_or(0)
     }
 
-    /// Returns the peers that share at least one slot with `own`, given `n` replicas.
-    pub(crate) fn peers(&mut self, ring: &Ring, own: NodeId, n: usize) -> Vec<NodeId> {
-        self.0.entry(n).or_insert_with(|| sets(ring, own, n)).keys().copied().collect()
+    /// Returns the peers that share at least one slot with `own`.
+    pub(crate) fn peers(&mut self, replica_map: &ReplicaMap, own: NodeId) -> Vec<NodeId> {
+        self.sets(replica_map, own).keys().copied().collect()
     }
 }
 
-fn sets(ring: &Ring, own: NodeId, n: usize) -> BTreeMap<NodeId, Arc<SlotSet>> {
+fn sets(replica_map: &ReplicaMap, own: NodeId) -> BTreeMap<NodeId, Arc<SlotSet>> {
     let mut sets: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
-    for territory in ring.replicas(n).filter(|territory| territory.primaries.contains(&own)) {
+    for territory in replica_map.replicas().filter(|territory| territory.primaries.contains(&own)) {
         for peer in territory.primaries.iter().filter(|peer| **peer != own) {
             sets.entry(*peer).or_insert_with(SlotSet::new).insert_all(territory.first, territory.last);
         }
@@ -95,7 +117,7 @@ fn sets(ring: &Ring, own: NodeId, n: usize) -> BTreeMap<NodeId, Arc<SlotSet>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::ring::RingNode;
+    use crate::base::ring::{ReplicationFactor, Ring, RingNode};
     use crate::model::slot_range::RANGE_SLOTS_MAX;
 
     #[test]
@@ -120,19 +142,20 @@ mod tests {
         let node = |i: u64| RingNode::new(NodeId(i), "", 1.0, 16);
         let ring = Ring::new((1..=5).map(node).collect());
         let mut shared = Shared::default();
-        let own = NodeId(2);
-        assert_eq!(shared.peers(&ring, own, 3), [1, 3, 4, 5].map(NodeId));
+        let (own, map) = (NodeId(2), |n| ring.replica_map(ReplicationFactor::of(n), None));
+        let of_three = map(3);
+        assert_eq!(shared.peers(&of_three, own), [1, 3, 4, 5].map(NodeId));
         for slot in Slot::all() {
             let primaries = ring.primaries(slot.first_token(), 3);
             for peer in [1, 3, 4, 5].map(NodeId) {
                 let both = primaries.contains(&own) && primaries.contains(&peer);
-                let set = shared.with(&ring, own, peer, 3).unwrap();
+                let set = shared.with(&of_three, own, peer).unwrap();
                 assert_eq!(set.contains(slot), both);
                 if both {
                     assert!(set.branches().any(|branch| set.of_branch(branch).any(|other| other == slot)));
                 }
             }
         }
-        assert!(shared.with(&ring, own, NodeId(1), 1).is_none());
+        assert!(shared.with(&map(1), own, NodeId(1)).is_none());
     }
 }

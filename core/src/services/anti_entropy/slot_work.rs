@@ -17,10 +17,9 @@
 use super::compare::lack;
 use super::ingest::Waiter;
 use super::range_digests::{PageNumber, Shares};
-use super::round::RequestKind;
-use super::schedule::count_and_bytes;
+use super::round::{RepairRound, RequestKind};
 use super::{AntiEntropy, Task};
-use crate::base::id::OpId;
+use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::leaf::{Share, SlotCounts, Total};
@@ -29,10 +28,11 @@ use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{Digest, codec};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
+use crate::protocol::message::count_and_bytes;
 use crate::protocol::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::runtime::step::{PageSize, StepContext};
 use bytes::Bytes;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of keys in a run. A run is read, sent and merged in one go, which delays client
 /// requests on both nodes.
@@ -51,6 +51,8 @@ pub(crate) struct SlotWork {
     /// The page that `own` came from, or `None` if part of that page was unreadable.
     page: Option<PageNumber>,
     runs: VecDeque<Run>,
+    /// The number of states in the last `Take`.
+    sent: u32,
     /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
     /// `None` if the result cannot settle the leaf.
     sum: Option<(Slot, u64, Total)>,
@@ -80,9 +82,32 @@ pub(crate) enum WorkScan {
 }
 
 impl AntiEntropy {
-    pub(super) fn begin_work(&mut self, ctx: &mut StepContext, slots: SlotRange) {
+    /// Returns the peer of the round to which a slot work belongs.
+    pub(super) fn peer_of_work(&self, id: OpId) -> Option<NodeId> {
+        let has_it =
+            |round: &RepairRound| round.pass.as_ref().is_some_and(|pass| pass.works.contains_key(&id));
+        self.rounds.iter().find(|(_, round)| has_it(round)).map(|(peer, _)| *peer)
+    }
+
+    fn round_of_work(&mut self, id: OpId) -> Option<&mut RepairRound> {
+        self.rounds.get_mut(&self.peer_of_work(id)?)
+    }
+
+    /// Records that a slot work has skipped something that the peer may lack.
+    fn mark_incomplete(&mut self, id: OpId) {
+        self.round_of_work(id).into_iter().for_each(|round| round.is_complete = false);
+    }
+
+    /// Sends a request for a slot work to the peer of its round.
+    fn ask_for_work(&mut self, ctx: &mut StepContext, id: OpId, question: impl FnOnce(OpId) -> Exchange) {
+        if let Some(peer) = self.peer_of_work(id) {
+            self.ask_peer(ctx, peer, RequestKind::Work(id), question);
+        }
+    }
+
+    pub(super) fn begin_work(&mut self, ctx: &mut StepContext, peer: NodeId, slots: SlotRange) {
         let id = ctx.op();
-        let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) else {
+        let Some(pass) = self.rounds.get_mut(&peer).and_then(|round| round.pass.as_mut()) else {
             return;
         };
         let (from, end) = slots.objects(pass.keyspace);
@@ -91,14 +116,24 @@ impl AntiEntropy {
             Some((slot, tree.begin_rescan(slot)?, Total::default()))
         });
         let to = end.clone();
-        let work = SlotWork { slots, from, to, end, own: Vec::new(), page: None, runs: VecDeque::new(), sum };
+        let work = SlotWork {
+            slots,
+            from,
+            to,
+            end,
+            own: Vec::new(),
+            page: None,
+            runs: VecDeque::new(),
+            sent: 0,
+            sum,
+        };
         pass.works.insert(id, work);
         self.read_heads(ctx, id);
     }
 
     fn read_heads(&mut self, ctx: &mut StepContext, id: OpId) {
-        let peer = self.round.as_ref().map(|round| round.peer);
-        let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let peer = self.peer_of_work(id);
+        let Some((work, _)) = work_of(&mut self.rounds, id) else {
             return;
         };
         let (number, range) = self.range_digests.next_page((&work.from, &work.end), peer, |_, known| {
@@ -118,6 +153,9 @@ impl AntiEntropy {
         scan: WorkScan,
         result: Result<ScanPage, StorageFailure>,
     ) {
+        if !result.as_ref().is_ok_and(|page| page.damaged.is_empty()) {
+            self.mark_incomplete(id);
+        }
         match (result, scan) {
             (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(ctx, id, number, page),
             (Err(_), WorkScan::Heads(number)) => {
@@ -127,11 +165,11 @@ impl AntiEntropy {
             (Ok(page), WorkScan::States) => self.states_scanned(ctx, id, page),
             (Err(_), WorkScan::States) => self.end_work(id),
         }
-        self.advance_round(ctx, place);
+        self.advance_rounds(ctx, place);
     }
 
     fn heads_scanned(&mut self, ctx: &mut StepContext, id: OpId, number: PageNumber, page: ScanPage) {
-        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return self.range_digests.read(number, None);
         };
         let is_truncated = page.next.is_some();
@@ -163,7 +201,7 @@ impl AntiEntropy {
         let mut unread = page.damaged;
         unread.truncate(KEYS_MAX);
         let question = |op| Exchange::Keys { op, keyspace, slots, from, to, keys, unread };
-        self.ask_peer(ctx, RequestKind::Work(id), question);
+        self.ask_for_work(ctx, id, question);
     }
 
     /// Handles the peer's reply to a request of a [`SlotWork`].
@@ -183,10 +221,16 @@ impl AntiEntropy {
                 self.states_answered(ctx, place, id, processed, states);
             }
             Exchange::Taken { stored, .. } => {
-                self.count_repaired(u64::from(stored));
+                if work_of(&mut self.rounds, id).is_some_and(|(work, _)| stored < work.sent) {
+                    self.mark_incomplete(id);
+                }
+                self.count_repaired(id, stored);
                 self.next_run(ctx, id);
             }
-            _ => self.end_work(id),
+            _ => {
+                self.mark_incomplete(id);
+                self.end_work(id);
+            }
         }
     }
 
@@ -199,8 +243,8 @@ impl AntiEntropy {
         upto: Option<Bytes>,
         heads: Vec<(Bytes, Bytes)>,
     ) {
-        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
-        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some(peer) = self.peer_of_work(id) else { return };
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return;
         };
         let upto = upto.filter(|upto| *upto > work.from && *upto <= work.to).unwrap_or(work.to.clone());
@@ -239,9 +283,10 @@ impl AntiEntropy {
         }
         ctx.counters.exchange_differences += differing;
         for (target, size_bytes) in too_large {
+            self.mark_incomplete(id);
             ctx.key_too_large(&target, size_bytes);
         }
-        let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some((work, _)) = work_of(&mut self.rounds, id) else {
             return;
         };
         if differing > 0 {
@@ -257,7 +302,7 @@ impl AntiEntropy {
 
     /// Continues with the next run or the next range, or finishes the work.
     pub(super) fn next_run(&mut self, ctx: &mut StepContext, id: OpId) {
-        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return;
         };
         while work.runs.front().is_some_and(|run| run.keys.is_empty()) {
@@ -277,7 +322,7 @@ impl AntiEntropy {
             Some(run) => {
                 let keys = run.keys.iter().map(|(_, key)| key.clone()).collect();
                 let question = |op| Exchange::AskStates { op, keyspace, keys };
-                self.ask_peer(ctx, RequestKind::Work(id), question);
+                self.ask_for_work(ctx, id, question);
             }
             None if work.from < work.end => self.read_heads(ctx, id),
             None => {
@@ -292,7 +337,7 @@ impl AntiEntropy {
 
     /// Sends the local states of a run to the peer, once they are read.
     fn states_scanned(&mut self, ctx: &mut StepContext, id: OpId, page: ScanPage) {
-        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return;
         };
         let Some(run) = work.runs.front_mut() else { return };
@@ -308,14 +353,15 @@ impl AntiEntropy {
                 states.push((key, record));
             }
         }
+        work.sent = states.len() as u32;
         if states.is_empty() {
             return self.next_run(ctx, id);
         }
-        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
+        let Some(peer) = self.peer_of_work(id) else { return };
         let (keys, bytes) = count_and_bytes(&states);
         self.count_sent(ctx.counters, peer, keyspace, keys, bytes);
         let question = |op| Exchange::Take { op, keyspace, states };
-        self.ask_peer_paced(ctx, RequestKind::Work(id), question);
+        self.ask_peer_paced(ctx, peer, RequestKind::Work(id), question);
     }
 
     /// Merges the states of a run that the peer sent.
@@ -327,7 +373,7 @@ impl AntiEntropy {
         looked_at: u32,
         states: Vec<(Bytes, Record)>,
     ) {
-        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return;
         };
         let Some(run) = work.runs.front_mut() else { return };
@@ -342,9 +388,9 @@ impl AntiEntropy {
         self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
     }
 
-    fn count_repaired(&mut self, keys: u64) {
-        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
-            pass.repaired += keys;
+    fn count_repaired(&mut self, id: OpId, keys: u32) {
+        if let Some(pass) = self.round_of_work(id).and_then(|round| round.pass.as_mut()) {
+            pass.repaired += u64::from(keys);
         }
     }
 
@@ -356,16 +402,22 @@ impl AntiEntropy {
         id: OpId,
         stored: u32,
     ) {
-        self.count_repaired(u64::from(stored));
+        self.count_repaired(id, stored);
         self.next_run(ctx, id);
-        self.advance_round(ctx, place);
+        self.advance_rounds(ctx, place);
     }
 
     pub(super) fn end_work(&mut self, id: OpId) {
-        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
+        if let Some(pass) = self.round_of_work(id).and_then(|round| round.pass.as_mut()) {
             pass.works.remove(&id);
         }
     }
+}
+
+/// Returns the slot work with this id, and its keyspace.
+fn work_of(rounds: &mut BTreeMap<NodeId, RepairRound>, id: OpId) -> Option<(&mut SlotWork, KeyspaceId)> {
+    let mut passes = rounds.values_mut().filter_map(|round| round.pass.as_mut());
+    passes.find_map(|pass| Some((pass.works.get_mut(&id)?, pass.keyspace)))
 }
 
 /// Groups keys into runs that are each read by one scan. Each key comes with its position among the local

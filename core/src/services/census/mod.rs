@@ -98,10 +98,10 @@ impl Census {
             return self.end(leg);
         }
         let slot = storage_key::slot_at(&leg.wanted.range.from);
-        let primaries = place.ring.primaries(slot.first_token(), leg.wanted.entry.settings.n as usize);
+        let primaries = place.replica_map(&leg.wanted.entry).primaries(slot.first_token());
         leg.unasked = primaries.iter().rev().copied().collect();
-        // Prefer this node, which needs no network message.
-        leg.unasked.sort_by_key(|node| *node == place.own);
+        // Prefer this node, which needs no network message, and then its datacenter.
+        leg.unasked.sort_by_key(|node| (*node == place.own, !place.is_remote(*node)));
         leg.waiting.clear();
         leg.rebuilding = 0;
         let op = ctx.op();
@@ -179,7 +179,7 @@ impl Leg {
         let Some(replica) = self.unasked.pop() else { return false };
         let ScanRequest { entry, range, .. } = &self.wanted;
         let slot = storage_key::slot_at(&range.from);
-        let ahead = place.ring.overlaps_between(slot, Slot(u16::MAX), entry.settings.n as usize);
+        let ahead = place.replica_map(entry).overlaps_between(slot, Slot(u16::MAX));
         let last = ahead.take_while(|it| it.read.contains(&replica)).last();
         let to = storage_key::object_range(entry.id, last.map_or(slot, |it| it.last)).1.min(range.to.clone());
         self.waiting.push((replica, to.clone()));

@@ -12,7 +12,7 @@ const AWAY: NodeId = NodeId(2);
 fn target(alone: &mut Fixture) -> Target {
     let mut of_others = |target: &Target| {
         let mut primaries = Vec::new();
-        alone.step(|_, place| primaries = place.ring.primaries(target.token, target.n()).to_vec());
+        alone.step(|_, place| primaries = place.replica_map(&target.entry).primaries(target.token).to_vec());
         !primaries.contains(&NodeId(1))
     };
     (0..).map(|i| Fixture::target(&format!("key {i}"))).find(|target| of_others(target)).expect("one in four")

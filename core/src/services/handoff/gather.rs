@@ -46,7 +46,7 @@ impl Hints {
         target: &Target,
         wanted: Recipient,
     ) {
-        let primaries = place.ring.primaries(target.token, target.n());
+        let primaries = place.replica_map(&target.entry).primaries(target.token);
         let gather = ctx.op();
         let state = KeyState::empty(target.entry.settings.policy.kind());
         let object = target.storage_key.clone();

@@ -43,6 +43,8 @@ const TOO_LARGE_PASS_MS: u64 = 10_000;
 const TOO_LARGE_MAX: usize = 1_024;
 /// The interval between checks for old hints that can be given up.
 const GIVE_UP_PERIOD_MS: u64 = 60_000;
+/// So many times more hints are in flight to another datacenter, where each takes a longer round trip.
+const WAN_WINDOW_FACTOR: usize = 8;
 /// The maximum number of removals in one write.
 const REMOVALS_MAX: usize = 64;
 
@@ -84,6 +86,11 @@ impl Hints {
     /// Returns the number of hints for `target` that are in flight.
     fn in_flight(&self, target: NodeId) -> usize {
         self.sending.values().filter(|leaving| leaving.target == target).count()
+    }
+
+    /// Returns the targets to which hints are being delivered.
+    pub(crate) fn replaying_to(&self) -> Vec<NodeId> {
+        self.passes.iter().filter(|(_, pass)| !pass.gives_up).map(|(target, _)| *target).collect()
     }
 
     /// Schedules the hint timer for no later than `at`.
@@ -232,8 +239,10 @@ impl Hints {
 
     /// Sends hints as far as the window and the rate limit allow, and reads the next page.
     fn replay(&mut self, ctx: &mut StepContext, place: &Placement, target: NodeId) {
+        let in_flight_max =
+            ctx.config.hint_window * if place.is_remote(target) { WAN_WINDOW_FACTOR } else { 1 };
         loop {
-            let window = self.in_flight(target) < ctx.config.hint_window;
+            let window = self.in_flight(target) < in_flight_max;
             let Some(pass) = self.passes.get_mut(&target) else { return };
             if pass.is_scanning {
                 return;
@@ -345,7 +354,7 @@ impl Hints {
             return self.arrived(ctx, target, id, storage_key);
         };
         let Hint { since, state } = hint;
-        let holds = |node| place.ring.holds(node, of.token, of.n());
+        let holds = |node| place.replica_map(&of.entry).holds(node, of.token);
         let is_old = ctx.now.since(since) > ctx.config.hint_age_ms_max;
         let mut then = match &state {
             // A marker hint can be dropped: anti-entropy between the primaries takes over, or the last
@@ -536,7 +545,7 @@ impl Hints {
 /// Returns the primaries of a key other than `target` whose disks are not lost. Returns none unless all of
 /// them are reachable.
 fn other_primaries(place: &Placement, of: &Target, target: NodeId) -> Vec<NodeId> {
-    let mut primaries = place.ring.primaries(of.token, of.n()).to_vec();
+    let mut primaries = place.replica_map(&of.entry).primaries(of.token).to_vec();
     let is_lost = |node: NodeId| {
         place.is_forgotten(node) || (place.keyspaces.layout().is_absent(node) && !place.is_reachable(node))
     };

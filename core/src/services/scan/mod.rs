@@ -21,10 +21,10 @@ pub use crate::protocol::message::pages::{Pages, Range};
 
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
-use crate::base::ring::{Primaries, Ring, Slot};
+use crate::base::ring::{Primaries, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
-use crate::model::quorum::Need;
+use crate::model::quorum::{Need, Requirement};
 use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, SCAN_BYTES_MAX, Show};
 use crate::model::storage_key;
 use crate::model::version::KeyState;
@@ -142,9 +142,11 @@ struct Leg<W> {
     only_conflicts: bool,
     /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
     must_confirm: bool,
-    /// How many of these slots' replicas must answer.
-    needed: usize,
+    /// Which of these slots' replicas must answer.
+    required: Requirement,
     answers: Vec<Answer>,
+    /// The replicas whose answers count.
+    counted: Vec<NodeId>,
     unasked: Vec<NodeId>,
     /// The replicas whose replies are outstanding. Each counts once, even if its reply is duplicated.
     waiting: Vec<NodeId>,
@@ -213,8 +215,9 @@ impl<W: Copy> Scans<W> {
             counts: Counts::default(),
             only_conflicts: false,
             must_confirm: false,
-            needed: 0,
+            required: Requirement::of_any(0, Primaries::default()),
             answers: Vec::new(),
+            counted: Vec::new(),
             unasked: Vec::new(),
             waiting: Vec::new(),
             rebuilding: 0,
@@ -234,18 +237,18 @@ impl<W: Copy> Scans<W> {
 
     /// Queries the replicas of the next slots.
     fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut round: Leg<W>) {
-        let (end, primaries) = ahead(place.ring, &round.wanted.entry, &round.wanted.range.from);
-        let needed = round.wanted.need.among(&primaries) as usize;
-        round.needed = needed;
+        let (end, required) = ahead(place, &round.wanted);
         let mut replicas: Vec<NodeId> =
-            primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
-        // Prefer this node, which needs no network message.
-        replicas.sort_by_key(|node| *node != place.own);
-        let reachable = replicas.len();
-        if reachable < needed {
-            return self.give_up(round, reachable as u32);
+            required.primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
+        // Prefer this node, which needs no network message, and then its datacenter.
+        replicas.sort_by_key(|node| (*node != place.own, place.is_remote(*node)));
+        required.put_enough_first(&mut replicas);
+        let (needed, missing) = (required.needed, required.missing(replicas.iter().copied()));
+        round.required = required;
+        if missing > 0 {
+            return self.give_up(round, missing);
         }
-        round.unasked = replicas.split_off(needed);
+        round.unasked = replicas.split_off(needed as usize);
         round.part = round.wanted.range.clone();
         round.part.to = round.part.to.min(end);
         let may_skip = round.wanted.show == Show::Conflicts
@@ -257,6 +260,7 @@ impl<W: Copy> Scans<W> {
             round.part.to = round.part.to.min(storage_key::object_range(round.wanted.entry.id, slot).1);
         }
         round.answers.clear();
+        round.counted.clear();
         round.waiting.clear();
         round.rebuilding = 0;
         let op = ctx.op();
@@ -304,8 +308,8 @@ impl<W: Copy> Scans<W> {
     pub(crate) fn woken(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) {
         let Some(mut round) = self.rounds.remove(&op) else { return };
         if ctx.now >= round.wanted.deadline {
-            let answered = round.answers.len() as u32;
-            return self.give_up(round, answered);
+            let missing = round.missing();
+            return self.give_up(round, missing);
         }
         for replica in std::mem::take(&mut round.unasked) {
             if place.is_reachable(replica) {
@@ -410,24 +414,24 @@ impl<W: Copy> Scans<W> {
                 return self.ended.push((round.requester, Ended::Failed(problem)));
             }
             round.answers.extend(answer.take_if(|_| !in_full));
-            round.needed += usize::from(!in_full);
         }
         // A replica that is being rebuilt may lack acknowledged writes (R17).
         match answer.filter(|_| in_full) {
-            Some(answer) => round.answers.push(answer),
+            Some(answer) => {
+                round.answers.push(answer);
+                round.counted.push(by);
+            }
             None => match round.unasked.pop() {
                 Some(replica) => self.ask(ctx, place, (op, replica), &mut round, true),
-                None if round.answers.len() + round.waiting.len() < round.needed => {
+                None if round.required.missing(round.counted.iter().chain(&round.waiting).copied()) > 0 => {
                     ctx.clear_timer(round.due, Timer::Scan(op));
-                    let answered = round.answers.len() as u32;
-                    return self.give_up(round, answered);
+                    let missing = round.missing();
+                    return self.give_up(round, missing);
                 }
                 None => {}
             },
         }
-        if round.answers.len() < round.needed
-            || (round.wanted.needs_own_copy && round.waiting.contains(&place.own))
-        {
+        if round.missing() > 0 || (round.wanted.needs_own_copy && round.waiting.contains(&place.own)) {
             self.rounds.insert(op, round);
             return;
         }
@@ -439,13 +443,13 @@ impl<W: Copy> Scans<W> {
     }
 
     /// Ends a scan for lack of replicas. Returns what was found so far, if anything, and otherwise an error.
-    fn give_up(&mut self, round: Leg<W>, reachable: u32) {
+    fn give_up(&mut self, round: Leg<W>, missing: u32) {
         let whose = round.requester;
         let ended = match round.found.is_empty() && round.counts.keys == 0 {
             false => round.into_page(),
             true => Ended::Failed(Problem::NotEnoughReplicas {
-                needed: round.needed as u32,
-                reachable,
+                needed: round.required.needed,
+                reachable: round.required.needed - missing,
                 rebuilding: round.rebuilding,
             }),
         };
@@ -459,17 +463,27 @@ fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
     size(records, bytes).in_rows()
 }
 
-/// Returns the end of the consecutive slots at `from` that have the same primaries, and those primaries.
-fn ahead(ring: &Ring, entry: &KeyspaceEntry, from: &Bytes) -> (Bytes, Primaries) {
-    let (slot, n) = (storage_key::slot_at(from), entry.settings.n as usize);
-    let primaries = ring.primaries(slot.first_token(), n).clone();
+impl<W> Leg<W> {
+    /// Returns how many more replicas must answer.
+    fn missing(&self) -> u32 {
+        self.required.missing(self.counted.iter().copied())
+    }
+}
+
+/// Returns the end of the scan's next slots that have the same primaries, and what it needs of those.
+fn ahead(place: &Placement, ScanRequest { entry, range, need, .. }: &ScanRequest) -> (Bytes, Requirement) {
+    let (slot, replica_map) = (storage_key::slot_at(&range.from), place.replica_map(entry));
+    let replicas = replica_map.read_set(slot.first_token());
+    let (primaries, own) = (replicas.primaries(), place.ring.datacenter_of(place.own).unwrap_or_default());
     let are_same = |others: &Primaries| {
         others.len() == primaries.len() && others.iter().all(|node| primaries.contains(node))
     };
-    let last =
-        ring.overlaps_between(slot, Slot(u16::MAX), n).take_while(|overlap| are_same(overlap.read)).last();
+    let last = replica_map
+        .overlaps_between(slot, Slot(u16::MAX))
+        .take_while(|overlap| are_same(overlap.read))
+        .last();
     let last = last.map_or(slot, |overlap| overlap.last);
-    (storage_key::object_range(entry.id, last).1, primaries)
+    (storage_key::object_range(entry.id, last).1, need.among(replicas, own))
 }
 
 #[cfg(test)]

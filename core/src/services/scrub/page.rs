@@ -108,7 +108,7 @@ impl Scrub {
     /// Returns another reachable primary of a key, rotating from pass to pass. Returns `None` if there is
     /// none, or if this node is not a primary.
     fn peer_of(&self, place: &Placement, target: &Target) -> Option<NodeId> {
-        let primaries = place.ring.primaries(target.token, target.n());
+        let primaries = place.replica_map(&target.entry).primaries(target.token);
         primaries.contains(&place.own).then_some(())?;
         let others = primaries.iter().copied().filter(|node| *node != place.own);
         let others: Vec<NodeId> = others.filter(|node| place.is_reachable(*node)).collect();

@@ -219,7 +219,7 @@ impl Scrub {
             let inside = range.0 <= storage_key && storage_key < range.1;
             let Some((_, key)) = storage_key::parse_object(&storage_key).filter(|_| inside) else { continue };
             let target = Target::new(entry.clone(), &key);
-            let is_ours = place.ring.holds(place.own, target.token, target.n());
+            let is_ours = place.replica_map(&entry).holds(place.own, target.token);
             let kind = codec::kind(&record.head);
             if target.storage_key != storage_key || !is_ours || kind != Ok(entry.settings.policy.kind()) {
                 continue;
@@ -394,7 +394,7 @@ fn sections(place: &Placement, keyspace: KeyspaceId, range: &(Bytes, Bytes)) -> 
     let Some(entry) = place.keyspaces.by_id(keyspace) else { return Vec::new() };
     let own = place.own;
     let mut sections: Vec<Section> = Vec::new();
-    for territory in place.ring.replicas(entry.settings.n as usize) {
+    for territory in place.replica_map(&entry).replicas() {
         let from = range.0.clone().max(storage_key::object_range(keyspace, territory.first).0);
         let to = range.1.clone().min(storage_key::object_range(keyspace, territory.last).1);
         if from >= to || !territory.primaries.contains(&own) {

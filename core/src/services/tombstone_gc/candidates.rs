@@ -95,8 +95,7 @@ impl TombstoneGc {
                 self.index.forget(storage_key::objects(keyspace));
                 continue;
             };
-            let scope =
-                cluster_view.scope(storage_key::slot_at(&place.0).first_token(), entry.settings.n as usize);
+            let scope = cluster_view.scope(&entry, storage_key::slot_at(&place.0).first_token());
             let away: Vec<NodeId> =
                 scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
             if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || entry.settings.is_restoring() {
@@ -204,7 +203,7 @@ impl TombstoneGc {
         if state.has_values() {
             gathering.bytes += VALUE_WEIGHT_BYTES;
         }
-        let scope = cluster_view.scope(target.token, target.n());
+        let scope = cluster_view.scope(&target.entry, target.token);
         gathering.add(entry.id, GcCandidate { key: target.key, outline, action }, scope);
         Some(noted)
     }

@@ -147,7 +147,7 @@ impl TombstoneGc {
             let outline = codec::outline(&subject.outline.head).ok().filter(|state| state.kind() == kind);
             // The coordinator may have forgotten a member that this node has not.
             let asks_scope =
-                cluster_view.scope(target.token, target.n()).iter().all(|node| members.contains(node));
+                cluster_view.scope(&target.entry, target.token).iter().all(|node| members.contains(node));
             confirmed[index] =
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
             self.gc_markers.watch(target.storage_key.clone(), round);
@@ -284,7 +284,7 @@ impl TombstoneGc {
             gc_marker.retires_at_once(&outline);
         }
         (gc_marker.closed, gc_marker.touched) = (closed, touched);
-        let scope = cluster_view.place.ring.scope(target.token, target.n());
+        let scope = cluster_view.place.replica_map(&target.entry).scope(target.token);
         self.gc_markers.insert(
             target.storage_key.clone(),
             gc_marker,

@@ -35,9 +35,11 @@ pub use view::{CollectionProgress, CollectionView};
 
 use crate::base::id::{ActorId, KeyspaceId, Millis, NodeId, Ticket};
 use crate::base::mutant::mutant;
-use crate::base::ring::{Ring, RingToken, Scope};
+use crate::base::ring::{RingToken, Scope};
 use crate::cluster::membership::{Membership, RunningIdentity};
+use crate::cluster::metadata::MetadataService;
 use crate::cluster::placement::Placement;
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState};
@@ -167,11 +169,12 @@ impl GcView<'_> {
     }
 
     /// Returns the members whose agreement is needed for a key: its scope, without forgotten members.
-    fn scope(&self, token: RingToken, n: usize) -> Scope {
-        let mut scope = self.place.ring.scope(token, n);
+    fn scope(&self, entry: &KeyspaceEntry, token: RingToken) -> Scope {
+        let replica_map = self.place.replica_map(entry);
+        let mut scope = replica_map.scope(token);
         scope.retain(|node| !self.place.is_forgotten(*node));
         if mutant!(self.config, StrayNotAsked) {
-            scope.retain(|node| self.place.ring.holds(*node, token, n));
+            scope.retain(|node| replica_map.holds(*node, token));
         }
         scope
     }
@@ -190,7 +193,7 @@ impl GcView<'_> {
     }
 
     fn collector(&self, target: &Target) -> Option<NodeId> {
-        collector(self.place.ring, self.membership, target)
+        collector(self.place.keyspaces, self.membership, target)
     }
 
     fn collects(&self, target: &Target) -> bool {
@@ -198,14 +201,18 @@ impl GcView<'_> {
     }
 
     fn is_primary(&self, target: &Target) -> bool {
-        self.place.ring.primaries(target.token, target.n()).contains(&self.place.own)
+        self.place.replica_map(&target.entry).primaries(target.token).contains(&self.place.own)
     }
 }
 
 /// Returns the GC coordinator of a key's slot: its first primary that is not forgotten. That node also
 /// checkpoints the slot's lattices. Members that agree on who is forgotten agree on the coordinator.
-pub(crate) fn collector(ring: &Ring, membership: &Membership, target: &Target) -> Option<NodeId> {
-    let primaries = ring.primaries(target.token, target.n());
+pub(crate) fn collector(
+    keyspaces: &MetadataService,
+    membership: &Membership,
+    target: &Target,
+) -> Option<NodeId> {
+    let primaries = keyspaces.replica_map(&target.entry).primaries(target.token);
     primaries.iter().copied().find(|node| !membership.is_forgotten(*node))
 }
 

@@ -73,7 +73,8 @@ fn owner(cluster: &Cluster) -> usize {
         .nodes
         .iter()
         .position(|node| {
-            super::collector(node.ring(), &node.membership, &target) == Some(node.node_services.config.node)
+            super::collector(&node.keyspaces, &node.membership, &target)
+                == Some(node.node_services.config.node)
         })
         .expect("the key has a GC coordinator")
 }

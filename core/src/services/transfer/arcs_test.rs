@@ -175,7 +175,8 @@ fn arcs_that_need_a_member_that_is_down_are_passed_over() {
     assert!(moving.moved.share() > 0.1, "{moving:?}");
     let ring = layout(&cluster).ring();
     let ring = ring.clone().with_next(ring.next().unwrap().0.clone(), Transition::default());
-    for overlap in moving.moved.split(1).flat_map(|arc| ring.overlaps(arc, 3)) {
+    let replica_map = ring.replica_map(crate::base::ring::ReplicationFactor::of(3), None);
+    for overlap in moving.moved.split(1).flat_map(|arc| replica_map.overlaps(arc)) {
         assert!(!overlap.moves() || !overlap.read.contains(&cluster.id(6)));
     }
     reads_all(&mut cluster, 0, Level::Quorum);

@@ -180,9 +180,10 @@ impl Transfers {
             let purpose = if is_rehearsed { Purpose::Rehearsal } else { Purpose::Copy };
             let mut routes = Routes::new(purpose, left.within(arc), ctx.config.active_mutant());
             let mut receivers = BTreeSet::new();
-            for copies in place.keyspaces.replication_factors().iter().copied() {
-                receivers
-                    .extend(routes.from(place, copies, Slot(0)).iter().flat_map(|it| it.receivers.clone()));
+            for replica_map in place.keyspaces.replica_maps() {
+                receivers.extend(
+                    routes.from(place, replica_map, Slot(0)).iter().flat_map(|it| it.receivers.clone()),
+                );
             }
             receivers.retain(|_| !mutant!(ctx, SwitchBeforePasses));
             if receivers.iter().any(|to| !place.is_reachable(*to)) {
@@ -289,7 +290,7 @@ fn spans(
 ) -> Vec<(Bytes, Bytes)> {
     let mut spans = Vec::new();
     for (entry, slot) in keyspaces_from(place, from) {
-        let (routes, before) = (routes.from(place, entry.settings.n as usize, slot), spans.len());
+        let (routes, before) = (routes.from(place, place.replica_map(&entry), slot), spans.len());
         for route in routes.iter().filter(|route| route.receivers.contains(&to)) {
             let (first, end) = storage_key::slots(entry.id, route.first, route.last);
             spans.push((first.max(from.clone()), end));

@@ -1,11 +1,11 @@
 //! Computes which slots this node sends to which receivers. This module is pure.
 //!
-//! Routes are derived from the layout and its ring, and cached per replica count. `layout::preview` explains
+//! Routes are derived from the layout and its ring, and cached per replication factor. `layout::preview` explains
 //! why these receivers are sufficient.
 
 use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::mutant::{Mutant, mutant};
-use crate::base::ring::{Arcs, Overlap, SECTORS, Slot};
+use crate::base::ring::{Arcs, Factors, Overlap, ReplicaMap, SECTORS, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// Why keys are being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Other nodes gain the keys. Each of them is sent the keys once, in chunks.
+    /// Other nodes gain the keys. Each of them is sent the keys once, in chunks, from its own
+    /// datacenter if possible.
     Copy,
     /// The gaining nodes must hold everything that this node has acknowledged.
     Pass,
@@ -38,7 +39,7 @@ pub(super) struct Routes {
     pub(super) purpose: Purpose,
     pub(super) arcs: Arcs,
     mutant: Option<Mutant>,
-    by_copies: BTreeMap<usize, Vec<Route>>,
+    by_copies: BTreeMap<Factors, Vec<Route>>,
 }
 
 impl Routes {
@@ -47,11 +48,11 @@ impl Routes {
     }
 
     /// Returns the route of `slot`, if it has one, and all routes after that slot.
-    pub(super) fn from(&mut self, place: &Placement, copies: usize, slot: Slot) -> &[Route] {
+    pub(super) fn from(&mut self, place: &Placement, replica_map: &ReplicaMap, slot: Slot) -> &[Route] {
         let Routes { purpose, arcs, mutant, .. } = *self;
-        let routes = self.by_copies.entry(copies).or_insert_with(|| {
+        let routes = self.by_copies.entry(replica_map.factors().clone()).or_insert_with(|| {
             let mut routes: Vec<Route> = Vec::new();
-            for overlap in arcs.split(SECTORS).flat_map(|arc| place.ring.overlaps(arc, copies)) {
+            for overlap in arcs.split(SECTORS).flat_map(|arc| replica_map.overlaps(arc)) {
                 let (Overlap { first, last, .. }, receivers) =
                     (&overlap, receivers(place, purpose, mutant, &overlap));
                 match routes.last_mut() {
@@ -90,14 +91,23 @@ pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), curso
 
 fn receivers(place: &Placement, purpose: Purpose, mutant: Option<Mutant>, overlap: &Overlap) -> Vec<NodeId> {
     let (layout, Overlap { read, other, .. }) = (place.keyspaces.layout(), overlap);
+    let datacenter_of = |node| place.ring.datacenter_of(node).filter(|_| !mutant!(mutant, PairsAcrossDcs));
+    let receivers_of = |source| {
+        let mut receivers = layout.receivers(source, (read, other), datacenter_of);
+        receivers.retain(|to| !(mutant!(mutant, PassOnlyLocal) && place.ring.are_remote(source, *to)));
+        receivers
+    };
     let correct = match purpose {
         Purpose::Copy => {
-            let source_of = |to| read.iter().find(|node| layout.receivers(**node, read, other).contains(&to));
-            let mut receivers = layout.receivers(place.own, read, other);
+            let source_of = |to| {
+                let sources = read.iter().filter(|node| receivers_of(**node).contains(&to));
+                sources.min_by_key(|node| place.ring.are_remote(**node, to))
+            };
+            let mut receivers = receivers_of(place.own);
             receivers.retain(|to| !read.contains(to) && source_of(*to) == Some(&place.own));
             receivers
         }
-        Purpose::Pass | Purpose::Rehearsal => layout.receivers(place.own, read, other),
+        Purpose::Pass | Purpose::Rehearsal => receivers_of(place.own),
         Purpose::Sweep if read.contains(&place.own) || other.contains(&place.own) => Vec::new(),
         Purpose::Sweep => layout.present_or_all(read),
     };

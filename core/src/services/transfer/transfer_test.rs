@@ -420,6 +420,7 @@ mod mutants {
                 key: "0".into(),
                 unless: None,
                 as_fallback: false,
+                is_local: false,
             };
             let (event, mut effects) = (Event::Message { from: cluster.id(2), message }, Vec::new());
             cluster.nodes[0].handle(cluster.now, event, &mut effects);

@@ -266,10 +266,10 @@ fn validate_chunk(
 ) -> Result<(), ChunkFailure> {
     let gains = |(keyspace, slot): &(KeyspaceId, Slot)| {
         place.keyspaces.by_id(*keyspace).is_some_and(|entry| {
-            let (token, n) = (slot.first_token(), entry.settings.n as usize);
-            let other = place.ring.other_primaries(token, n);
+            let (token, replica_map) = (slot.first_token(), place.replica_map(&entry));
+            let other = replica_map.other_primaries(token);
             other.is_some_and(|(nodes, duty)| duty == WriteRole::Copy && nodes.contains(&place.own))
-                && !place.ring.primaries(token, n).contains(&place.own)
+                && !replica_map.primaries(token).contains(&place.own)
         })
     };
     let own = place.keyspaces.layout().placed;

@@ -89,7 +89,7 @@ impl Verification {
     fn next_range(&mut self, place: &Placement) -> Option<(Bytes, Bytes)> {
         let cursor = self.cursor.take()?;
         for (entry, slot) in keyspaces_from(place, &cursor) {
-            let routes = self.routes.from(place, entry.settings.n as usize, slot);
+            let routes = self.routes.from(place, place.replica_map(&entry), slot);
             let (Some(first), Some(last)) = (routes.first(), routes.last()) else { continue };
             let (from, to) = storage_key::slots(entry.id, first.first, last.last);
             let from = from.max(cursor.clone());
@@ -259,8 +259,11 @@ impl Transfers {
             let entry = place.keyspaces.by_id(storage_key::keyspace_of(&storage_key));
             let Some(target) = entry.and_then(|entry| Target::at(entry, storage_key)) else { continue };
             let slot = target.token.slot();
-            let Some(route) =
-                verification.routes.from(place, target.n(), slot).first().filter(|route| route.first <= slot)
+            let Some(route) = verification
+                .routes
+                .from(place, place.replica_map(&target.entry), slot)
+                .first()
+                .filter(|route| route.first <= slot)
             else {
                 continue;
             };

@@ -170,6 +170,7 @@ impl Membership {
         let (boot_id, at_ms) = (self.boot_id(), self.running_ms);
         let Some(asked) = asked.filter(|asked| asked.boot_id == boot_id) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
+        peer.round_trip_ms = at_ms.checked_sub(asked.running_ms);
         ClockEstimate::update(&mut peer.clock, wall, asked.running_ms, at_ms);
         self.check_clock_skew(ctx);
     }

@@ -59,14 +59,22 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
     let needs_v5 = entries.keyspaces.values().any(|entry| entry.settings.ancestors > 0)
         || entries.plugins.values().any(|entry| entry.world == World::ThreeWay);
     let needs_v6 = entries.keyspaces.values().any(KeyspaceEntry::needs_v6);
-    let lacking = if needs_v5 && protocol < Protocol::V5 {
+    let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
+    let lacking = if needs_v7 && protocol < Protocol::V7 {
+        "datacenters need protocol 7"
+    } else if needs_v5 && protocol < Protocol::V5 {
         "ancestors and three-way plugins need protocol 5"
     } else if needs_v6 && protocol < Protocol::V6 {
         "conflict logs, leveled compaction and restores need protocol 6"
     } else {
         return Ok(());
     };
-    Err(AdminProblem::Refused(format!(
+    Err(needs_finalization(lacking))
+}
+
+/// Returns the refusal of a feature that the finalized protocol lacks.
+pub(in crate::cluster::metadata) fn needs_finalization(lacking: &str) -> AdminProblem {
+    AdminProblem::Refused(format!(
         "{lacking}; once all nodes are upgraded and none will be rolled back, run `merganser cluster finalize`"
-    )))
+    ))
 }

@@ -184,6 +184,7 @@ impl MetadataService {
             ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
+        self.plan_settled_copies(config, &mut plan, revision);
         check_protocol(&plan.entries, protocol)?;
         self.plan_conflict_logs(&mut plan.entries, revision);
         if plan.entries != Catalog::default() {
@@ -229,6 +230,7 @@ impl MetadataService {
         let id = self.new_id(name, revision);
         within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
+        let settings = self.with_datacenters(settings)?;
         self.check_plugin(&settings)?;
         within(
             "bytes of the catalog",
@@ -256,6 +258,7 @@ impl MetadataService {
             return Err(AdminProblem::Conflict { what: "keyspace", name: name.to_owned(), revision });
         }
         let before = &entry.settings;
+        check_same_copies(name, before, change)?;
         let mut settings = change.apply(if change.rollback { rolled_back(&entry)? } else { before.clone() });
         if mutant!(config, SetMovesPin) {
             settings.policy = self.pinned_anew(settings.policy);
@@ -268,14 +271,6 @@ impl MetadataService {
             let reason = "cannot change between siblings/resolver, lww and lattice: the stored states differ; create \
                 another keyspace";
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
-        }
-        if settings.n != before.n {
-            let reason = format!(
-                "is fixed when a keyspace is created ({}); create a keyspace with the new n, stop the writers, and copy the keys with \
-                 `merganser export - --keyspace {name} | merganser import - --keyspace NEW`",
-                before.n
-            );
-            return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
         if change.policy.is_some() || change.rollback || self.is_three_way(&settings.policy) {
@@ -429,6 +424,21 @@ impl MetadataService {
         }
         policy
     }
+}
+
+/// Refuses an update of the replication factor, which has to move keys.
+fn check_same_copies(name: &str, before: &Settings, change: &Change) -> Result<(), AdminProblem> {
+    let present = before.replication_factor();
+    let (field, wanted) = match (&change.copies, change.n) {
+        (Some(factor), _) if *factor != present => ("copies", factor.to_string()),
+        (_, Some(n)) if n != before.n => ("n", n.to_string()),
+        _ => return Ok(()),
+    };
+    let reason = format!(
+        "changing the copies ({present}) moves keys, so it is a cluster change; run `merganser cluster preview \
+         --copies {name}:{wanted}`"
+    );
+    Err(AdminProblem::InvalidArgument { field, reason })
 }
 
 fn of_keyspace(entry: KeyspaceEntry) -> Plan {

@@ -149,7 +149,7 @@ impl MetadataService {
         if has_other_tokens {
             // The empty disk had derived the layout of a new cluster, but the existing cluster uses another
             // token function.
-            self.ring = self.layout().ring().with_fallbacks(ctx.config.fallbacks_max);
+            self.set_ring(self.layout().ring(), ctx.config);
         }
         self.index_all();
         self.on_metadata_changed(ctx, membership, had_keyspaces);
@@ -163,10 +163,12 @@ impl MetadataService {
         let has_other_holders =
             placed != self.placed && (placed.1, self.placed.1) != (PlanVersion::FIRST, PlanVersion::FIRST);
         if has_other_holders || layout.plan != self.ring.version() {
-            self.ring = layout.ring_after(&self.ring).with_fallbacks(config.fallbacks_max);
             self.rebalancer = Rebalancer::default();
             self.replanning = Some(has_other_holders || self.replanning == Some(true));
             self.forked.retain(|node, _| layout.has(*node));
+            self.set_ring(layout.ring_after(&self.ring), config);
+        } else {
+            self.replica_maps.follow_catalog(self.ledger.metadata(), &self.ring);
         }
         self.placed = placed;
     }
@@ -185,7 +187,6 @@ impl MetadataService {
         }
         (self.ids_to_purge, self.retained_modules) =
             (self.catalog().ids_to_purge(), self.catalog().retained_modules());
-        self.replication_factors = crate::cluster::metadata::replication_factors_of(self.catalog());
         self.follow_context_keys(ctx.config);
         self.remove_unused_modules(ctx);
         self.write_ledger(ctx, membership);

@@ -4,20 +4,24 @@
 //! Every refusal gives its reason and what to do about it. `layout` computes the effect of edits, and the
 //! rebalancer drives a committed change.
 
+use super::copies::{PendingCopies, check_known, in_each};
 use crate::base::id::{Millis, NodeId};
-use crate::base::ring::Arcs;
+use crate::base::ring::{Arcs, DATACENTERS_MAX, Datacenter, Factors};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
+use crate::cluster::metadata::catalog_edits::attaching::needs_finalization;
 use crate::cluster::metadata::catalog_edits::change_request::{Plan, within};
 use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::model::config::Config;
 use crate::model::layout::{
-    Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions, ZONE_BYTES_MAX,
+    Admission, Away, Edit, Forecast, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions,
+    ZONE_BYTES_MAX,
 };
-use crate::protocol::admin::{AdminProblem, ChangeControl, Invitation, Preview, When};
+use crate::protocol::admin::{AdminProblem, ChangeControl, CopiesChange, Invitation, Preview, When};
+use std::collections::BTreeSet;
 
-/// The replication factor that a preview assumes if the cluster has no keyspaces.
+/// The copies in each datacenter that a preview assumes if the cluster has no keyspaces.
 const COPIES_DEFAULT: u32 = 3;
 
 /// Edits that have been validated.
@@ -29,6 +33,9 @@ struct ValidatedEdits {
     begun: Layout,
     /// The layout with the change queued, or `None` if it can begin at once.
     queued: Option<Layout>,
+    /// The replication factors that keyspaces have before the change, where the catalog differs.
+    pending: PendingCopies,
+    keyspaces: Vec<CopiesChange>,
 }
 
 impl MetadataService {
@@ -47,6 +54,11 @@ impl MetadataService {
                 `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
+        if layout.needs_v7() && basics.is_none() && self.catalog().protocol() < Protocol::V7 {
+            return Err(needs_finalization(
+                "datacenters and changes of the number of copies need protocol 7",
+            ));
+        }
         Ok(Plan {
             entries: Catalog { basics, ..Catalog::default() },
             ..Plan::of_layout(layout, VoteConditions::default())
@@ -60,7 +72,7 @@ impl MetadataService {
         invitation: &Invitation,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Invitation { name, zone, client_address, peer_address } = invitation.clone();
+        let Invitation { name, datacenter, zone, client_address, peer_address } = invitation.clone();
         let invalid = |field, reason| Err(AdminProblem::InvalidArgument { field, reason });
         if let Err(reason) = KeyspaceEntry::check_name(&name) {
             return invalid("name", reason);
@@ -83,40 +95,74 @@ impl MetadataService {
             )));
         }
         within("members", layout.members.len() + 1, MEMBERS_MAX)?;
+        let known = layout.datacenters();
+        let implied = if known.len() == 1 { known.first() } else { known.get(&Datacenter::DEFAULT) };
+        let Some(datacenter) = datacenter.or(implied.copied()) else {
+            let names: Vec<&str> = known.iter().map(Datacenter::as_str).collect();
+            return invalid(
+                "datacenter",
+                format!("name one of {}, or a new one, with --datacenter", names.join(", ")),
+            );
+        };
         let since = layout.newcomers.get(&node).map_or(revision.counter, |invited| invited.since);
         layout.invite(
             &name,
-            &zone,
+            (datacenter, &zone),
             Newcomer { since, admission: Admission::Invited, client_address, peer_address },
         );
         self.plan_members(config, membership, layout, revision)
     }
 
-    /// Returns `base` with these edits begun, or the reason why they cannot begin.
+    /// Returns `base` with these edits begun and what they do to keyspaces, or the reason why they cannot begin.
     fn edited(
         &self,
         membership: &Membership,
-        base: &Layout,
+        (base, pending): (&Layout, &PendingCopies),
         edits: &[Edit],
         at: Millis,
-    ) -> Result<Layout, String> {
+    ) -> Result<(Layout, Vec<CopiesChange>), AdminProblem> {
         let disk_of = |node| membership.boot_info_of(node).map(|boot_info| boot_info.disk);
-        let layout = base.edited(edits, at, disk_of)?;
+        self.check_losses(membership, edits)?;
+        let layout = base.edited(edits, at, disk_of).map_err(AdminProblem::Refused)?;
         let heard = self.names(self.losses(edits).filter(|node| !membership.is_down(*node)));
         if !heard.is_empty() {
-            return Err(format!(
+            return Err(AdminProblem::Refused(format!(
                 "{heard} is not lost: it was heard from recently; stop it, or let it leave so that \
                  it hands over its keys"
-            ));
+            )));
         }
-        Ok(layout)
+        let has_begun = base.moving.is_none();
+        let keyspaces = if has_begun { self.check_copies(&layout, pending)? } else { Vec::new() };
+        Ok((layout, keyspaces))
+    }
+
+    /// Refuses to declare a member lost while its whole datacenter is silent, unless that is declared lost too.
+    fn check_losses(&self, membership: &Membership, edits: &[Edit]) -> Result<(), AdminProblem> {
+        for edit in edits {
+            let (name, datacenter) = match edit {
+                Edit::LoseDatacenter(datacenter) => {
+                    check_known(self.layout(), *datacenter)?;
+                    continue;
+                }
+                Edit::Lose(name) => (name, self.layout().member(name).map(|member| member.ring.datacenter)),
+                _ => continue,
+            };
+            let is_unconfirmed = |it: &Datacenter| !edits.contains(&Edit::LoseDatacenter(*it));
+            if let Some(silent) = datacenter.filter(|it| !membership.hears_any_of(*it)).filter(is_unconfirmed)
+            {
+                return Err(AdminProblem::Refused(format!(
+                    "no member of {silent} is heard from, so {name} may be serving clients beyond a network \
+                     partition; wait for that to end or, if the datacenter will never return, pass \
+                     --lose-datacenter {silent}"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn losses<'a>(&'a self, edits: &'a [Edit]) -> impl Iterator<Item = NodeId> + 'a {
-        edits.iter().filter_map(|edit| match edit {
-            Edit::Lose(name) => self.layout().member(name).map(|member| member.ring.id),
-            _ => None,
-        })
+        let layout = self.layout();
+        layout.lost_by(edits).into_iter().filter_map(|name| layout.member(name)).map(|member| member.ring.id)
     }
 
     /// Validates edits and computes their layouts. An empty list adds all candidates.
@@ -126,15 +172,18 @@ impl MetadataService {
         edits: &[Edit],
         when: When,
         at: Millis,
-    ) -> Result<ValidatedEdits, String> {
+    ) -> Result<ValidatedEdits, AdminProblem> {
         let present = self.next_layout(membership);
         let waits = when == When::Queued && present.pending().next().is_some();
         let base = if waits { &present.projected() } else { &present };
+        let pending = if waits { present.pending_copies() } else { PendingCopies::new() };
         let edits = if edits.is_empty() { base.default_edits() } else { edits.to_vec() };
-        let queued = waits.then(|| present.with_queued(&edits, at)).transpose()?;
-        let begun = self.edited(membership, base, &edits, at)?;
+        let edits = self.explicit_copies(edits, &pending)?;
+        let queued =
+            waits.then(|| present.with_queued(&edits, at)).transpose().map_err(AdminProblem::Refused)?;
+        let (begun, keyspaces) = self.edited(membership, (base, &pending), &edits, at)?;
         let digest = if waits { present.digest_behind(&edits) } else { self.layout().digest_of(&edits) };
-        Ok(ValidatedEdits { edits, digest, begun, queued })
+        Ok(ValidatedEdits { edits, digest, begun, queued, pending, keyspaces })
     }
 
     /// Returns what these edits would do, without changing anything.
@@ -144,25 +193,39 @@ impl MetadataService {
         edits: Vec<Edit>,
         when: When,
     ) -> Result<Preview, AdminProblem> {
-        let ValidatedEdits { edits, digest, begun: layout, queued } =
-            self.validate_edits(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
+        let ValidatedEdits { edits, digest, begun: layout, queued, pending, keyspaces } =
+            self.validate_edits(membership, &edits, when, Millis(0))?;
         let behind = self.layout().pending().filter(|_| queued.is_some());
-        let copies = || self.all().map(|entry| entry.settings.n);
-        let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
-        let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
-        let under_replicated = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);
-        let lost_share = match copies().min().map(|fewest| fewest as usize) {
-            None => 0.0,
-            Some(fewest) if fewest == forecast.copies => forecast.lost_share,
-            Some(fewest) => layout.forecast(fewest).lost_share,
+        let factors_of = |entry: &KeyspaceEntry| -> Factors {
+            let (stored, next) = layout.factors_of(entry);
+            (pending.get(&entry.name).cloned().unwrap_or(stored), next)
+        };
+        let holders = layout.holders_after();
+        let under_replicated = self.catalog().keyspaces.values().filter_map(|entry| {
+            let (factor, next) = factors_of(entry);
+            let factor = next.unwrap_or(factor);
+            let is_short = factor.iter().any(|(datacenter, n)| holders.get(&datacenter) < Some(&n));
+            is_short.then(|| (entry.name.clone(), factor.total()))
+        });
+        let distinct: BTreeSet<Factors> = self.editable_keyspaces().map(factors_of).collect();
+        let forecasts: Vec<_> =
+            distinct.into_iter().map(|(factor, next)| layout.forecast(factor, next)).collect();
+        let lost_share = forecasts.iter().map(|forecast| forecast.lost_share).fold(0.0, f64::max);
+        let changes_shares = |it: &Forecast| it.shares.values().any(|(before, after)| before != after);
+        let forecast = match forecasts.into_iter().max_by_key(|it| (changes_shares(it), it.copies)) {
+            Some(forecast) => forecast,
+            None => {
+                layout.forecast(in_each(holders.keys().copied().take(DATACENTERS_MAX), COPIES_DEFAULT)?, None)
+            }
         };
         Ok(Preview {
             digest,
             behind: behind.map(|record| record.summary.clone()).collect(),
-            under_replicated: under_replicated.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
+            under_replicated: under_replicated.collect(),
             lost_share,
             away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
             edits,
+            keyspaces,
             forecast,
             layout,
         })
@@ -185,9 +248,7 @@ impl MetadataService {
         if self.was_committed(digest) {
             return Ok(Plan::new(Catalog::default()));
         }
-        let draft = self
-            .validate_edits(membership, edits, when, Millis(revision.stamp.millis))
-            .map_err(AdminProblem::Refused)?;
+        let mut draft = self.validate_edits(membership, edits, when, Millis(revision.stamp.millis))?;
         if draft.digest != digest {
             let reason =
                 format!("plan {digest} does not match these edits on the current members; preview again");
@@ -197,6 +258,9 @@ impl MetadataService {
             away: self.losses(&draft.edits).next().map(Away::Down),
             ..VoteConditions::default()
         };
+        if !draft.keyspaces.is_empty() {
+            self.divide_into_moves(&mut draft.begun);
+        }
         let layout = draft.queued.unwrap_or(draft.begun);
         Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
     }
@@ -213,7 +277,11 @@ impl MetadataService {
         if layout.moving.is_some() || layout.pending().next().is_none_or(|next| next.digest != digest) {
             return Err(AdminProblem::Refused("the change is no longer queued".to_owned()));
         }
-        layout.begin_queued(at, |base, edits| self.edited(membership, base, edits, at));
+        layout.begin_queued(at, |base, edits| {
+            let begun = self.edited(membership, (base, &PendingCopies::new()), edits, at);
+            begun.map(|(layout, _)| layout).map_err(|problem| problem.to_string())
+        });
+        self.divide_into_moves(&mut layout);
         Ok(Plan::of_layout(layout, VoteConditions::default()))
     }
 

@@ -128,8 +128,7 @@ impl MetadataService {
     /// Returns the members, except lost ones, that hold a moving key of this arc in the old or the new ring.
     fn holders(&self, arc: RingArc) -> impl Iterator<Item = NodeId> + '_ {
         let mut seen = BTreeSet::new();
-        let overlaps =
-            self.replication_factors.iter().flat_map(move |copies| self.ring.overlaps(arc, *copies));
+        let overlaps = self.replica_maps().flat_map(move |replica_map| replica_map.overlaps(arc));
         let nodes =
             overlaps.filter(|it| it.moves()).flat_map(|it| it.read.iter().chain(it.other.iter()).copied());
         nodes.filter(move |node| seen.insert(*node) && !self.layout().is_absent(*node))
@@ -220,8 +219,9 @@ impl MetadataService {
         if is_gossiped {
             let mut settled = layout.clone();
             settled.advance(Millis(0), |_| Vec::new());
-            self.ring = settled.ring_after(&self.ring).with_fallbacks(config.fallbacks_max);
+            self.set_ring(settled.ring_after(&self.ring), config);
         }
+        let layout = &self.ledger.metadata().layout;
         let since_ms = *self.rebalancer.complete_ms.get_or_insert(membership.running_ms());
         let periods = (rank + u64::from(is_gossiped)) * RANK_PERIODS;
         let is_due = membership.running_ms() >= since_ms + periods * config.gossip_period_ms;

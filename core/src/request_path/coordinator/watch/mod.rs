@@ -97,17 +97,12 @@ impl Poll {
 
     /// Fails if silence would not mean that nothing has changed, as on a node that is cut off.
     fn check_replicas(&self, cluster_view: &ClusterView) -> Result<(), Problem> {
-        let Admitted { need, primaries, .. } = &self.admitted;
-        let reachable = match self.stage {
-            Stage::Forwarded(to) if cluster_view.is_up(to) => return Ok(()),
-            Stage::Forwarded(_) => 0,
-            _ => cluster_view.count_reachable(primaries),
-        };
-        let needed = need.among(primaries);
-        if reachable < needed {
-            return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+        let required = &self.admitted.required;
+        match self.stage {
+            Stage::Forwarded(to) if cluster_view.is_up(to) => Ok(()),
+            Stage::Forwarded(_) => Err(required.unmet(0)),
+            _ => required.check(cluster_view.reachable(&required.primaries)),
         }
-        Ok(())
     }
 
     fn empty_reply(&self) -> Outcome {
@@ -162,17 +157,13 @@ fn serving_node(
     let can_serve = |node: &NodeId| {
         matches!(admitted.origin, Origin::Client { .. })
             && *node != own
-            && admitted.primaries.contains(node)
+            && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
             && cluster_view.speaks(*node, Protocol::V6)
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
     {
-        None if !admitted.primaries.contains(&own) => Err(Problem::NotEnoughReplicas {
-            needed: admitted.need.among(&admitted.primaries),
-            reachable: 0,
-            rebuilding: 0,
-        }),
+        None if !admitted.required.primaries.contains(&own) => Err(admitted.required.unmet(0)),
         other => Ok(other),
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn owns(cluster_view: &ClusterView, target: &Target, primaries: &[Nod
     let mut earlier = primaries.iter().take_while(|node| **node != cluster_view.config.node);
     let is_first_live = earlier.all(|node| cluster_view.membership.state_of(*node) == MemberState::Down);
     may_own(cluster_view, primaries)
-        && cluster_view.ring.second_primaries(target.token, target.n()).is_none()
+        && cluster_view.replica_map(target).second_set(target.token).is_none()
         && (is_first_live || mutant!(cluster_view.config, TwoOwners))
 }
 

@@ -1,0 +1,48 @@
+//! What this node knows of other datacenters: whether they are heard from, and how far away they are.
+
+use super::{Membership, Peer};
+use crate::base::id::NodeId;
+use crate::base::mutant::mutant;
+use crate::base::ring::Datacenter;
+use std::collections::BTreeMap;
+
+impl Membership {
+    /// Returns this node's datacenter.
+    pub(crate) fn datacenter(&self) -> Datacenter {
+        self.datacenter
+    }
+
+    /// Returns the latest round-trip time to a member, if one was measured in this boot.
+    pub(crate) fn round_trip_ms(&self, node: NodeId) -> Option<u64> {
+        self.peers.get(&node)?.round_trip_ms
+    }
+
+    /// Returns whether this node is in a datacenter, or any member there is not down.
+    pub(crate) fn hears_any_of(&self, datacenter: Datacenter) -> bool {
+        let is_there = |peer: &Peer| peer.datacenter == datacenter && !peer.is_invited;
+        datacenter == self.datacenter
+            || self.peers.iter().any(|(node, peer)| is_there(peer) && !self.is_down(*node))
+    }
+
+    /// Returns the other datacenters of which no majority is heard. A member that is silent there may be serving
+    /// clients beyond a network partition, so its downtime does not count towards forgetting it (R16).
+    pub(super) fn partitioned_datacenters(&self) -> Vec<Datacenter> {
+        let mut margins: BTreeMap<Datacenter, i32> = BTreeMap::new();
+        for peer in self.present().filter(|peer| peer.datacenter != self.datacenter) {
+            *margins.entry(peer.datacenter).or_default() += if peer.is_heard() { 1 } else { -1 };
+        }
+        margins.retain(|_, margin| *margin <= 0 && !mutant!(self, ForgetsAcrossCut));
+        margins.into_keys().collect()
+    }
+
+    /// Returns whether this node's disk, which may still be being rebuilt, holds every write that had a quorum in its
+    /// datacenter (R17).
+    pub(crate) fn is_rebuilt_locally(&self) -> bool {
+        self.is_rebuilt_locally && !mutant!(self, RebuildWaitsForRemote)
+    }
+
+    /// Records whether the disk is proven equal to the other replicas of its datacenter.
+    pub(crate) fn set_rebuilt_locally(&mut self, is_proven: bool) {
+        self.is_rebuilt_locally = is_proven;
+    }
+}

@@ -1,0 +1,75 @@
+//! Anti-entropy with other datacenters: when a round crosses the WAN, and what the rounds prove.
+//!
+//! A round with another datacenter runs beside the local one, which its round trips would otherwise hold up. Under
+//! steady writes some range always differs, so equality is no measure of lag. But a complete round has delivered
+//! everything that was durable here when it began.
+
+use super::AntiEntropy;
+use super::shared::SlotSet;
+use crate::base::id::{Millis, NodeId};
+use crate::base::ring::Datacenter;
+use crate::cluster::placement::Placement;
+use crate::runtime::step::StepContext;
+use std::cmp::Reverse;
+
+/// The number of periods between two rounds with another datacenter.
+const REMOTE_PERIODS: u64 = 3;
+/// The number of periods for which such a round may wait for hints to be replayed.
+const REPLAY_PERIODS_MAX: u64 = 60;
+
+impl AntiEntropy {
+    /// Returns whether to start a round with the datacenter of these peers, which is another one. `replaying` lists
+    /// the nodes to which hints are being delivered.
+    pub(super) fn is_remote_round_due(
+        &mut self,
+        ctx: &StepContext,
+        place: &Placement,
+        peers: &[NodeId],
+        replaying: &[NodeId],
+    ) -> bool {
+        if place.members.is_rebuilding {
+            // Keys should cross the WAN only if no local replica can supply them.
+            return self
+                .is_proven(place, Millis(0), |peer| place.is_remote(peer) || !place.is_reachable(peer));
+        }
+        let last = peers.iter().filter_map(|peer| self.last_round_with.get(peer)).max();
+        // A round would send the keys that the hints are about to send.
+        let is_replaying = peers.iter().any(|peer| replaying.contains(peer));
+        let periods = if is_replaying { REPLAY_PERIODS_MAX } else { REMOTE_PERIODS };
+        let pause_ms = ctx.config.anti_entropy_period_ms.saturating_mul(periods);
+        self.repair_requested_at.is_some() || last.is_none_or(|last| ctx.now.since(*last) >= pause_ms)
+    }
+
+    /// Returns whether each of this node's slots has another primary in its datacenter, and all of those were found
+    /// equal (R17).
+    pub(super) fn is_proven_locally(&mut self, place: &Placement) -> bool {
+        let has_local_peers = place.keyspaces.replica_maps().all(|replica_map| {
+            let sets = self.shared.sets(replica_map, place.own);
+            let local =
+                sets.iter().filter(|(peer, _)| !place.is_remote(**peer) && !place.is_forgotten(**peer));
+            SlotSet::union(local.map(|(_, set)| &**set)) == SlotSet::union(sets.values().map(|set| &**set))
+        });
+        has_local_peers
+            && self.is_proven(place, Millis(0), |peer| place.is_remote(peer) || place.is_forgotten(peer))
+    }
+
+    /// Returns, for each replication factor under which this node shares slots with a datacenter, the time before
+    /// which all its writes of those slots are known to be there.
+    pub(crate) fn compared_with(&mut self, place: &Placement, datacenter: Datacenter) -> Vec<Option<Millis>> {
+        let mut times = Vec::new();
+        for replica_map in place.keyspaces.replica_maps() {
+            let sets = self.shared.sets(replica_map, place.own).iter();
+            let there = sets.filter(|(peer, _)| place.ring.datacenter_of(**peer) == Some(datacenter));
+            let mut there: Vec<_> =
+                there.map(|(peer, set)| (self.compared_at.get(peer).copied(), &**set)).collect();
+            there.sort_by_key(|(at, _)| Reverse(*at));
+            let (all, mut covered) = (SlotSet::union(there.iter().map(|(_, set)| *set)), SlotSet::new());
+            let completes = |(_, set): &(_, &SlotSet)| {
+                covered.add(set);
+                covered == all
+            };
+            times.extend(there.into_iter().find(completes).map(|(at, _)| at));
+        }
+        times
+    }
+}
