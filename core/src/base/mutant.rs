@@ -276,8 +276,9 @@ impl Mutant {
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
-    /// `LineageSpansCollection` in `writes/ancestors_test`.
-    pub const ALL: [Mutant; 101] = [
+    /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
+    /// `RebuildWaitsForRemote`.
+    pub const ALL: [Mutant; 100] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -371,7 +372,6 @@ impl Mutant {
         Mutant::ImportAfterOpen,
         Mutant::EpochRestarts,
         Mutant::RemoteCountsAsLocal,
-        Mutant::RebuildWaitsForRemote,
         Mutant::PairsAcrossDcs,
         Mutant::PassOnlyLocal,
         Mutant::QuorumNotScaled,

@@ -29,7 +29,7 @@ use crate::base::ring::ReplicationFactor;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::PluginAnswer;
-use crate::model::quorum::Need;
+use crate::model::quorum::{Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
     Level, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId,
@@ -139,7 +139,15 @@ impl Coordinator {
             request.level = request.level.in_one_datacenter();
         }
         check_local_level(cluster_view, &entry, request.level)?;
-        let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
+        let mut need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
+        if matches!(origin, Origin::Peer { node, .. } if cluster_view.is_remote(node))
+            && need.scope == Scope::Local
+            && request.operation.is_write()
+            && cluster_view.keyspaces.replica_map(&entry).next_factor().is_some()
+        {
+            // The change may hand this client to another datacenter, where its next read must find the write.
+            need.scope = Scope::Each;
+        }
         if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
             let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";
             return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });

@@ -37,6 +37,8 @@ pub(crate) struct KeysRequest {
     theirs: Vec<(Bytes, Bytes, Digest)>,
     /// The ranges that the peer cannot read because its disk is damaged.
     unread: Vec<(Bytes, Bytes)>,
+    /// Whether the peer is in another datacenter.
+    is_remote: bool,
 }
 
 /// A peer's request for states, kept while they are read.
@@ -174,7 +176,8 @@ impl AntiEntropy {
             Some((slot, tree.begin_rescan(slot)?))
         });
         self.serving += 1;
-        let asked = KeysRequest { to, op, keyspace, end: range.1.clone(), begun, theirs, unread };
+        let is_remote = place.is_remote(to);
+        let asked = KeysRequest { to, op, keyspace, end: range.1.clone(), begun, theirs, unread, is_remote };
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
         self.tasks.scan(ctx, Task::Keys(asked), (range.0, range.1), page);
         Some(())
@@ -188,8 +191,10 @@ impl AntiEntropy {
         result: Result<ScanPage, StorageFailure>,
     ) {
         self.serving = self.serving.saturating_sub(1);
-        let KeysRequest { to, op, keyspace, end, begun, theirs, unread } = asked;
-        let Ok(page) = result else { return send(ctx, to, Exchange::Unable { op }) };
+        let KeysRequest { to, op, keyspace, end, begun, theirs, unread, is_remote } = asked;
+        // Another datacenter must not take a round for complete that has skipped an unreadable range.
+        let page = result.ok().filter(|page| page.damaged.is_empty() || !is_remote);
+        let Some(page) = page else { return send(ctx, to, Exchange::Unable { op }) };
         let limit = page.next.clone().unwrap_or(end);
         let is_whole = page.next.is_none() && page.damaged.is_empty();
         // A key that one side cannot read does not count as missing there.

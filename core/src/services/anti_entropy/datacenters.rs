@@ -1,12 +1,12 @@
 //! Anti-entropy with other datacenters: when a round crosses the WAN, and what the rounds prove.
 //!
 //! A round with another datacenter runs beside the local one, which its round trips would otherwise hold up. Under
-//! steady writes some range always differs, so equality is no measure of lag. But a complete round has delivered
-//! everything that was durable here when it began.
+//! steady writes some range always differs, so equality can neither measure lag nor end a rebuild. But after a
+//! complete round, each side has everything that was durable on the other when it began.
 
 use super::AntiEntropy;
 use super::shared::SlotSet;
-use crate::base::id::{Millis, NodeId};
+use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::ring::Datacenter;
 use crate::cluster::placement::Placement;
 use crate::runtime::step::StepContext;
@@ -17,7 +17,21 @@ const REMOTE_PERIODS: u64 = 3;
 /// The number of periods for which such a round may wait for hints to be replayed.
 const REPLAY_PERIODS_MAX: u64 = 60;
 
+/// What a round with another datacenter proves once it is complete.
+pub(super) struct Comparison {
+    pub(super) began: Millis,
+    /// The keyspaces that it covers, in order.
+    pub(super) keyspaces: Vec<KeyspaceId>,
+}
+
 impl AntiEntropy {
+    /// Returns when the last complete round of a keyspace with a peer in another datacenter began.
+    pub(super) fn compared_at(&self, peer: NodeId, keyspace: KeyspaceId) -> Option<Millis> {
+        let comparison =
+            self.compared.get(&peer).filter(|it| it.keyspaces.binary_search(&keyspace).is_ok())?;
+        Some(comparison.began)
+    }
+
     /// Returns whether to start a round with the datacenter of these peers, which is another one. `replaying` lists
     /// the nodes to which hints are being delivered.
     pub(super) fn is_remote_round_due(
@@ -61,7 +75,7 @@ impl AntiEntropy {
             let sets = self.shared.sets(replica_map, place.own).iter();
             let there = sets.filter(|(peer, _)| place.ring.datacenter_of(**peer) == Some(datacenter));
             let mut there: Vec<_> =
-                there.map(|(peer, set)| (self.compared_at.get(peer).copied(), &**set)).collect();
+                there.map(|(peer, set)| (self.compared.get(peer).map(|it| it.began), &**set)).collect();
             there.sort_by_key(|(at, _)| Reverse(*at));
             let (all, mut covered) = (SlotSet::union(there.iter().map(|(_, set)| *set)), SlotSet::new());
             let completes = |(_, set): &(_, &SlotSet)| {

@@ -72,8 +72,8 @@ pub(crate) struct AntiEntropy {
     repair_requested_at: Option<Millis>,
     /// When the last round with each peer began.
     last_round_with: BTreeMap<NodeId, Millis>,
-    /// When the last complete round with each peer began. The peer has everything that was durable here then.
-    compared_at: BTreeMap<NodeId, Millis>,
+    /// The last complete round with each peer in another datacenter.
+    compared: BTreeMap<NodeId, datacenters::Comparison>,
     /// The rounds that this node started, by peer. There is at most one with each datacenter.
     rounds: BTreeMap<NodeId, round::RepairRound>,
     ingests: ingest::Ingests,

@@ -11,6 +11,7 @@
 //! the responder sets the pace. `schedule` decides when a round begins, and `slot_work` compares the keys.
 
 use super::AntiEntropy;
+use super::datacenters::Comparison;
 use super::rescans::AfterRescan;
 use super::shared::SlotSet;
 use super::slot_work::SlotWork;
@@ -49,7 +50,6 @@ const UNANSWERED_MAX: u32 = 4;
 
 /// A round with one peer.
 pub(crate) struct RepairRound {
-    began: Millis,
     /// The factor on the limits of what is in flight.
     window: usize,
     /// The keyspaces whose roots have not been compared yet.
@@ -62,8 +62,9 @@ pub(crate) struct RepairRound {
     unanswered: u32,
     /// Whether no difference has been found.
     pub(super) idle: bool,
-    /// Whether every key so far was compared, and stored by the peer if that lacked it.
-    pub(super) is_complete: bool,
+    /// For a round with another datacenter, what it is going to prove. It is discarded as soon as a key is skipped
+    /// or fails to be stored.
+    pub(super) comparison: Option<Comparison>,
 }
 
 /// One comparison of one keyspace.
@@ -99,7 +100,7 @@ pub(super) enum RequestKind {
 impl RepairRound {
     pub(super) fn new(now: Millis, is_remote: bool, keyspaces: Vec<KeyspaceId>) -> RepairRound {
         RepairRound {
-            began: now,
+            comparison: is_remote.then(|| Comparison { began: now, keyspaces: keyspaces.clone() }),
             window: if is_remote { WAN_WINDOW_FACTOR } else { 1 },
             unasked: keyspaces.into(),
             todo: VecDeque::new(),
@@ -107,7 +108,6 @@ impl RepairRound {
             asked: BTreeMap::new(),
             unanswered: 0,
             idle: true,
-            is_complete: true,
         }
     }
 }
@@ -427,9 +427,11 @@ impl AntiEntropy {
         {
             ctx.counters.exchanges += 1;
             ctx.counters.exchanges_idle += u64::from(round.idle);
-            if round.is_complete {
-                self.compared_at
-                    .insert(peer, if !mutant!(ctx, LagFromRoundEnd) { round.began } else { ctx.now });
+            if let Some(mut comparison) = round.comparison {
+                if mutant!(ctx, LagFromRoundEnd) {
+                    comparison.began = ctx.now;
+                }
+                self.compared.insert(peer, comparison);
             }
         }
         self.after_round(ctx, place);

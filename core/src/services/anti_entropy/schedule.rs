@@ -181,7 +181,7 @@ impl AntiEntropy {
     }
 
     /// Returns whether every shared range has been found equal since `since`, with every peer except those
-    /// that `is_excused` accepts.
+    /// that `is_excused` accepts. With another datacenter, a complete round is enough.
     pub(super) fn is_proven(
         &mut self,
         place: &Placement,
@@ -197,7 +197,7 @@ impl AntiEntropy {
             peers.into_iter().all(|peer| {
                 let Some(shared) = self.shared_with(place, peer, entry.id) else { return false };
                 let proven = self.proofs.get(&(entry.id, peer)).and_then(|known| known.equal_since(&shared));
-                is_excused(peer) || proven >= Some(since)
+                is_excused(peer) || proven.max(self.compared_at(peer, entry.id)) >= Some(since)
             })
         })
     }
@@ -206,13 +206,13 @@ impl AntiEntropy {
     pub(crate) fn rebuild_begins(&mut self) {
         self.proofs.clear();
         self.last_round_with.clear();
-        self.compared_at.clear();
+        self.compared.clear();
     }
 
     /// Handles a plan change: the shared slots may differ, and the rounds' requests will no longer be
     /// answered.
     pub(crate) fn replan(&mut self) {
-        (self.shared, self.roots, self.rounds, self.compared_at) = Default::default();
+        (self.shared, self.roots, self.rounds, self.compared) = Default::default();
         self.outbox.clear();
         self.proofs
             .values_mut()
@@ -223,8 +223,8 @@ impl AntiEntropy {
     pub(crate) fn forget_proofs_of(&mut self, peer: NodeId) {
         self.proofs.retain(|(_, of), _| *of != peer);
         self.last_round_with.remove(&peer);
-        self.compared_at.remove(&peer);
-        self.rounds.get_mut(&peer).into_iter().for_each(|round| round.is_complete = false);
+        self.compared.remove(&peer);
+        self.rounds.get_mut(&peer).into_iter().for_each(|round| round.comparison = None);
     }
 
     /// Handles the period timer: schedules the next one, and starts a round with each datacenter if possible.

@@ -51,8 +51,8 @@ pub(crate) struct SlotWork {
     /// The page that `own` came from, or `None` if part of that page was unreadable.
     page: Option<PageNumber>,
     runs: VecDeque<Run>,
-    /// The number of states in the last `Take`.
-    sent: u32,
+    /// The number of states that are being stored, here or on the peer.
+    storing: u32,
     /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
     /// `None` if the result cannot settle the leaf.
     sum: Option<(Slot, u64, Total)>,
@@ -93,9 +93,9 @@ impl AntiEntropy {
         self.rounds.get_mut(&self.peer_of_work(id)?)
     }
 
-    /// Records that a slot work has skipped something that the peer may lack.
+    /// Records that a slot work has skipped something that either side may lack.
     fn mark_incomplete(&mut self, id: OpId) {
-        self.round_of_work(id).into_iter().for_each(|round| round.is_complete = false);
+        self.round_of_work(id).into_iter().for_each(|round| round.comparison = None);
     }
 
     /// Sends a request for a slot work to the peer of its round.
@@ -124,7 +124,7 @@ impl AntiEntropy {
             own: Vec::new(),
             page: None,
             runs: VecDeque::new(),
-            sent: 0,
+            storing: 0,
             sum,
         };
         pass.works.insert(id, work);
@@ -221,9 +221,6 @@ impl AntiEntropy {
                 self.states_answered(ctx, place, id, processed, states);
             }
             Exchange::Taken { stored, .. } => {
-                if work_of(&mut self.rounds, id).is_some_and(|(work, _)| stored < work.sent) {
-                    self.mark_incomplete(id);
-                }
                 self.count_repaired(id, stored);
                 self.next_run(ctx, id);
             }
@@ -353,7 +350,7 @@ impl AntiEntropy {
                 states.push((key, record));
             }
         }
-        work.sent = states.len() as u32;
+        work.storing = states.len() as u32;
         if states.is_empty() {
             return self.next_run(ctx, id);
         }
@@ -380,15 +377,20 @@ impl AntiEntropy {
         let looked_at = (looked_at as usize).min(run.keys.len());
         if looked_at == 0 {
             run.keys.clear();
+            self.mark_incomplete(id);
             return self.next_run(ctx, id);
         }
         let asked: Vec<(Bytes, Bytes)> = run.keys.drain(..looked_at).collect();
-        let states =
+        let states: Vec<_> =
             states.into_iter().filter(|(key, _)| asked.iter().any(|(_, asked)| asked == key)).collect();
+        work.storing = states.len() as u32;
         self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
     }
 
     fn count_repaired(&mut self, id: OpId, keys: u32) {
+        if work_of(&mut self.rounds, id).is_some_and(|(work, _)| keys < work.storing) {
+            self.mark_incomplete(id);
+        }
         if let Some(pass) = self.round_of_work(id).and_then(|round| round.pass.as_mut()) {
             pass.repaired += u64::from(keys);
         }
