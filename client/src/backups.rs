@@ -34,7 +34,7 @@ impl Backups {
         let topology = client.topology();
         let timeout = client.shared.settings.attempt_timeout;
         let asked: FuturesUnordered<_> =
-            topology.members().map(|member| client.attempt(&member.address, timeout, &attempt)).collect();
+            topology.all_addresses().map(|address| client.attempt(address, timeout, &attempt)).collect();
         let majority = asked.len() / 2 + 1;
         let replies: Vec<_> = asked.filter_map(|reply| ready(reply.ok())).take(majority).collect().await;
         match replies.into_iter().max_by_key(|reply| reply.metadata_version) {

@@ -27,11 +27,11 @@ impl Client {
 
     /// Connects to the cluster. `seeds` must not be empty.
     async fn start(settings: Settings, seeds: Vec<Arc<str>>) -> Result<Client, Error> {
-        let client = Client::new(Arc::new(Shared::new(settings, seeds)));
-        for seed in &client.shared.seeds {
+        let client = Client::new(Arc::new(Shared::new(settings, seeds.clone())));
+        for seed in &seeds {
             client.shared.link(seed)?;
         }
-        if client.shared.settings.follow_topology {
+        if client.shared.settings.follow_topology || client.shared.settings.local_datacenter.is_some() {
             topology::follow(&client).await?;
         }
         Ok(client)
@@ -109,9 +109,20 @@ impl Builder {
     }
 
     /// Sets whether requests are routed by the ring. If off, every request goes to the first of the given
-    /// addresses that responds. Default: on.
+    /// addresses that responds, in whichever datacenter. [`Builder::local_datacenter`] turns it on. Default: on.
     pub fn follow_topology(mut self, follow: bool) -> Builder {
         self.settings.follow_topology = follow;
+        self
+    }
+
+    /// Sets the datacenter to which all requests go, except those for one node's address, such as
+    /// [`Admin::status_of`](crate::Admin::status_of). The given addresses may lie in any datacenter. If the
+    /// cluster has none of this name, connecting fails with [`Error::UnknownDatacenter`]. Default: the
+    /// datacenter of the first node that responds.
+    ///
+    /// The client never fails over to another datacenter, which may lack its latest writes.
+    pub fn local_datacenter(mut self, name: impl Into<String>) -> Builder {
+        self.settings.local_datacenter = Some(name.into());
         self
     }
 
@@ -126,6 +137,12 @@ impl Builder {
             return Err(Error::InvalidArgument {
                 field: "addresses".into(),
                 reason: "at least one is required".into(),
+            });
+        }
+        if self.settings.local_datacenter.as_deref() == Some("") {
+            return Err(Error::InvalidArgument {
+                field: "local_datacenter".into(),
+                reason: "the name is empty".into(),
             });
         }
         Client::start(self.settings, seeds).await

@@ -84,7 +84,7 @@ impl Client {
         self.trace.as_deref().unwrap_or_default()
     }
 
-    /// Returns the client's current view of the ring.
+    /// Returns the client's current view of the ring of its datacenter.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.shared.topology.read())
     }
@@ -140,8 +140,7 @@ impl Client {
         .await
     }
 
-    /// Tries one node after another, as `retry` decides. If `times` allows hedging, two attempts may run at
-    /// once, as `hedge` decides. `attempt` receives a node and the time that the node may take.
+    /// Like [`Client::call_in_turn`], with the nodes of the client's datacenter in the best order for `target`.
     pub(crate) async fn call_with_retries<T, F>(
         &self,
         target: Option<Target<'_>>,
@@ -152,9 +151,23 @@ impl Client {
     where
         F: Future<Output = Result<T, Error>>,
     {
+        self.call_in_turn(&self.shared.candidates(target), times, repeat, attempt).await
+    }
+
+    /// Tries one node after another, as `retry` decides. If `times` allows hedging, two attempts may run at
+    /// once, as `hedge` decides. `attempt` receives a node and the time that the node may take.
+    pub(crate) async fn call_in_turn<T, F>(
+        &self,
+        candidates: &[Arc<str>],
+        times: Timeouts,
+        repeat: RetryMode,
+        attempt: impl Fn(Arc<Link>, Duration) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         let settings = &self.shared.settings;
         let deadline = Instant::now() + times.total;
-        let candidates = self.shared.candidates(target);
         let hedged = times.hedged && repeat == RetryMode::Read && candidates.len() > 1;
         let mut fate = WriteAttempts::default();
         let mut attempts = 0;
@@ -299,7 +312,7 @@ impl Client {
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("seeds", &self.shared.seeds).finish_non_exhaustive()
+        f.debug_struct("Client").field("seeds", &self.shared.seeds.read().all()).finish_non_exhaustive()
     }
 }
 

@@ -11,13 +11,14 @@ use crate::{
     entry::{Entry, Expiry, Resolution, Sibling, State, Written},
     error::Error,
     keyspace_ref::{ErasedOptions, KeyspaceRef},
+    level::{Level, Quorum, Strictness},
     limits::{check_key, check_size},
     session::Session,
     uncertain::PendingWrite,
 };
 use bytes::Bytes;
 use merganser_primitives::id::AT_LEAST_MAX;
-use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request, quorum::Level};
+use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
 use std::{
     any::Any,
     fmt,
@@ -28,84 +29,6 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
-
-/// How many of a key's N replicas must respond to a read or acknowledge a write.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Quorum {
-    /// The keyspace's configured R or W.
-    #[default]
-    Keyspace,
-    /// One replica.
-    One,
-    /// A majority of the N replicas.
-    Majority,
-    /// All N replicas.
-    All,
-    /// This many replicas, from 1 to N.
-    Replicas(u32),
-}
-
-/// Whether fallback replicas count toward a quorum when primaries are unreachable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Strictness {
-    /// Uses the keyspace's setting.
-    #[default]
-    Keyspace,
-    /// Only primaries count. With R + W > N, a read sees every write that was acknowledged before it.
-    Strict,
-    /// Fallback replicas count too. The reply reports when they were used.
-    Sloppy,
-}
-
-impl Quorum {
-    /// Returns the quorum as a request carries it, where `None` selects the keyspace's settings.
-    pub fn to_proto(self, strictness: Strictness) -> Option<v1::Quorum> {
-        use v1::quorum::Kind;
-        let kind = match self {
-            Quorum::Keyspace if strictness == Strictness::Keyspace => return None,
-            Quorum::Keyspace => Kind::Level(Level::Keyspace as i32),
-            Quorum::One => Kind::Level(Level::One as i32),
-            Quorum::Majority => Kind::Level(Level::Quorum as i32),
-            Quorum::All => Kind::Level(Level::All as i32),
-            Quorum::Replicas(replicas) => Kind::Replicas(replicas),
-        };
-        let strictness = match strictness {
-            Strictness::Keyspace => v1::quorum::Strictness::Keyspace,
-            Strictness::Strict => v1::quorum::Strictness::Strict,
-            Strictness::Sloppy => v1::quorum::Strictness::Sloppy,
-        };
-        Some(v1::Quorum { kind: Some(kind), strictness: strictness.into() })
-    }
-}
-
-impl std::str::FromStr for Quorum {
-    type Err = String;
-
-    /// Parses `ONE`, `QUORUM`, `ALL` or a number.
-    fn from_str(text: &str) -> Result<Quorum, String> {
-        match text.to_ascii_uppercase().as_str() {
-            "ONE" => Ok(Quorum::One),
-            "QUORUM" => Ok(Quorum::Majority),
-            "ALL" => Ok(Quorum::All),
-            number => match number.parse::<u32>() {
-                Ok(replicas) if replicas > 0 => Ok(Quorum::Replicas(replicas)),
-                _ => Err(format!("`{text}` is not a quorum; use ONE, QUORUM, ALL or a positive number")),
-            },
-        }
-    }
-}
-
-impl fmt::Display for Quorum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Quorum::Keyspace => f.write_str("the keyspace's"),
-            Quorum::One => f.write_str("ONE"),
-            Quorum::Majority => f.write_str("QUORUM"),
-            Quorum::All => f.write_str("ALL"),
-            Quorum::Replicas(replicas) => write!(f, "{replicas}"),
-        }
-    }
-}
 
 /// A handle for reading and writing one keyspace, created by [`Client::keyspace`]. It is cheap to clone. The
 /// `with_*` methods return a copy with different options.
@@ -119,8 +42,8 @@ pub struct Keyspace {
 struct Options {
     client: Client,
     name: String,
-    read: Quorum,
-    write: Quorum,
+    read: Level,
+    write: Level,
     strictness: Strictness,
     timeout: Duration,
     content_type: String,
@@ -177,8 +100,8 @@ impl Client {
         Keyspace::new(Options {
             client: self.clone(),
             name: name.into(),
-            read: Quorum::Keyspace,
-            write: Quorum::Keyspace,
+            read: Level::Keyspace,
+            write: Level::Keyspace,
             strictness: Strictness::Keyspace,
             timeout: self.shared.settings.timeout,
             content_type: String::new(),
@@ -254,6 +177,12 @@ impl Keyspace {
     /// Returns a handle that reads with the given quorum.
     #[must_use]
     pub fn with_read(&self, read: Quorum) -> Keyspace {
+        self.with_read_level(read.into())
+    }
+
+    /// Like [`Keyspace::with_read`], with the levels for several datacenters.
+    #[must_use]
+    pub fn with_read_level(&self, read: Level) -> Keyspace {
         Keyspace::new(Options { read, ..self.clone_options() })
     }
 
@@ -273,6 +202,12 @@ impl Keyspace {
     /// Returns a handle that writes with the given quorum.
     #[must_use]
     pub fn with_write(&self, write: Quorum) -> Keyspace {
+        self.with_write_level(write.into())
+    }
+
+    /// Like [`Keyspace::with_write`], with the levels for several datacenters.
+    #[must_use]
+    pub fn with_write_level(&self, write: Level) -> Keyspace {
         Keyspace::new(Options { write, ..self.clone_options() })
     }
 

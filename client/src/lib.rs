@@ -18,7 +18,8 @@
 //!
 //! The client follows the cluster's ring and sends each request directly to a replica of its key. It retries
 //! failed attempts until the request's timeout. It does not cache values, offer transactions or merge
-//! siblings, and it never creates a causal context itself.
+//! siblings, and it never creates a causal context itself. In a cluster with several datacenters it stays
+//! within one; see [`Builder::local_datacenter`].
 //!
 //! # Internal structure
 //!
@@ -38,9 +39,9 @@
 //! | Public calls | `builder`, `keyspace`, `update`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
-//! | Decisions | `routing`, `retry`, `hedge`, `limits` |
+//! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
 //! | Errors | `error`, `tls_failure` |
-//! | Data | `entry`, `uncertain`, `keyspace_ref`, `session`, `basis`, `context` |
+//! | Data | `entry`, `uncertain`, `keyspace_ref`, `session`, `basis`, `context`, `level` |
 //!
 //! A type's methods are in the layer that they need: `Client::keyspace` is in `keyspace`, and `Entry::put` is
 //! in `update`. Routing uses the same ring as the nodes, from `merganser-primitives`.
@@ -58,6 +59,7 @@ mod error;
 mod hedge;
 mod keyspace;
 mod keyspace_ref;
+mod level;
 mod limits;
 mod link;
 mod node_time;
@@ -69,6 +71,7 @@ mod reach;
 mod retry;
 mod routing;
 mod scan;
+mod seeds;
 mod session;
 mod settings;
 mod shared;
@@ -89,7 +92,8 @@ pub use conflicts::Conflicts;
 pub use context::Context;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
-pub use keyspace::{Keyspace, Queried, QueryResult, Quorum, Strictness};
+pub use keyspace::{Keyspace, Queried, QueryResult};
+pub use level::{Level, Quorum, Strictness};
 pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use merganser_primitives::id::{ActorId, Dot, RequestId};
 pub use merganser_primitives::id::{WriteEffect, WriteId};

@@ -43,7 +43,10 @@ impl Admin {
             })
         };
         let mut failure = Error::NotFound { what: id.into() };
-        for node in self.client.shared.candidates(None) {
+        let topology = self.client.topology();
+        let mut nodes = self.client.shared.candidates(None);
+        nodes.extend(topology.other_datacenters().flat_map(|(_, addresses)| addresses.iter().cloned()));
+        for node in nodes {
             match self.client.attempt(&node, self.timeout, &attempt).await {
                 Ok(input) => return Ok(input),
                 Err(error) if matches!(failure, Error::NotFound { .. }) => failure = error,

@@ -23,12 +23,19 @@ use tokio::{task::AbortHandle, time::Instant};
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Shared {
-    /// Returns the nodes to try, in order. Never empty, because there is at least one seed.
+    /// Returns the nodes to try, in order. Never empty, because at least one address is usable.
     pub(crate) fn candidates(&self, target: Option<Target<'_>>) -> Vec<Arc<str>> {
         let topology = Arc::clone(&self.topology.read());
-        let candidates = topology.candidates(target, &self.seeds, |address| self.reach(address));
+        let candidates =
+            topology.candidates(target, self.seeds.read().usable(), |address| self.reach(address));
         assert!(!candidates.is_empty(), "a client has seeds");
         candidates
+    }
+
+    /// Returns the nodes to ask for the topology, in order. They include the seeds in other datacenters.
+    pub(crate) fn topology_sources(&self) -> Vec<Arc<str>> {
+        let topology = Arc::clone(&self.topology.read());
+        topology.candidates(None, self.seeds.read().all(), |address| self.reach(address))
     }
 
     fn reach(&self, address: &str) -> Reach {

@@ -6,6 +6,7 @@
 //! candidate is one that has responded before, if there is one, so that a request waits for at most one
 //! unreachable address.
 
+use crate::seeds::datacenter_of;
 use merganser_primitives::id::{KeyspaceId, NodeId};
 use merganser_primitives::ring::{self, Arcs, Ring, RingNode, Transition};
 use merganser_proto::v1;
@@ -47,10 +48,13 @@ pub struct Member {
     pub up: bool,
 }
 
-/// The client's view of the cluster's members and ring.
+/// The client's view of the members and the ring of its datacenter.
 #[derive(Clone, Debug)]
 pub struct Topology {
     layout_version: u64,
+    datacenter: String,
+    /// The client addresses of the members of each other datacenter.
+    others: BTreeMap<String, Vec<Arc<str>>>,
     members: BTreeMap<NodeId, Member>,
     keyspaces: HashMap<String, (KeyspaceId, usize)>,
     ring: Ring,
@@ -71,6 +75,8 @@ impl Topology {
     pub(crate) fn empty() -> Topology {
         Topology {
             layout_version: 0,
+            datacenter: String::new(),
+            others: BTreeMap::new(),
             members: BTreeMap::new(),
             keyspaces: HashMap::new(),
             ring: Ring::new(Vec::new()),
@@ -78,6 +84,12 @@ impl Topology {
     }
 
     pub(crate) fn from_wire(reply: v1::TopologyReply) -> Topology {
+        let datacenter = datacenter_of(&reply).to_owned();
+        let others = reply
+            .others
+            .into_iter()
+            .map(|other| (other.name, other.client_addresses.into_iter().map(Arc::from).collect()))
+            .collect();
         let mut ring = ring_of(&reply.nodes);
         if let Ok(reads_next) = reply.next_sectors[..].try_into().map(Arcs) {
             ring = ring
@@ -100,7 +112,7 @@ impl Topology {
             .into_iter()
             .map(|keyspace| (keyspace.name, (KeyspaceId(keyspace.id), keyspace.n as usize)))
             .collect();
-        Topology { layout_version: reply.layout_version, members, keyspaces, ring }
+        Topology { layout_version: reply.layout_version, datacenter, others, members, keyspaces, ring }
     }
 
     /// Returns the version of the cluster layout that this topology describes.
@@ -108,13 +120,29 @@ impl Topology {
         self.layout_version
     }
 
-    /// Returns all members.
+    /// Returns the name of the datacenter that this topology describes. Empty if the client does not follow
+    /// the topology.
+    pub fn datacenter(&self) -> &str {
+        &self.datacenter
+    }
+
+    /// Returns the name of each other datacenter, and the client addresses of its members.
+    pub fn other_datacenters(&self) -> impl Iterator<Item = (&str, &[Arc<str>])> {
+        self.others.iter().map(|(name, addresses)| (name.as_str(), addresses.as_slice()))
+    }
+
+    /// Returns the client addresses of the members of all datacenters, beginning with this one.
+    pub fn all_addresses(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.values().map(|member| &member.address).chain(self.others.values().flatten())
+    }
+
+    /// Returns all members of this datacenter.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    /// Returns the primaries of a key in preference order, or none if the client does not know the keyspace
-    /// yet.
+    /// Returns the primaries of a key in this datacenter, in preference order, or none if the client does not
+    /// know the keyspace yet.
     pub fn primaries(&self, keyspace: &str, key: &[u8]) -> Vec<&Member> {
         let Some(&(id, n)) = self.keyspaces.get(keyspace) else { return Vec::new() };
         let primaries = self.ring.primaries(ring::token(id, key), n);

@@ -35,6 +35,7 @@ fn while_members_change_a_key_is_asked_of_the_ring_that_its_arc_is_read_from() {
         keyspaces: vec![keyspace],
         next_nodes: vec![weightless("a"), node("b", true)],
         next_sectors: next_sectors.into(),
+        ..Default::default()
     });
     for key in (0..20).map(|key| key.to_string()) {
         let has_moved = ring::token(KeyspaceId(9), key.as_bytes()).0 >= 1 << 63;

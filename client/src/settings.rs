@@ -15,6 +15,7 @@ pub(crate) struct Settings {
     pub(crate) retry_policy: RetryPolicy,
     pub(crate) pipelined: bool,
     pub(crate) follow_topology: bool,
+    pub(crate) local_datacenter: Option<String>,
 }
 
 impl Default for Settings {
@@ -29,6 +30,7 @@ impl Default for Settings {
             retry_policy: RetryPolicy::default(),
             pipelined: false,
             follow_topology: true,
+            local_datacenter: None,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The state that all clones of a client share: settings, connections, topology and background tasks.
 
-use crate::{error::Error, hedge::Hedge, link::Link, routing::Topology, settings::Settings};
+use crate::{error::Error, hedge::Hedge, link::Link, routing::Topology, seeds::Seeds, settings::Settings};
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -15,7 +15,7 @@ use tokio::task::AbortHandle;
 /// The shared state of a client. Dropping it stops the client's background tasks.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    pub(crate) seeds: Vec<Arc<str>>,
+    pub(crate) seeds: RwLock<Seeds>,
     pub(crate) links: Mutex<HashMap<Arc<str>, Arc<Link>>>,
     pub(crate) topology: RwLock<Arc<Topology>>,
     pub(crate) random: Mutex<StdRng>,
@@ -35,8 +35,8 @@ impl Shared {
         let client_id = random.random();
         Shared {
             hedge: Hedge::new(settings.hedge_after),
+            seeds: RwLock::new(Seeds::new(seeds, settings.local_datacenter.clone())),
             settings,
-            seeds,
             links: Mutex::default(),
             topology: RwLock::new(Arc::new(Topology::empty())),
             random: Mutex::new(random),
@@ -69,9 +69,10 @@ impl Shared {
     pub(crate) fn set_topology(&self, topology: Topology) {
         // Close connections to nodes that have left. Keep the seeds, which the client needs to rediscover the
         // cluster.
+        let seeds = self.seeds.read().all().to_vec();
         let kept = |address: &str| {
             topology.members().any(|member| *member.address == *address)
-                || self.seeds.iter().any(|seed| **seed == *address)
+                || seeds.iter().any(|seed| **seed == *address)
         };
         self.links.lock().retain(|address, _| kept(address));
         *self.topology.write() = Arc::new(topology);

@@ -114,6 +114,13 @@ pub enum Error {
         /// The name of the keyspace.
         keyspace: String,
     },
+    /// The cluster has no datacenter of the name given to [`crate::Builder::local_datacenter`].
+    UnknownDatacenter {
+        /// The name that was given.
+        datacenter: String,
+        /// The names of the cluster's datacenters.
+        known: Vec<String>,
+    },
     /// The node is overloaded.
     Overloaded {
         /// How long to wait before retrying.

@@ -23,6 +23,7 @@ impl Error {
             Error::InvalidContext { .. } => "invalid_context",
             Error::UnknownSeal => "unknown_seal",
             Error::UnknownKeyspace { .. } => "unknown_keyspace",
+            Error::UnknownDatacenter { .. } => "unknown_datacenter",
             Error::Overloaded { .. } => "overloaded",
             Error::DiskFull { .. } => "disk_full",
             Error::KeyTooHot { .. } => "key_too_hot",
@@ -115,6 +116,9 @@ impl Error {
                     .into()
             }
             Error::UnknownKeyspace { keyspace } => format!("keyspace `{keyspace}` does not exist"),
+            Error::UnknownDatacenter { datacenter, known } => {
+                format!("datacenter `{datacenter}` does not exist; the cluster has: {}", known.join(", "))
+            }
             Error::Overloaded { retry_after } => {
                 format!("node overloaded; retry after {} ms", retry_after.as_millis())
             }
@@ -227,6 +231,7 @@ impl Error {
                 "create it with `merganser keyspace create NAME`; if it was dropped, restore it with \
                  `merganser keyspace restore NAME`"
             }
+            Error::UnknownDatacenter { .. } => "use one of these as the local datacenter",
             Error::Overloaded { .. } => "try again later, or send fewer concurrent requests",
             Error::DiskFull { .. } => {
                 "free up disk space on that node, or delete unneeded keys; it resumes accepting \
