@@ -120,6 +120,23 @@ async fn every_method_rejects_callers_without_authentication_or_the_required_rig
 }
 
 #[tokio::test]
+async fn a_large_batch_is_decoded_only_for_someone_who_may_write() {
+    use merganser_proto::v1::{BatchWriteRequest, WriteItem, write_item};
+    let (cluster, operator, reader) = closed(&["read:*"]).await;
+    let writer = add(&operator, "ben", &["write:k"]).await.token;
+    let send = async |token: &str| {
+        let item = |n: u8| WriteItem { write: Some(write_item::Write::Put(put(&[n], vec![n; 1 << 20]))) };
+        let mut request = Request::new(BatchWriteRequest { items: (1..=3).map(item).collect() });
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+        KvClient::new(cluster.channel(0).await).batch_write(request).await
+    };
+    assert!(matches!(problem(&send(&reader).await.unwrap_err()).detail, Some(Detail::TooLarge(_))));
+    send(&writer).await.unwrap();
+    add(&operator, "anyone", &["write:k"]).await;
+    send(&reader).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_principal_reads_and_writes_what_was_granted_by_whatever_call() {
     let (cluster, operator, token) = closed(&["read:k", "write:k", "read:oth*"]).await;
     for pipelined in [false, true] {

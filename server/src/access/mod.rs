@@ -241,6 +241,15 @@ impl Requester {
         rules.allows(&rules.authenticate(&self.credential, self.access.now_ms()), right, keyspace)
     }
 
+    /// Returns whether the requester currently has the right in at least one keyspace.
+    pub(crate) fn has_anywhere(&self, right: Right) -> bool {
+        let rules = self.access.rules();
+        let has = |principal: &Principal| principal.grants.iter().any(|grant| grant.right == right);
+        rules.is_open()
+            || matches!(rules.authenticate(&self.credential, self.access.now_ms()), Subject::Principal(it) if has(it))
+            || rules.by_name.get(ANYONE).is_some_and(|anyone| has(anyone))
+    }
+
     /// Like [`Requester::has`], but a missing right is an error, and is counted and audited.
     pub(crate) fn may(&self, right: Right, keyspace: &str) -> Result<(), MissingRight> {
         let rules = self.access.rules();

@@ -5,6 +5,8 @@
 //! Limits on keys and values are in core.
 
 use super::problem;
+use crate::access::Requester;
+use merganser_core::model::catalog::Right;
 use merganser_core::model::request::SCAN_PAGE_BYTES_MAX;
 use merganser_proto::v1::kv_server::{Kv, KvServer};
 use std::convert::Infallible;
@@ -35,7 +37,8 @@ pub(crate) const BATCH_ITEMS_MAX: usize = 1000;
 /// Bytes of a value in one frame of `GetStream`.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
-/// The Kv service, with a message size limit for each method.
+/// The Kv service, with a message size limit for each method. Rights in a keyspace are checked only after
+/// decoding, so the large limit applies only to batches of someone who may write somewhere.
 pub(crate) struct SizedKv<T> {
     calls: KvServer<T>,
     batches: KvServer<T>,
@@ -70,8 +73,10 @@ impl<T: Kv> Service<http::Request<Body>> for SizedKv<T> {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Typed {
-        let batch = request.uri().path().ends_with("/BatchWrite");
-        Typed(if batch { self.batches.call(request) } else { self.calls.call(request) })
+        let is_writer = |requester: &Requester| requester.has_anywhere(Right::Write);
+        let is_large = request.uri().path().ends_with("/BatchWrite")
+            && request.extensions().get().is_some_and(is_writer);
+        Typed(if is_large { self.batches.call(request) } else { self.calls.call(request) })
     }
 }
 
