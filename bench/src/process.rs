@@ -1,9 +1,9 @@
 //! Reads resource usage from `/proc`: CPU time by process and by thread name, and bytes written.
 //!
 //! The values are cumulative, so a rate needs two samples. The kernel scales CPU times to what the scheduler
-//! measured. Their resolution is 10 ms, which is an error of less than one percent over a few seconds.
+//! measured. [`usage`] has a resolution of 10 ms, which is an error of less than one percent over a few seconds.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::param::clock_ticks_per_second;
 use std::{collections::BTreeMap, fs};
 
@@ -49,6 +49,20 @@ pub(crate) fn usage(pids: &[u32]) -> Result<Usage> {
         }
     }
     Ok(sum)
+}
+
+/// Returns the CPU time of the threads that `pids` now have, as the scheduler counts it, in nanosecond steps.
+pub(crate) fn exact_cpu_us(pids: &[u32]) -> Result<f64> {
+    let mut ns = 0;
+    for pid in pids {
+        for task in fs::read_dir(format!("/proc/{pid}/task")).context("failed to list threads")?.flatten() {
+            // A thread may end meanwhile.
+            let stat = fs::read_to_string(task.path().join("schedstat")).unwrap_or_default();
+            ns += stat.split(' ').next().and_then(|ns| ns.parse::<u64>().ok()).unwrap_or(0);
+        }
+    }
+    ensure!(ns > 0, "this kernel reports no scheduler statistics");
+    Ok(ns as f64 / 1e3)
 }
 
 /// Returns the machine's cumulative CPU usage.

@@ -1,14 +1,20 @@
 //! Measures watches: how soon a watcher learns of a write, what idle watches cost, and what they add to the
 //! cost of other requests.
 //!
-//! Two clusters run side by side, and only one gets watches. They take turns in short windows, so that
-//! background load on the machine affects them equally. The same comparison before the watches start removes
-//! any difference between the clusters themselves.
+//! Two clusters run side by side, and only one gets watches. Both serve the same fixed request rate at the
+//! same time, so that they batch alike and background load on the machine affects them equally. The same
+//! comparison before the watches start removes any difference between the clusters themselves.
 
-use crate::{cluster::Cluster, point::Policy, process, runner::Settings};
+use crate::{
+    cluster::Cluster,
+    point::Policy,
+    process,
+    runner::{Settings, Times},
+    steady::{Clients, connect},
+};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use futures::{Stream, StreamExt, TryStreamExt, future::try_join_all, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{Error, WatchEvent};
 use serde_json::json;
@@ -34,15 +40,18 @@ pub(crate) struct Watches {
     /// Number of writes whose notification is timed.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..))]
     writes: u32,
+    /// Requests per second to each cluster while their cost is measured, half of them puts.
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
 }
 
 /// Runs the benchmark and prints the results.
 pub(crate) async fn run(options: &Watches, binary: &Path, settings: &Settings, as_json: bool) -> Result<()> {
     let watched = &Cluster::start(binary, &settings.dir, json!({}), false).await?;
     let control = &Cluster::start(binary, &settings.dir, json!({}), false).await?;
-    let (without, error_without) = cost_ratio(watched, control, settings).await?;
+    let (without, error_without) = cost_ratio([watched, control], options.rate, settings.times).await?;
     let mut idle = start_idle_watches(watched, options.watches).await?;
-    let (with, error_with) = cost_ratio(watched, control, settings).await?;
+    let (with, error_with) = cost_ratio([watched, control], options.rate, settings.times).await?;
     let (added, error) = ((with / without - 1.0) * 100.0, error_with.hypot(error_without) * 100.0);
 
     let time = Duration::from_secs(options.idle_seconds);
@@ -126,38 +135,46 @@ async fn notification_delays(cluster: &Cluster, writes: u32) -> Result<Histogram
 
 /// Returns the share of one core that all nodes use together during `time`.
 async fn cpu_percent(cluster: &Cluster, time: Duration) -> Result<f64> {
-    let before = process::usage(&cluster.pids())?;
+    let before = process::exact_cpu_us(&cluster.pids())?;
     tokio::time::sleep(time).await;
-    Ok(process::usage(&cluster.pids())?.since(&before).cpu_us * 100.0 / time.as_micros() as f64)
+    Ok((process::exact_cpu_us(&cluster.pids())? - before) * 100.0 / time.as_micros() as f64)
 }
 
-/// Returns the mean ratio of the two clusters' costs for a request, and its standard error.
-async fn cost_ratio(one: &Cluster, other: &Cluster, settings: &Settings) -> Result<(f64, f64)> {
-    let mut ratios = Vec::new();
-    for _ in 0..settings.times.warm_up + settings.times.seconds.max(2) {
-        ratios.push(cost_us(one).await? / cost_us(other).await?);
+/// Returns the median ratio of the two clusters' CPU times under the same load, and its standard error. The
+/// median leaves out the windows in which polls are renewed, which the idle measurement covers.
+async fn cost_ratio(clusters: [&Cluster; 2], rate: u32, times: Times) -> Result<(f64, f64)> {
+    let clients = [connect(&clusters[0].addresses()).await?, connect(&clusters[1].addresses()).await?];
+    let clients = clients.map(|client| Clients::start(client.keyspace(POLICY.keyspace()), rate));
+    tokio::time::sleep(Duration::from_secs(times.warm_up)).await;
+    let (until, mut ratios) = (Instant::now() + Duration::from_secs(times.seconds), Vec::new());
+    while Instant::now() < until {
+        let (one, other) =
+            tokio::try_join!(cpu_percent(clusters[0], WINDOW), cpu_percent(clusters[1], WINDOW))?;
+        ratios.push(one / other);
     }
-    let ratios = &ratios[settings.times.warm_up as usize..];
-    let count = ratios.len() as f64;
-    let mean = ratios.iter().sum::<f64>() / count;
-    let variance = ratios.iter().map(|ratio| (ratio - mean).powi(2)).sum::<f64>() / (count - 1.0);
-    Ok((mean, (variance / count).sqrt()))
+    for clients in clients {
+        clients.stop();
+        let stats = clients.phase();
+        ensure!(stats.errors == 0, "requests failed: {}", stats.json());
+    }
+    Ok(median_with_error(ratios))
 }
 
-/// Puts and gets unwatched keys for one window, and returns the servers' CPU time for a request.
-async fn cost_us(cluster: &Cluster) -> Result<f64> {
-    let keyspace = cluster.client.keyspace(POLICY.keyspace());
-    let (before, until) = (process::usage(&cluster.pids())?, Instant::now() + WINDOW);
-    let counts = try_join_all((0..IN_FLIGHT).map(async |caller| {
-        let mut count = 0;
-        while Instant::now() < until {
-            let key = format!("other-{caller}-{count}");
-            keyspace.put_blind(&key, vec![b'v'; 100]).await?;
-            keyspace.get(&key).await?;
-            count += 2;
-        }
-        anyhow::Ok(count)
-    }))
-    .await?;
-    Ok(process::usage(&cluster.pids())?.since(&before).cpu_us / f64::from(counts.iter().sum::<u32>()))
+/// Returns the median of some samples, and its standard error as their interquartile range predicts it.
+fn median_with_error(mut samples: Vec<f64>) -> (f64, f64) {
+    samples.sort_by(f64::total_cmp);
+    let [low, median, high] = [1, 2, 3].map(|quarters| samples[samples.len() * quarters / 4]);
+    (median, 0.93 * (high - low) / (samples.len() as f64).sqrt())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outlier_changes_neither_the_median_nor_its_error() {
+        let with = |last| median_with_error(vec![4.0, 1.0, 3.0, 2.0, last]);
+        assert_eq!(with(5.0), with(500.0));
+        assert_eq!(with(5.0).0, 3.0);
+    }
 }
