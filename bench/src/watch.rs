@@ -26,6 +26,8 @@ use tokio::task::JoinSet;
 
 const POLICY: Policy = Policy::Lww;
 const WINDOW: Duration = Duration::from_millis(500);
+/// How long the background work that follows a load is given to end.
+const SETTLING: Duration = Duration::from_secs(10);
 const IN_FLIGHT: usize = 64;
 
 /// Options of the watch benchmark.
@@ -54,6 +56,7 @@ pub(crate) async fn run(options: &Watches, binary: &Path, settings: &Settings, a
     let (with, error_with) = cost_ratio([watched, control], options.rate, settings.times).await?;
     let (added, error) = ((with / without - 1.0) * 100.0, error_with.hypot(error_without) * 100.0);
 
+    tokio::time::sleep(SETTLING).await;
     let time = Duration::from_secs(options.idle_seconds);
     let (busy, baseline) = tokio::try_join!(cpu_percent(watched, time), cpu_percent(control, time))?;
     let delays = notification_delays(watched, options.writes).await?;
