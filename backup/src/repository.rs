@@ -20,6 +20,10 @@ const LABEL: (&str, &str) =
 /// Most bytes of an object before compression. Only a manifest can reach this, at about 15 TB of runs.
 const PLAIN_BYTES_MAX: u64 = 1 << 30;
 const COMPRESSION_LEVEL: i32 = 1;
+/// The level for data that hardly shrinks. It takes little more time than a copy.
+const COPYING_LEVEL: i32 = -1_000;
+/// The number and size of the evenly spaced pieces that show whether an object shrinks.
+const SAMPLE: (usize, usize) = (16, 4 << 10);
 /// How many segments are worked on at once.
 pub(crate) const CONCURRENCY: usize = 4;
 
@@ -117,6 +121,19 @@ pub(crate) fn with_checksum(line: &[u8]) -> Bytes {
     [line, format!("\n{}\n", blake3::hash(line)).as_bytes()].concat().into()
 }
 
+/// Compresses an object, with the least effort if a sample of it shrinks by less than a sixteenth.
+fn compress(plain: &[u8]) -> std::io::Result<Vec<u8>> {
+    let (pieces, piece_bytes) = SAMPLE;
+    let stride = plain.len() / pieces;
+    if stride >= 4 * piece_bytes {
+        let sample = Vec::from_iter(plain.chunks_exact(stride).map(|part| &part[..piece_bytes])).concat();
+        if zstd::bulk::compress(&sample, COMPRESSION_LEVEL)?.len() > sample.len() - sample.len() / 16 {
+            return zstd::bulk::compress(plain, COPYING_LEVEL);
+        }
+    }
+    zstd::bulk::compress(plain, COMPRESSION_LEVEL)
+}
+
 impl<S: Store> Repository<S> {
     /// Returns the repository in a store, which may be empty.
     pub fn new(store: S, codec: Codec) -> Repository<S> {
@@ -199,7 +216,7 @@ impl<S: Store> Repository<S> {
     pub(crate) async fn upload(&self, backup: u64, plain: &[u8]) -> Result<Object, Error> {
         let plain_bytes = plain.len() as u64;
         let stored = match plain_bytes {
-            ..=PLAIN_BYTES_MAX => zstd::bulk::compress(plain, COMPRESSION_LEVEL).map_err(Into::into),
+            ..=PLAIN_BYTES_MAX => compress(plain).map_err(Into::into),
             _ => Err("it exceeds 1 GiB; back up fewer keyspaces to one location".into()),
         };
         let stored = stored.map_err(failed("compress", "an object"))?;

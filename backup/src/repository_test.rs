@@ -259,3 +259,18 @@ fn a_restore_resumes_at_its_last_batches_and_opens_only_an_equal_keyspace() {
     fake.restored.borrow_mut().insert("foreign".into(), "state".into());
     assert!(matches!(fake.restore(&manifest), Err(Error::Differs(_))) && !fake.is_open.get());
 }
+
+#[test]
+fn an_object_is_compressed_unless_nearly_all_of_it_is_random() {
+    let fake = Fake::default();
+    let repository = fake.repository();
+    let mut random = vec![0; 1 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut random);
+    // Digits repeat nothing, so only the full compression shrinks them.
+    let digits = Vec::from_iter(random.iter().map(|byte| b'0' + byte % 10));
+    for (plain, percent_max) in [([&random[..], &digits].concat(), 75), (digits, 50), (random, 101)] {
+        let object = now(repository.upload(1, &plain)).unwrap();
+        assert!(object.stored_bytes * 100 <= object.plain_bytes * percent_max, "{object:?}");
+        assert!(now(repository.download(&object)).unwrap() == plain);
+    }
+}
