@@ -125,7 +125,9 @@ impl Link {
             .keep_alive_while_idle(true)
             // Allow a value or two in flight per stream, so that 1 MiB needs no extra round trips.
             .initial_stream_window_size(2 << 20)
-            .initial_connection_window_size(8 << 20);
+            .initial_connection_window_size(8 << 20)
+            // With the default of 16 KiB, a node copies a large reply once more to combine its frames.
+            .max_frame_size(256 << 10);
         let endpoint = match &connect.tls {
             Some(tls) => tls.apply(endpoint)?,
             None => endpoint,
