@@ -74,6 +74,9 @@ pub(super) struct Subscriptions {
     pub(super) all: BTreeMap<Watched, Subscription>,
     changes: usize,
     rechecks: usize,
+    /// The number of subscriptions in each ring slot, so that most writes need not search `all`. It is empty until
+    /// the first subscription.
+    in_slot: Vec<u16>,
 }
 
 impl Subscriptions {
@@ -101,6 +104,8 @@ impl Subscriptions {
                 used_at: now,
             };
             self.all.insert(watched.clone(), new);
+            self.in_slot.resize(1 << u16::BITS, 0);
+            self.in_slot[slot_of(&target.storage_key)] += 1;
         }
         let subscription = self.all.get_mut(watched)?;
         subscription.used_at = now;
@@ -109,6 +114,9 @@ impl Subscriptions {
 
     /// Records a change, and returns the requests that waited for one.
     pub(super) fn changed(&mut self, storage_key: &Bytes) -> Vec<OpId> {
+        if self.in_slot.get(slot_of(storage_key)).is_none_or(|count| *count == 0) {
+            return Vec::new();
+        }
         if self.changes >= KEYS_MAX {
             self.changes -= self.all.values_mut().map(|it| it.trim(it.changes.len() / 2)).sum::<usize>();
         }
@@ -165,10 +173,15 @@ impl Subscriptions {
         for (_, subscription) in self.all.extract_if(.., |_, it| is_obsolete(it)) {
             self.changes -= subscription.changes.len();
             self.rechecks -= subscription.rechecks.len();
+            self.in_slot[slot_of(&subscription.target.storage_key)] -= 1;
             parked.extend(subscription.parked);
         }
         parked
     }
+}
+
+fn slot_of(storage_key: &Bytes) -> usize {
+    storage_key::slot_at(storage_key).0.into()
 }
 
 /// Visits the subscriptions that cover a storage key, each with a copy of the key that pins no larger buffer.

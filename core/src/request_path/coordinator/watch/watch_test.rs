@@ -213,3 +213,16 @@ fn finished_watches_make_room_without_disturbing_those_that_wait() {
     assert!(subscriptions.expire(Millis(6_000), Millis(6_000)).is_empty());
     assert!(subscriptions.all.keys().eq([&key(7)]));
 }
+
+#[test]
+fn a_watch_is_told_after_another_of_its_slot_has_ended() {
+    let target =
+        Target::new(cluster(1, Policy::Lww).nodes[0].keyspaces.by_name("k").unwrap(), &Bytes::from("p"));
+    let mut subscriptions = Subscriptions::default();
+    for (op, sort) in [(OpId(1), SortRange::only(b"a")), (OpId(2), SortRange::default())] {
+        let watched = Watched::new(&target.storage_key, &sort);
+        subscriptions.open(Millis(0), &watched, &target, op).unwrap().parked.insert(op);
+    }
+    assert_eq!(subscriptions.remove(|it| it.id == OpId(1)), [OpId(1)]);
+    assert_eq!(subscriptions.changed(&target.storage_key), [OpId(2)]);
+}
