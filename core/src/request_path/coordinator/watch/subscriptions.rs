@@ -20,6 +20,8 @@ const KEYS_MAX: usize = 65_536;
 const IDLE_MS: u64 = 300_000;
 /// The same while more than half of `SUBSCRIPTIONS_MAX` exist, so that finished watches do not block new ones.
 const CROWDED_IDLE_MS: u64 = 5_000;
+/// How often unused subscriptions are looked for.
+const SWEEP_MS: u64 = 5_000;
 
 /// The storage keys that a subscription covers. Single keys are kept apart, so that a write finds their
 /// subscriptions directly, however many its partition has.
@@ -77,6 +79,10 @@ pub(super) struct Subscriptions {
     /// The number of subscriptions in each ring slot, so that most writes need not search `all`. It is empty until
     /// the first subscription.
     in_slot: Vec<u16>,
+    /// No recheck is due, and no subscription ends, before this wall-clock time.
+    next_due: Option<Millis>,
+    /// When all subscriptions were last visited.
+    swept_at: Millis,
 }
 
 impl Subscriptions {
@@ -138,6 +144,7 @@ impl Subscriptions {
     pub(super) fn recheck(&mut self, storage_key: &Bytes, at: Millis) {
         let earlier = |other: Option<Millis>| other.map_or(at, |other| other.min(at));
         for_each_covering(&mut self.all, storage_key, |subscription, key| {
+            self.next_due = Some(earlier(self.next_due));
             let known = subscription.rechecks.get(&key).copied();
             if known.is_none() && self.rechecks >= KEYS_MAX {
                 subscription.ends_at = Some(earlier(subscription.ends_at));
@@ -152,6 +159,9 @@ impl Subscriptions {
     /// Performs the rechecks that are due and drops unused subscriptions. Returns the requests to continue.
     pub(super) fn expire(&mut self, now: Millis, wall: Millis) -> Vec<OpId> {
         let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= wall);
+        if !is_due(self.next_due) && now.since(self.swept_at) < SWEEP_MS {
+            return Vec::new();
+        }
         let mut due = BTreeSet::new();
         for subscription in self.all.values_mut().filter(|it| is_due(it.next_recheck)) {
             for (key, _) in subscription.rechecks.extract_if(.., |_, at| *at <= wall) {
@@ -163,6 +173,8 @@ impl Subscriptions {
         let idle_ms = if self.all.len() > SUBSCRIPTIONS_MAX / 2 { CROWDED_IDLE_MS } else { IDLE_MS };
         let mut woken =
             self.remove(|it| is_due(it.ends_at) || (it.parked.is_empty() && now.since(it.used_at) > idle_ms));
+        self.next_due = self.all.values().flat_map(|it| [it.next_recheck, it.ends_at]).flatten().min();
+        self.swept_at = now;
         woken.extend(due.iter().flat_map(|key| self.changed(key)));
         woken
     }
