@@ -12,6 +12,7 @@
 
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
+use crate::quorums::{Quorum, Replications};
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::model::catalog::{DeleteSemantics, Policy};
@@ -39,8 +40,6 @@ pub struct Key {
     pub key: Bytes,
     /// The key in the storage engine.
     pub storage_key: Bytes,
-    /// The number of replicas.
-    pub n: usize,
     /// When a replica may acknowledge a write.
     pub durability: Durability,
     /// The only client that writes this key, if there is just one.
@@ -154,8 +153,10 @@ pub struct Acknowledgement {
     pub at_us: u64,
     /// The write quorum W that was applied.
     pub needed: u32,
-    /// The write quorum for N replicas, even if the cluster had fewer nodes.
-    pub asked: u32,
+    /// The quorum that the request's level stands for.
+    pub asked: Quorum,
+    /// The quorum with which a condition of the request was checked.
+    pub condition_read: Quorum,
     /// Whether fallback replicas counted towards the quorum.
     pub sloppy: bool,
     /// The node that acknowledged the write, if it was the only one.
@@ -223,6 +224,8 @@ pub struct History {
     pub models: Models,
     /// Power and disk losses.
     pub losses: Losses,
+    /// The copies and default quorums of each keyspace over time.
+    pub replications: Replications,
 }
 
 impl History {
@@ -412,6 +415,12 @@ impl History {
     pub fn is_excused(&self, ack: &Acknowledgement) -> bool {
         let op = &self.ops[ack.op];
         ack.is_disk_abandoned || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed)
+    }
+
+    /// Returns whether every strict read at this quorum includes a replica that has an acknowledged write.
+    pub fn overlaps(&self, ack: &Acknowledgement, read: Quorum) -> bool {
+        let op = &self.ops[ack.op];
+        !ack.sloppy && self.replications.overlap(self.keys[op.key].keyspace_id, op.begun_us, ack.asked, read)
     }
 
     /// Returns `roots` and all writes that they had seen, transitively.

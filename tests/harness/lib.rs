@@ -6,6 +6,7 @@
 //!   history            client requests and replies, and the writes observed in states
 //!   models             reference models of the built-in types
 //!   losses             power and disk losses, and the data loss that they permit
+//!   quorums            consistency levels, and which of them overlap
 //!   properties         the checkers, one per file
 //!   scenarios          bugs reported in other systems, as scenario tests
 //!   small_model/       exhaustive search over a few steps of three replicas
@@ -22,6 +23,7 @@ pub mod history;
 pub mod losses;
 pub mod models;
 pub mod properties;
+pub mod quorums;
 pub mod scenarios;
 pub mod sim;
 pub mod small_model;

@@ -5,7 +5,9 @@
 //! Shares are measured in slots on the production ring.
 
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::{Overlap, Ring, RingArc, RingNode, Transition, VNODES_DEFAULT, balance};
+use merganser_core::base::ring::{
+    Overlap, ReplicationFactor, Ring, RingArc, RingNode, Transition, VNODES_DEFAULT, balance,
+};
 use merganser_tests::sim::rng::SeededRng;
 use std::collections::BTreeMap;
 
@@ -19,7 +21,8 @@ type Family = (u64, u64, &'static [f64]);
 fn measure(before: &[RingNode], after: &[RingNode]) -> (BTreeMap<NodeId, (f64, f64)>, f64) {
     let ring = Ring::new(before.to_vec()).with_next(Ring::new(after.to_vec()), Transition::default());
     let (mut held, mut moved) = (BTreeMap::<NodeId, (f64, f64)>::new(), 0.0);
-    for Overlap { first, last, read, other, .. } in ring.overlaps(RingArc::WHOLE, COPIES) {
+    let replicas = ring.replica_map(ReplicationFactor::of(COPIES as u32), None);
+    for Overlap { first, last, read, other, .. } in replicas.overlaps(RingArc::WHOLE) {
         let slots = f64::from(last.0 - first.0) + 1.0;
         read.iter().for_each(|node| held.entry(*node).or_default().0 += slots);
         other.iter().for_each(|node| held.entry(*node).or_default().1 += slots);

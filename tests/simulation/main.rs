@@ -6,6 +6,7 @@
 
 mod algebra;
 mod balance;
+mod datacenters;
 mod metadata_log_model;
 mod pages;
 mod scenarios;
@@ -184,6 +185,22 @@ fn backups_hold_what_they_promise_and_restore_exactly() {
         "late import",
     ];
     assert_profile_holds(Profile::Backups, 40, &outcomes.map(|what| (what, 5)));
+}
+
+#[test]
+fn all_properties_hold_across_datacenters_and_changes_of_copies() {
+    let outcomes = [
+        "copies lowered",
+        "copies raised",
+        "crossing counted",
+        "keyspace gained a datacenter",
+        "keyspace lost a datacenter",
+        "lag checked",
+        "local answer in a partition",
+        "long partition between datacenters",
+        "one-way partition between datacenters",
+    ];
+    assert_profile_holds(Profile::Datacenters, 40, &outcomes.map(|what| (what, 3)));
 }
 
 #[test]

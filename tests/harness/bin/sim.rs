@@ -29,7 +29,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    stubs (clients without `until` or request ids, and long pauses),
                    calm (members change, and nothing fails), ancestors (resolver keyspaces keep ancestors),
                    watches (clients watch many keys), conflicts (resolutions are logged, and conflicts listed),
-                   backups (backups are created, pruned and restored)
+                   backups (backups are created, pruned and restored),
+                   datacenters (one to three, with network partitions between them and changes of copies)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

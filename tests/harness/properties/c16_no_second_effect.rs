@@ -31,8 +31,13 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
         return Ok(());
     };
     let strict = |ack: &&Acknowledgement| {
-        let key = &history.keys[end.key];
-        !ack.sloppy && ack.needed as usize * 2 > key.n && !history.is_excused(ack)
+        let (keyspace, begun_us) = (history.keys[end.key].keyspace_id, history.ops[ack.op].begun_us);
+        // A retry may arrive in any datacenter, and looks for the first attempt only there.
+        let is_everywhere = history.replications.since(keyspace, begun_us).all(|replication| {
+            let has_majority = |(it, copies)| ack.asked.needed_in(replication, it) * 2 > copies;
+            ack.needed * 2 > replication.factor.total() && replication.factor.iter().all(has_majority)
+        });
+        !ack.sloppy && is_everywhere && !history.is_excused(ack)
     };
     let of_op =
         |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted).filter(strict);

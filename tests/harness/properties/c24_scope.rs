@@ -8,12 +8,18 @@ use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use merganser_core::Node;
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::token;
+use merganser_core::base::ring::{ReplicaMap, token};
 
-/// Checks that a node that holds a state of `key` is in the key's scope.
-pub fn on_state(history: &History, (name, id): (&str, NodeId), node: &Node, key: KeyIndex) -> Check {
+/// Checks that a node that holds a state of `key` is in the key's scope, according to its own `replicas`.
+pub fn on_state(
+    history: &History,
+    (name, id): (&str, NodeId),
+    node: &Node,
+    replicas: &ReplicaMap,
+    key: KeyIndex,
+) -> Check {
     let facts = &history.keys[key];
-    let is_in_scope = || node.ring().is_in_scope(id, token(facts.keyspace_id, &facts.key), facts.n);
+    let is_in_scope = || replicas.is_in_scope(id, token(facts.keyspace_id, &facts.key));
     if node.metadata().layout.moving.is_some() || is_in_scope() {
         return Ok(());
     }

@@ -6,6 +6,7 @@
 
 use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, END, History, Key, KeyIndex, What};
+use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::{KeyspaceId, Millis};
 use merganser_core::base::key::{self, SortRange};
@@ -25,8 +26,8 @@ pub struct Page<'a> {
     pub keys: &'a [Bytes],
     /// Whether the keys are in descending order.
     pub backwards: bool,
-    /// The read quorum R.
-    pub needed: u32,
+    /// The read quorum.
+    pub read: Quorum,
     /// When the page was requested.
     pub begun_us: u64,
 }
@@ -54,7 +55,7 @@ pub fn on_page(history: &History, page: &Page) -> Check {
         if !is_due || places.contains(&key.storage_key) {
             continue;
         }
-        if let Some(ack) = must_hold(history, index, page.needed, page.begun_us) {
+        if let Some(ack) = must_hold(history, index, page.read, page.begun_us) {
             let text = format!(
                 "{} was acknowledged at W={}; {:?} is not in",
                 history.name(ack.dot),
@@ -80,12 +81,12 @@ pub fn on_sort_keys(history: &History, page: &Page, partition: &[u8], reported: 
     }
 }
 
-/// Returns an acknowledged write that guarantees a value to any read of `needed` replicas that starts at
+/// Returns an acknowledged write that guarantees a value to any read at the quorum `read` that starts at
 /// `begun_us` or later.
 pub(super) fn must_hold(
     history: &History,
     index: KeyIndex,
-    needed: u32,
+    read: Quorum,
     begun_us: u64,
 ) -> Option<&Acknowledgement> {
     let key = &history.keys[index];
@@ -94,8 +95,7 @@ pub(super) fn must_hold(
         op.key == index
             && writes_value(&op.what)
             && ack.at_us < begun_us
-            && !ack.sloppy
-            && ack.needed + needed > key.n as u32
+            && history.overlaps(ack, read)
             && !history.is_excused(ack)
             && !history.losses.may_read_stale(key, op.begun_us, begun_us)
             && !may_be_gone(history, key, index, ack)

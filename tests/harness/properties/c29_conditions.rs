@@ -10,13 +10,14 @@
 
 use super::{Check, c8_freshness, c28_listings, violated};
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
+use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{Context, DotSet};
 
-/// Checks an acknowledged write whose condition was that the key had nothing beyond `context`. `needed` is R.
-pub fn on_unchanged(history: &History, op: OpIndex, needed: u32, context: &Context) -> Check {
+/// Checks an acknowledged write whose condition was that the key had nothing beyond `context`.
+pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Context) -> Check {
     let begun_us = history.ops[op].begun_us;
-    c8_freshness::on_read_except(history, op, begun_us, needed, context, |dot| {
+    c8_freshness::on_read_except(history, op, begun_us, read, context, |dot| {
         is_replaced(history, op, dot, context)
     })
     .map_err(|missed| super::Violation {
@@ -38,9 +39,9 @@ fn is_replaced(history: &History, op: OpIndex, dot: Dot, context: &Context) -> b
 }
 
 /// Checks an acknowledged write whose condition was that the key had no value.
-pub fn on_absent(history: &History, op: OpIndex, needed: u32) -> Check {
+pub fn on_absent(history: &History, op: OpIndex, read: Quorum) -> Check {
     let facts = &history.ops[op];
-    match c28_listings::must_hold(history, facts.key, needed, facts.begun_us).filter(|ack| ack.op != op) {
+    match c28_listings::must_hold(history, facts.key, read, facts.begun_us).filter(|ack| ack.op != op) {
         Some(ack) => {
             violated("C29", format!("op {op} found no value, and {} was acknowledged", history.name(ack.dot)))
         }
@@ -73,26 +74,25 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
 }
 
 /// Checks the latest acknowledgement: if it reported no sibling to a conditional write, no concurrent
-/// conditional write got the same report. `needed` is R.
-pub fn on_sole_winner(history: &History, needed: u32) -> Check {
+/// conditional write got the same report.
+pub fn on_sole_winner(history: &History) -> Check {
     let Some((last, earlier)) = history.acknowledgements.split_last() else { return Ok(()) };
     let Some(seen_by_last) = &last.sole_winner else { return Ok(()) };
     let key = history.ops[last.op].key;
-    // Every later read at R finds such a write.
-    let is_visible = |ack: &Acknowledgement| {
+    // Every later read for the condition of `to` finds such a write.
+    let is_visible = |ack: &Acknowledgement, to: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
         let may_be_stale =
             history.losses.may_read_stale(&history.keys[key], history.ops[ack.op].begun_us, last.at_us);
         let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot);
-        is_live
-            && !ack.sloppy
-            && ack.asked + needed > history.keys[key].n as u32
-            && !may_be_stale
-            && !history.is_excused(ack)
+        is_live && history.overlaps(ack, to.condition_read) && !may_be_stale && !history.is_excused(ack)
     };
     for ack in earlier.iter().filter(|ack| ack.op != last.op && history.ops[ack.op].key == key) {
         let is_concurrent = |seen: &DotSet| !seen.contains(last.dot) && !seen_by_last.contains(ack.dot);
-        if ack.sole_winner.as_ref().is_some_and(is_concurrent) && is_visible(ack) && is_visible(last) {
+        if ack.sole_winner.as_ref().is_some_and(is_concurrent)
+            && is_visible(ack, last)
+            && is_visible(last, ack)
+        {
             let (one, other) = (history.name(ack.dot), history.name(last.dot));
             return violated(
                 "C29",

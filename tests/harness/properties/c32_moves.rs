@@ -16,14 +16,14 @@ use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
-use merganser_core::base::ring::{PlanVersion, Ring};
+use merganser_core::base::ring::{PlanVersion, ReplicationFactor, Ring};
 use merganser_core::model::layout::Layout;
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{DotSet, KeyState, Stamp};
 use merganser_core::protocol::event::{Effect, Effects};
 
 /// Returns whether a state covers a dot, or the dot has been retired or collected.
-fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) -> bool {
+pub(super) fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) -> bool {
     let stamp = history.dots.get(&dot).map_or(Stamp::default(), |fact| fact.stamp);
     state.is_some_and(|state| state.covers(dot, stamp))
         || history.retired.get(&key).is_some_and(|retired| retired.contains(dot))
@@ -42,7 +42,8 @@ pub fn on_outdated(name: &str, effects: &Effects) -> Check {
 /// in a joint phase.
 pub fn on_routing(name: &str, layout: &Layout, ring: &Ring) -> Check {
     let joint = layout.moving.as_ref().and_then(|moving| moving.joint());
-    match joint.filter(|arc| ring.second_primaries(arc.first().first_token(), 1).is_none()) {
+    let replicas = || ring.replica_map(ReplicationFactor::of(1), None);
+    match joint.filter(|arc| replicas().second_primaries(arc.first().first_token()).is_none()) {
         Some(arc) => {
             violated("C32", format!("{name} writes {arc:?} to one set of primaries in {:?}", layout.phase()))
         }
@@ -70,11 +71,15 @@ pub fn on_chunk_hidden(name: &str, key: KeyIndex, hidden: &DotSet) -> Check {
 pub fn on_switched(
     history: &History,
     key: KeyIndex,
-    before: &[KeyState],
+    before: &[Option<KeyState>],
     after: &[Option<KeyState>],
 ) -> Check {
-    for dot in before.iter().flat_map(KeyState::live_dots) {
-        let had = before.iter().filter(|state| state.live_dots().into_iter().any(|live| live == dot)).count();
+    for dot in before.iter().flatten().flat_map(KeyState::live_dots) {
+        let had = before
+            .iter()
+            .flatten()
+            .filter(|state| state.live_dots().into_iter().any(|live| live == dot))
+            .count();
         let have = after.iter().filter(|state| covers(history, key, state.as_ref(), dot)).count();
         if have < had.min(after.len()) {
             let dot = history.name(dot);

@@ -6,7 +6,7 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::base::ring::{Ring, token};
+use merganser_core::base::ring::{ReplicaMap, token};
 use merganser_core::model::request::{Acks, Problem};
 
 /// Checks an error from a member that is not leaving, in a run without faults. `collects` means that
@@ -39,10 +39,11 @@ pub fn on_acks(op: OpIndex, acks: &Acks) -> Check {
     }
 }
 
-/// Checks that every key has the same primaries `before` a change and `after` its abort.
-pub fn on_aborted(history: &History, before: &Ring, after: &Ring) -> Check {
+/// Checks that every key has the same primaries `before` a change and `after` its abort. Both are
+/// indexed by key.
+pub fn on_aborted(history: &History, before: &[ReplicaMap], after: &[ReplicaMap]) -> Check {
     for (index, key) in history.keys.iter().enumerate() {
-        let [had, has] = [before, after].map(|ring| ring.primaries(token(key.keyspace_id, &key.key), key.n));
+        let [had, has] = [before, after].map(|maps| maps[index].primaries(token(key.keyspace_id, &key.key)));
         if had != has {
             return violated(
                 "C33",

@@ -7,6 +7,7 @@
 
 use super::{Check, c28_listings, violated};
 use crate::history::{History, KeyIndex};
+use crate::quorums::Quorum;
 use crate::sim::plugins::{self, Plugin};
 use bytes::Bytes;
 use merganser_core::model::catalog::Policy;
@@ -23,19 +24,18 @@ pub fn on_saved(
     saved: Option<&KeyState>,
 ) -> Check {
     let key = &history.keys[index];
+    let n = history.replications.since(key.keyspace_id, begun_us).map(|it| it.factor.total()).min();
+    let read = Quorum::Count(n.unwrap_or(w) - w + 1);
     let Some(state) = saved else {
-        return c28_listings::must_hold(history, index, key.n as u32 - w + 1, begun_us).map_or(
-            Ok(()),
-            |ack| {
-                violated(
-                    "C38",
-                    format!("key {index} is not saved, though {} was acknowledged", history.name(ack.dot)),
-                )
-            },
-        );
+        return c28_listings::must_hold(history, index, read, begun_us).map_or(Ok(()), |ack| {
+            violated(
+                "C38",
+                format!("key {index} is not saved, though {} was acknowledged", history.name(ack.dot)),
+            )
+        });
     };
     for ack in
-        history.acknowledgements.iter().filter(|ack| ack.at_us < begun_us && !ack.sloppy && ack.asked >= w)
+        history.acknowledgements.iter().filter(|ack| ack.at_us < begun_us && history.overlaps(ack, read))
     {
         let op = &history.ops[ack.op];
         // The same losses of disks excuse a backup as excuse a read (C8).

@@ -7,14 +7,15 @@
 //! answered only by members that were declared lost during a network partition and whose keys have since
 //! moved.
 
-use super::{Check, violated};
+use super::{Check, c42_level_pairs, violated};
 use crate::history::{History, OpIndex};
+use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{Context, Stamp};
 
-/// Checks a read of `needed` replicas that began at `begun_us` and returned `context`.
-pub fn on_read(history: &History, op: OpIndex, begun_us: u64, needed: u32, context: &Context) -> Check {
-    on_read_except(history, op, begun_us, needed, context, |_| false)
+/// Checks a read at the quorum `read` that began at `begun_us` and returned `context`.
+pub fn on_read(history: &History, op: OpIndex, begun_us: u64, read: Quorum, context: &Context) -> Check {
+    on_read_except(history, op, begun_us, read, context, |_| false)
 }
 
 /// Like [`on_read`], but writes for which `is_excused` holds need not be covered.
@@ -22,17 +23,16 @@ pub(super) fn on_read_except(
     history: &History,
     op: OpIndex,
     begun_us: u64,
-    needed: u32,
+    read: Quorum,
     context: &Context,
     is_excused: impl Fn(Dot) -> bool,
 ) -> Check {
     let key = history.ops[op].key;
-    let n = history.keys[key].n as u32;
     for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
         let written_us = history.ops[ack.op].begun_us;
         let may_be_stale = history.is_excused(ack)
             || history.losses.may_read_stale(&history.keys[key], written_us, begun_us);
-        if ack.sloppy || ack.at_us >= begun_us || ack.asked + needed <= n || may_be_stale {
+        if ack.at_us >= begun_us || may_be_stale || !history.overlaps(ack, read) {
             continue;
         }
         let fact = history.dots.get(&ack.dot);
@@ -42,9 +42,12 @@ pub(super) fn on_read_except(
         };
         let stamp = fact.map_or(Stamp::default(), |fact| fact.stamp);
         if !covered && !history.was_collected(key, ack.dot, stamp) && !is_excused(ack.dot) {
-            let text =
-                format!("op {op} read at R={needed} and did not see {} {stamp:?}", history.name(ack.dot));
-            return violated("C8", text + &format!(", acknowledged at W={} before it began", ack.needed));
+            let text = format!(
+                "op {op} read at {read:?} and did not see {} {stamp:?}, acknowledged at {:?} before it began",
+                history.name(ack.dot),
+                ack.asked
+            );
+            return violated(c42_level_pairs::label(history, key), text);
         }
     }
     Ok(())

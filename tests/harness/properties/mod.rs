@@ -2,8 +2,10 @@
 //!
 //! ```text
 //!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34
-//!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
+//!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33 c41 c43
 //!   on_call      every plugin call                                  c11 c15 c34
+//!   on_crossing  every state that is sent to another datacenter     c44
+//!   on_lag       a node reports its replication lag                 c45
 //!   on_received  every message that arrives                         c27
 //!   on_page      every page of a listing                            c28 c36
 //!   on_stored    a node stores its own resolution                   c21 c35
@@ -50,6 +52,11 @@ pub mod c36_conflict_listings;
 pub mod c37_watches;
 pub mod c38_backups;
 pub mod c3_dot_uniqueness;
+pub mod c41_local_levels;
+pub mod c42_level_pairs;
+pub mod c43_partitions;
+pub mod c44_one_crossing;
+pub mod c45_lag;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;

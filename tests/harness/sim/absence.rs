@@ -65,9 +65,8 @@ impl World {
     /// by now, because two lost disks may hold the only copies of a write.
     pub(super) fn check_lost_disks(&mut self, before: &Layout, after: &Layout) -> Check {
         let is_new = |node| before.lost.get(&node) != after.lost.get(&node) && after.lost.contains_key(&node);
-        if !before.nodes().any(is_new) {
-            return Ok(());
-        }
+        let Some(lost) = before.members.iter().find(|member| is_new(member.ring.id)) else { return Ok(()) };
+        self.check_forgotten(&lost.name)?;
         self.history
             .acknowledgements
             .iter_mut()

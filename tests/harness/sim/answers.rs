@@ -17,6 +17,7 @@ use crate::properties::{
     c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
     c30_sessions, c33_unnoticed, violated,
 };
+use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::{ClientTicket, Dot, NodeId};
 use merganser_core::model::catalog::Policy;
@@ -46,7 +47,7 @@ impl World {
             return violated("C14", format!("op {} is answered twice: {outcome:?}", attempt.op));
         }
         attempt.answered = true;
-        let (op, begun_us, client) = (attempt.op, attempt.begun_us, attempt.client);
+        let (op, begun_us, client) = (attempt.op, attempt.entry.begun_us, attempt.client);
         let name = &self.machines[node].name;
         self.trace.note(
             self.now_us,
@@ -66,7 +67,8 @@ impl World {
         };
         // A numeric consistency level may exceed the size of a small cluster.
         let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
-        if self.is_calm_at(node, begun_us) && !is_number {
+        self.check_local_level(node, ticket.0 as usize, &outcome, acks)?;
+        if self.is_calm_at(node, begun_us) && !is_number && self.options.wan_fault_period_us == 0 {
             self.count(if self.moves.layout.moving.is_some() {
                 "calm answer in a change"
             } else {
@@ -87,18 +89,18 @@ impl World {
         let audit_outcome = client.is_none().then(|| outcome.clone());
         let remember = match outcome {
             Outcome::Wrote(reply) => {
-                let mut remember = self.on_wrote(op, begun_us, &reply)?;
+                let mut remember = self.on_wrote(ticket.0 as usize, &reply)?;
                 self.check_condition(ticket.0 as usize, &reply, &mut remember)?;
                 self.may_repeat(ticket.0);
                 remember
             }
             Outcome::Got(reply) => {
                 self.check_session(ticket.0 as usize, &reply.context)?;
-                self.on_got(op, begun_us, &reply)?
+                self.on_got(op, begun_us, self.quorum_of(ticket.0 as usize, false), &reply)?
             }
             Outcome::Queried(reply) => {
                 self.check_session(ticket.0 as usize, &reply.context)?;
-                self.on_queried(op, begun_us, &reply)?
+                self.on_queried(op, begun_us, self.quorum_of(ticket.0 as usize, false), &reply)?
             }
             Outcome::Watched(_)
             | Outcome::Inspected(_)
@@ -136,20 +138,6 @@ impl World {
         Ok(())
     }
 
-    /// Returns how many of N replicas the request's level stands for. A cluster with fewer than N nodes needs
-    /// fewer replies, but gives the same guarantee.
-    fn nominal_quorum(&self, op: OpIndex, is_write: bool) -> u32 {
-        let n = self.history.keys[self.history.ops[op].key].n as u32;
-        match self.attempts.iter().rfind(|attempt| attempt.op == op).map(|attempt| attempt.request.level) {
-            Some(Level::Keyspace) if is_write => self.options.write_quorum as u32,
-            Some(Level::Keyspace) => self.options.read_quorum as u32,
-            Some(Level::One) | None => 1,
-            Some(Level::Quorum) => n / 2 + 1,
-            Some(Level::All) => n,
-            Some(Level::Count(count)) => count,
-        }
-    }
-
     fn decode_context(&self, key: KeyIndex, token: &Bytes) -> Result<Context, crate::properties::Violation> {
         let facts = &self.history.keys[key];
         self.signer.open(facts.keyspace_id, &facts.key, token).map_err(|problem| {
@@ -162,10 +150,10 @@ impl World {
 
     fn on_wrote(
         &mut self,
-        op: OpIndex,
-        _begun_us: u64,
+        attempt: usize,
         reply: &WriteReply,
     ) -> Result<Memory, crate::properties::Violation> {
+        let (op, asked) = (self.attempts[attempt].op, self.quorum_of(attempt, true));
         let key = self.history.ops[op].key;
         c3_dot_uniqueness::on_dot_returned(&mut self.history, reply.dot, op)?;
         let context = self.decode_context(key, &reply.context)?;
@@ -180,7 +168,7 @@ impl World {
                 violated("C10", format!("op {op} has {stamp:?} and its context has {:?}", context.stamp))?;
             }
         }
-        self.check_durable(key, self.history.ops[op].begun_us, reply, stamp)?;
+        self.check_durable(key, self.history.ops[op].begun_us, asked, reply, stamp)?;
         self.history.record_write_reply(key, &context.seen);
         let facts = &mut self.history.ops[op];
         let leaves_value = facts.what == What::Delete && reply.siblings > 0;
@@ -214,7 +202,8 @@ impl World {
             dot: reply.dot,
             at_us: self.now_us,
             needed: reply.acks.needed,
-            asked: self.nominal_quorum(op, true),
+            asked,
+            condition_read: self.condition_quorum(attempt),
             sloppy: reply.acks.is_sloppy(),
             alone,
             is_disk_abandoned: self
@@ -224,7 +213,7 @@ impl World {
             is_behind_checkpoint: leaves_value && self.names_forgotten_dot(key, &context.seen),
             sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
-        c29_conditions::on_sole_winner(&self.history, self.options.read_quorum as u32)?;
+        c29_conditions::on_sole_winner(&self.history)?;
         if reply.acks.is_sloppy() {
             self.count("wrote with fallbacks");
         }
@@ -249,7 +238,7 @@ impl World {
     /// Checks C29 for a conditional write.
     fn check_condition(&mut self, attempt: usize, reply: &WriteReply, memory: &mut Memory) -> Check {
         let Attempt { op, request, .. } = &self.attempts[attempt];
-        let (op, needed) = (*op, self.options.read_quorum as u32);
+        let (op, read) = (*op, self.condition_quorum(attempt));
         let (Operation::Put { basis, .. } | Operation::Delete { basis, .. }) = &request.operation else {
             return Ok(());
         };
@@ -258,7 +247,7 @@ impl World {
             Basis::Unchanged(token) => {
                 let context = self.decode_context(key, token)?;
                 self.count("condition held: unchanged");
-                c29_conditions::on_unchanged(&self.history, op, needed, &context)?;
+                c29_conditions::on_unchanged(&self.history, op, read, &context)?;
                 let keeps_copies = self.options.disk_full_permille == 0 && self.history.losses.disks() == 0;
                 if keeps_copies && self.history.keys[key].policy != Policy::Lww {
                     c29_conditions::on_one_coordinator(&self.history, op, reply.dot, &context)?;
@@ -266,7 +255,7 @@ impl World {
             }
             Basis::Absent => {
                 self.count("condition held: absent");
-                c29_conditions::on_absent(&self.history, op, needed)?;
+                c29_conditions::on_absent(&self.history, op, read)?;
                 // The write replaced deletes, which are never returned to clients.
                 let context = self.decode_context(key, &reply.context)?;
                 memory.seen.dots.extend(self.history.deletes_within(key, &context.seen, self.latest_clock));
@@ -276,8 +265,15 @@ impl World {
         Ok(())
     }
 
-    /// Checks C2 at the instant of a successful reply.
-    fn check_durable(&mut self, key: KeyIndex, begun_us: u64, reply: &WriteReply, stamp: Stamp) -> Check {
+    /// Checks C2 and C43 at the instant of a successful reply.
+    fn check_durable(
+        &mut self,
+        key: KeyIndex,
+        begun_us: u64,
+        asked: Quorum,
+        reply: &WriteReply,
+        stamp: Stamp,
+    ) -> Check {
         let losses = &self.history.losses;
         let unsynced = self.history.keys[key].durability != Durability::Sync;
         // A copy that was counted may have been on a lost disk, or only in a stopped process.
@@ -288,6 +284,7 @@ impl World {
             // A retry of what has been deleted and collected since.
             return Ok(());
         }
+        self.check_copies_in_each((key, begun_us), asked, reply.dot, stamp)?;
         let storage_key = self.history.keys[key].storage_key.clone();
         let ids: Vec<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
         let of = |machine: &Machine, state| (machine.name.clone(), state);
@@ -323,12 +320,13 @@ impl World {
         &mut self,
         op: OpIndex,
         begun_us: u64,
+        read: Quorum,
         reply: &GetReply,
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.decode_context(key, &reply.context)?;
         if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, self.nominal_quorum(op, false), &context)?;
+            c8_freshness::on_read(&self.history, op, begun_us, read, &context)?;
         }
         let policy = self.history.keys[key].policy.clone();
         let mut seen = Seen { stamp: context.stamp.unwrap_or_default(), ..Seen::default() };
@@ -421,12 +419,13 @@ impl World {
         &mut self,
         op: OpIndex,
         begun_us: u64,
+        read: Quorum,
         reply: &QueryReply,
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.decode_context(key, &reply.context)?;
         if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, self.nominal_quorum(op, false), &context)?;
+            c8_freshness::on_read(&self.history, op, begun_us, read, &context)?;
         }
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
             violated("C9", format!("op {op} returns {:?}, which no plugin produced", reply.result))?;

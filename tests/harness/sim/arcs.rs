@@ -1,23 +1,28 @@
 //! Checks the holders of an arc whenever its next phase is chosen, before the simulator adopts the new
 //! metadata.
 //!
-//! The conditions are in `properties::c32_moves`.
+//! The conditions are in `properties::c32_moves` and `properties::c42_level_pairs`.
 
 use super::world::World;
 use crate::history::KeyIndex;
-use crate::properties::{Check, c32_moves};
+use crate::properties::{Check, c32_moves, c42_level_pairs};
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::{Primaries, Ring, token};
+use merganser_core::base::ring::{Datacenter, Primaries, ReplicaMap, token};
 use merganser_core::model::layout::{Layout, Phase};
 use merganser_core::model::version::{KeyState, codec};
+use std::collections::BTreeSet;
 
 impl World {
-    /// Returns the keys whose writes need two different sets of primaries in `ring`, each with the set that
+    /// Returns the keys whose writes need two different sets of primaries in `replicas`, each with the set that
     /// is read and the other set.
-    fn joint_keys(&self, ring: &Ring) -> Vec<(KeyIndex, Primaries, Primaries)> {
+    fn joint_keys(&self, replicas: &[ReplicaMap]) -> Vec<(KeyIndex, Primaries, Primaries)> {
         let sets = self.history.keys.iter().enumerate().filter_map(|(index, key)| {
             let token = token(key.keyspace_id, &key.key);
-            Some((index, ring.primaries(token, key.n).clone(), ring.second_primaries(token, key.n)?.clone()))
+            Some((
+                index,
+                replicas[index].primaries(token).clone(),
+                replicas[index].second_primaries(token)?.clone(),
+            ))
         });
         sets.filter(|(_, read, other)| {
             read.len() != other.len() || read.iter().any(|node| !other.contains(node))
@@ -33,8 +38,28 @@ impl World {
         Some(record.and_then(|record| codec::state(&record).ok()))
     }
 
+    /// Checks C42 for the old and the new primaries of a key, each with their states.
+    fn check_switch_in_each(&self, key: KeyIndex, sides: [(&Primaries, &[Option<KeyState>]); 2]) -> Check {
+        let [(_, before), (new, _)] = sides;
+        let datacenters: BTreeSet<Datacenter> = new.iter().map(|node| self.datacenter_of(*node)).collect();
+        for datacenter in
+            datacenters.into_iter().map(Some).chain([None]).filter(|_| self.options.datacenters > 0)
+        {
+            let is_there = |node: &NodeId| datacenter.is_none_or(|it| it == self.datacenter_of(*node));
+            let [old, new] = sides.map(|(nodes, states)| {
+                let there = nodes.iter().zip(states).filter(|(node, _)| is_there(node));
+                there.map(|(_, state)| state.as_ref()).collect::<Vec<_>>()
+            });
+            let place = datacenter.as_ref().map_or("all datacenters", Datacenter::as_str);
+            for dot in before.iter().flatten().flat_map(KeyState::live_dots) {
+                c42_level_pairs::on_switched(&self.history, (key, dot), place, [&old, &new])?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the phase change from the simulator's current layout to `next`.
-    pub(super) fn check_phase(&mut self, next: &Layout, ring: &Ring) -> Check {
+    pub(super) fn check_phase(&mut self, next: &Layout, replicas: &[ReplicaMap]) -> Check {
         let losses = &self.history.losses;
         let Some(moving) = self.moves.layout.moving.as_ref().filter(|_| next.plan != self.moves.layout.plan)
         else {
@@ -45,7 +70,7 @@ impl World {
         }
         let (since_us, at_join) = std::mem::take(&mut self.moves.at_join);
         let stays = next.moving.as_ref().is_some_and(|next| next.joint() == moving.joint());
-        for (key, read, other) in self.joint_keys(&self.moves.ring) {
+        for (key, read, other) in self.joint_keys(&self.moves.replicas) {
             match (moving.phase, next.phase()) {
                 (Phase::Join, Some(Phase::Switch | Phase::Back))
                     if stays && !losses.any_power_loss_since(since_us) =>
@@ -53,6 +78,7 @@ impl World {
                     let after: Option<Vec<_>> = other.iter().map(|node| self.state_at(*node, key)).collect();
                     if let (Some(before), Some(after)) = (at_join.get(&key), after) {
                         c32_moves::on_switched(&self.history, key, before, &after)?;
+                        self.check_switch_in_each(key, [(&read, before), (&other, &after)])?;
                     }
                 }
                 (Phase::Switch, Some(Phase::Copy | Phase::Join | Phase::Settled)) => {
@@ -72,9 +98,9 @@ impl World {
         }
         if next.phase() == Some(Phase::Join) {
             let states = |(key, read, _): (KeyIndex, Primaries, _)| {
-                (key, read.iter().filter_map(|node| self.state_at(*node, key)?).collect())
+                (key, read.iter().map(|node| self.state_at(*node, key)?).collect())
             };
-            self.moves.at_join = (self.now_us, self.joint_keys(ring).into_iter().map(states).collect());
+            self.moves.at_join = (self.now_us, self.joint_keys(replicas).into_iter().map(states).collect());
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ impl World {
         let period_us = self.options.gossip_period_ms * 1_000;
         self.notify_donor(
             donor,
-            4 * period_us + 4 * self.options.delay_us_max,
+            4 * period_us + 4 * self.options.delay_us_max + 2_000 * self.options.wan_ms,
             Err(ChunkFailure::Failed("silence".into())),
         );
         let Some(peer) = self.node_of(order.to).and_then(|peer| self.route(node, peer)) else {

@@ -4,6 +4,7 @@
 //!
 //! `workload.rs` chooses the requests, and `answers.rs` checks the replies.
 
+use super::levels::Entry;
 use super::machine::Machine;
 use super::workload::{self, Memory};
 use super::world::{Due, World};
@@ -22,6 +23,8 @@ const ATTEMPTS_MAX: u32 = 6;
 const REPEAT_US_MAX: u64 = 500_000;
 /// How much longer than the request's timeout a client waits.
 const TIMEOUT_US: u64 = 200_000;
+/// The most round trips between datacenters that a request takes without faults, even while members change.
+const ROUND_TRIPS_MAX: u64 = 10;
 
 /// A client.
 pub(super) struct Client {
@@ -56,7 +59,7 @@ pub(super) struct Attempt {
     pub(super) op: OpIndex,
     /// The client, or `None` for a final read by the simulator itself.
     pub(super) client: Option<usize>,
-    pub(super) begun_us: u64,
+    pub(super) entry: Entry,
     pub(super) answered: bool,
     /// The outcome, for attempts without a client.
     pub(super) outcome: Option<(Outcome, Option<Memory>)>,
@@ -167,6 +170,8 @@ impl World {
             What::Query => Operation::Query { path: Bytes::new(), at_least: plan.at_least },
         };
         let timeout_ms = if self.healthy { 5_000 } else { self.client_rng.between(20, 800) };
+        // Without faults, requests between datacenters must have time to succeed.
+        let timeout_ms = timeout_ms + self.options.calm * ROUND_TRIPS_MAX * self.options.wan_ms;
         let mut request = self.request(plan.key, plan.level, timeout_ms, operation);
         request.sloppiness = plan.sloppiness;
         (op, request)
@@ -264,7 +269,7 @@ impl World {
         self.attempts.push(Attempt {
             op,
             client,
-            begun_us: self.now_us,
+            entry: self.entry(node, self.history.ops[op].key),
             answered: false,
             outcome: None,
             begun_in_health: self.healthy,

@@ -42,7 +42,8 @@ impl World {
         let machine = &mut self.machines[node];
         if let Some(process) = &mut machine.process {
             if let Event::Message {
-                message: Message::Read { plan, .. } | Message::Replicate { plan, .. },
+                message:
+                    Message::Read { plan, .. } | Message::Replicate { plan, .. } | Message::Relay { plan, .. },
                 ..
             } = &event
             {
@@ -441,7 +442,7 @@ impl World {
             c27_releases::on_sent(&self.machines[peer].name, self.machines[peer].protocol(), message)?;
         }
         self.check_message(node, peer, message)?;
-        if matches!(message, Message::Replicate { .. } | Message::Hint { .. }) {
+        if matches!(message, Message::Replicate { .. } | Message::Relay { .. } | Message::Hint { .. }) {
             self.state_sent(node);
             if self.faults_enabled && self.fault_rng.chance(self.options.refused_permille) {
                 self.send_broken(node, peer, message);

@@ -3,6 +3,7 @@
 //!
 //! Each page is checked by `properties/c28_listings.rs`.
 
+use super::levels::Entry;
 use super::machine::Machine;
 use super::rng::SeededRng;
 use super::workload::PARTITION;
@@ -10,6 +11,7 @@ use super::world::{Due, World};
 use crate::history::{END, Key, KeyIndex, Op, Seen, What};
 use crate::properties::c28_listings::{self, Page};
 use crate::properties::{Check, Final, c36_conflict_listings, violated};
+use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::key::SortRange;
@@ -36,8 +38,8 @@ pub(super) struct Listers {
 /// A request for one page, and its outcome.
 struct PageFetch {
     cursor: ScanCursor,
-    needed: u32,
-    begun_us: u64,
+    level: Level,
+    entry: Entry,
     outcome: Option<Outcome>,
     /// For a listing of conflicts, the keys on which all primaries agreed when it began.
     agreed: Vec<(KeyIndex, Siblings)>,
@@ -128,27 +130,29 @@ impl World {
         if self.machines[node].process.is_none() {
             return Ok(None);
         }
-        let replicas = self.history.keys[cursor.of].n as u64;
-        let needed = self.listers.rng.between(1, replicas) as u32;
+        let needed =
+            self.listers.rng.between(1, self.moves.replicas[cursor.of].factor().total().into()) as u32;
+        let level = match needed % 3 {
+            _ if self.options.datacenters == 0 => Level::Count(needed),
+            // A datacenter without copies refuses a local level, and the final scans must succeed.
+            1 if self.faults_enabled => Level::LocalQuorum,
+            2 => Level::EachQuorum,
+            _ => Level::Quorum,
+        };
         cursor.scan.limit = self.listers.rng.between(1, LIMIT_MAX) as u32;
         let timeout_ms = if self.faults_enabled { self.listers.rng.between(20, 800) } else { 5_000 };
         let operation = Operation::Scan(cursor.scan.clone());
-        let mut request = self.request(cursor.of, Level::Count(needed), timeout_ms, operation);
+        let mut request = self.request(cursor.of, level, timeout_ms, operation);
         request.key = cursor.partition.clone();
         let number = self.listers.requests.len();
         let name = &self.machines[node].name;
         self.trace.note(self.now_us, "l>", [number as u64, node as u64, needed.into()], || {
-            format!("page {number} at {name}: {} {:?}, R={needed}", request.keyspace, cursor.scan)
+            format!("page {number} at {name}: {} {:?}, {level:?}", request.keyspace, cursor.scan)
         });
         let agreed =
             if cursor.scan.show == Show::Conflicts { self.agreed_siblings(cursor.of) } else { Vec::new() };
-        self.listers.requests.push(PageFetch {
-            cursor,
-            agreed,
-            needed,
-            begun_us: self.now_us,
-            outcome: None,
-        });
+        let entry = self.entry(node, cursor.of);
+        self.listers.requests.push(PageFetch { cursor, agreed, level, entry, outcome: None });
         let boot = self.boot_of(node);
         let event = Event::Client { ticket: ClientTicket(SCAN_TICKET_BIT | number as u64), request };
         self.schedule(1, Due::NodeEvent { node, boot, event: Box::new(event) });
@@ -159,7 +163,7 @@ impl World {
     pub(super) fn on_page_reply(&mut self, ticket: ClientTicket, outcome: Outcome) -> Check {
         let number = (ticket.0 ^ SCAN_TICKET_BIT) as usize;
         self.trace.note(self.now_us, "<l", [number as u64, 0, 0], || format!("page {number}: {outcome:?}"));
-        let Some(PageFetch { cursor, needed, begun_us, agreed, outcome: told @ None }) =
+        let Some(PageFetch { cursor, level, entry, agreed, outcome: told @ None }) =
             self.listers.requests.get_mut(number)
         else {
             return violated(
@@ -169,7 +173,8 @@ impl World {
         };
         *told = Some(outcome.clone());
         let agreed = std::mem::take(agreed);
-        let (cursor, needed, begun_us) = (cursor.clone(), *needed, *begun_us);
+        let (cursor, level, entry) = (cursor.clone(), *level, *entry);
+        let (read, begun_us) = (entry.quorum(level, false), entry.begun_us);
         let reply = match outcome {
             Outcome::Scanned(reply) => reply,
             Outcome::Failed(_) => {
@@ -204,12 +209,10 @@ impl World {
         } else {
             let items = reply.items();
             let keys: Vec<Bytes> = items.iter().map(|item| item.key.clone()).collect();
-            let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
+            let page = Page { keyspace, from, to, keys: &keys, backwards, read, begun_us };
             c28_listings::on_sort_keys(&self.history, &page, &cursor.partition, &reply.sort)?;
             c28_listings::on_page(&self.history, &page)?;
-            items
-                .iter()
-                .try_for_each(|item| self.check_item(cursor.of, has_values, item, needed, begun_us))?;
+            items.iter().try_for_each(|item| self.check_item(cursor.of, has_values, item, begun_us))?;
         }
         match &reply.next.filter(|_| self.faults_enabled) {
             Some(next) => self.request_page(cursor.after(next)).map(drop),
@@ -218,14 +221,7 @@ impl World {
     }
 
     /// Checks a scanned item like the reply to a get.
-    pub(super) fn check_item(
-        &mut self,
-        of: KeyIndex,
-        has_values: bool,
-        item: &Item,
-        needed: u32,
-        begun_us: u64,
-    ) -> Check {
+    pub(super) fn check_item(&mut self, of: KeyIndex, has_values: bool, item: &Item, begun_us: u64) -> Check {
         match item.got.as_deref() {
             None if !has_values => Ok(()),
             Some(Ok(reply)) if has_values => {
@@ -246,9 +242,14 @@ impl World {
                     acknowledged: false,
                     awaited_until_us: self.now_us,
                 });
-                let acks = Acks { needed, ..Acks::default() };
                 self.count("item of a scan");
-                self.on_got(op, begun_us, &GetReply { acks, ..reply.clone() }).map(drop)
+                self.on_got(
+                    op,
+                    begun_us,
+                    Quorum::Count(1),
+                    &GetReply { acks: Acks::default(), ..reply.clone() },
+                )
+                .map(drop)
             }
             Some(Err(_)) => {
                 self.count("item that a get refuses");

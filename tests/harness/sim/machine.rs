@@ -15,6 +15,7 @@ use bytes::Bytes;
 use merganser_core::Node;
 use merganser_core::base::id::{ActorId, Millis, NodeId};
 use merganser_core::base::mutant::Mutant;
+use merganser_core::base::ring::Datacenter;
 use merganser_core::model::boot::{self, Incarnation};
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::ChunkId;
@@ -43,6 +44,7 @@ pub(super) struct Machine {
     /// The member name under which the machine's processes run.
     pub(super) member: String,
     pub(super) id: NodeId,
+    pub(super) datacenter: Datacenter,
     pub(super) fs: SimFs,
     pub(super) process: Option<Process>,
     pub(super) boots: u64,
@@ -181,6 +183,7 @@ impl Machine {
     pub(super) fn new(name: String) -> Machine {
         Machine {
             id: NodeId::from_name(&name),
+            datacenter: Datacenter::DEFAULT,
             member: name.clone(),
             name,
             fs: SimFs::new(),

@@ -59,6 +59,9 @@ impl World {
         if self.options.stand_ins > 0 {
             self.check_scope_of_disk(node)?;
         }
-        if self.metadata_log.is_forked { Ok(()) } else { self.kinds.on_catalog(&name, &metadata.catalog) }
+        if self.metadata_log.is_forked {
+            return Ok(());
+        }
+        self.kinds.on_catalog(&name, &metadata.catalog, self.options.copies_permille > 0)
     }
 }

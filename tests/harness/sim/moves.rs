@@ -1,17 +1,17 @@
 //! A simulated operator who changes the membership while clients run and faults happen.
 //!
 //! The operator invites, adds, reweights, replaces and removes members, declares dead machines lost, and
-//! pauses and aborts changes. After faults stop, every machine is made a member again. This module also
+//! pauses and aborts changes. `copies` adds changes of N and of datacenters. After faults stop, every machine is made a member again. This module also
 //! tracks the newest layout for the checkers.
 
 use super::faults::{FaultKind, Undo};
 use super::machine::Machine;
 use super::rng::SeededRng;
 use super::world::{Due, World};
-use crate::history::KeyIndex;
+use crate::history::{Key, KeyIndex};
 use crate::properties::{Check, c32_moves, c33_unnoticed};
 use merganser_core::base::id::{ClientTicket, Dot, NodeId};
-use merganser_core::base::ring::{PlanVersion, Ring, token};
+use merganser_core::base::ring::{PlanVersion, ReplicaMap, ReplicationFactor, Ring, token};
 use merganser_core::model::catalog::CatalogDigest;
 use merganser_core::model::layout::{Admission, ChangeId, Edit, Layout, Metadata, Phase};
 use merganser_core::model::version::KeyState;
@@ -39,14 +39,20 @@ const HANDSHAKE_US: u64 = 50_000;
 /// The membership according to the newest metadata, and the operator's state.
 pub(super) struct Moves {
     pub(super) layout: Layout,
-    pub(super) ring: Ring,
-    /// The ring before the current change.
-    ring_before: Ring,
+    ring: Ring,
+    /// For each key, the replicas of its keyspace.
+    pub(super) replicas: Vec<ReplicaMap>,
+    /// The same before the current change.
+    replicas_before: Vec<ReplicaMap>,
+    /// The copies of each keyspace, except for conflict logs.
+    pub(super) factors: BTreeMap<String, ReplicationFactor>,
+    /// When the last change ended.
+    ended_us: u64,
     version: u64,
     /// For each key, every node that has held it in any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
     /// When the current `Join` phase began, and the states that the primaries of its keys had then.
-    pub(super) at_join: (u64, BTreeMap<KeyIndex, Vec<KeyState>>),
+    pub(super) at_join: (u64, BTreeMap<KeyIndex, Vec<Option<KeyState>>>),
     /// For each key, the last dot of each actor that had written the key when its node removed the key.
     pub(super) ended: BTreeMap<KeyIndex, Vec<Dot>>,
     /// A machine that stays off until the cluster has declared it lost.
@@ -55,15 +61,20 @@ pub(super) struct Moves {
     linked_us: u64,
     /// The placement of the node that is handling an event, at the start of that step.
     pub(super) placed_before: PlanVersion,
-    rng: SeededRng,
+    pub(super) rng: SeededRng,
 }
 
 impl Moves {
-    pub(super) fn new(first: &Metadata, keys: usize, rng: SeededRng) -> Moves {
-        let (layout, holders) = (first.layout.clone(), vec![BTreeSet::new(); keys]);
+    pub(super) fn new(first: &Metadata, keys: &[Key], rng: SeededRng) -> Moves {
+        let (layout, holders) = (first.layout.clone(), vec![BTreeSet::new(); keys.len()]);
+        let ring = layout.ring();
+        let replicas: Vec<_> = keys.iter().map(|key| replica_map(first, first, &ring, key)).collect();
         Moves {
-            ring: layout.ring(),
-            ring_before: layout.ring(),
+            ring,
+            replicas_before: replicas.clone(),
+            replicas,
+            factors: BTreeMap::new(),
+            ended_us: 0,
             linked_us: 0,
             placed_before: layout.placed,
             layout,
@@ -75,6 +86,17 @@ impl Moves {
             rng,
         }
     }
+
+    /// Returns whether no change has been in progress since `at_us`.
+    pub(super) fn is_still_since(&self, at_us: u64) -> bool {
+        self.layout.moving.is_none() && self.ended_us <= at_us
+    }
+}
+
+/// Returns the replicas of a key's keyspace. Metadata without the keyspace takes it from the `first`.
+pub(super) fn replica_map(first: &Metadata, metadata: &Metadata, ring: &Ring, key: &Key) -> ReplicaMap {
+    let entry = metadata.catalog.keyspaces.get(&key.keyspace);
+    metadata.replica_map(ring, entry.unwrap_or_else(|| &first.catalog.keyspaces[&key.keyspace]))
 }
 
 /// Returns the names of the members with this admission status.
@@ -91,6 +113,8 @@ impl World {
         }
         let after = self.moves.rng.between(1, 2 * self.options.move_period_us);
         self.schedule(after, Due::Move);
+        // Changes take longer between datacenters, so they are interrupted less often.
+        let interrupt_us = 1_500_000 + self.options.wan_ms * 60_000;
         let request = match (self.moves.dead, &self.moves.layout.moving) {
             (Some(dead), _) => Some(self.declare_lost(dead)),
             (None, Some(moving)) if moving.is_paused => Some(AdminRequest::Control(ChangeControl::Resume)),
@@ -99,7 +123,7 @@ impl World {
             {
                 self.queue_request()
             }
-            (None, Some(_)) => match self.moves.rng.below(1_500_000) / self.options.move_period_us {
+            (None, Some(_)) => match self.moves.rng.below(interrupt_us) / self.options.move_period_us {
                 0 if self.moves.rng.chance(500) => Some(AdminRequest::Control(ChangeControl::Abort)),
                 0 if self.moves.rng.chance(400) => Some(AdminRequest::Control(ChangeControl::Pause)),
                 0 => return self.kill_for_good(),
@@ -152,21 +176,32 @@ impl World {
 
     /// Returns an invitation for the first machine that is not a member.
     fn invitation(&self) -> Option<AdminRequest> {
-        let name = self
-            .machines
-            .iter()
-            .map(|machine| &machine.member)
-            .find(|name| self.moves.layout.member(name).is_none())?;
+        let machine =
+            self.machines.iter().find(|machine| self.moves.layout.member(&machine.member).is_none())?;
         let (zone, client_address, peer_address) = Default::default();
-        Some(AdminRequest::Invite(Invitation { name: name.clone(), zone, client_address, peer_address }))
+        let (name, datacenter) =
+            (machine.member.clone(), (self.options.datacenters > 0).then_some(machine.datacenter));
+        Some(AdminRequest::Invite(Invitation { name, zone, datacenter, client_address, peer_address }))
     }
 
     fn names(&self, admission: Admission) -> Vec<String> {
         names(&self.moves.layout, admission)
     }
 
-    /// Returns one to three random edits that leave enough members with keys to survive this run's faults.
+    /// Returns random edits of members or copies, after which the cluster survives this run's faults.
     fn some_edits(&mut self, layout: &Layout) -> Option<Vec<Edit>> {
+        if self.options.copies_permille == 0 {
+            return self.member_edits(layout);
+        }
+        let edits = match self.moves.rng.chance(self.options.copies_permille) {
+            true => Some(self.copies_edits(layout)),
+            false => self.member_edits(layout),
+        };
+        edits.filter(|edits| !edits.is_empty() && self.keeps_enough_copies(layout, edits))
+    }
+
+    /// Returns one to three random edits that leave enough members with keys to survive this run's faults.
+    fn member_edits(&mut self, layout: &Layout) -> Option<Vec<Edit>> {
         let (mut members, mut candidates) =
             (names(layout, Admission::Member), names(layout, Admission::Candidate));
         let rng = &mut self.moves.rng;
@@ -219,7 +254,11 @@ impl World {
     /// no change is in progress.
     fn declare_lost(&mut self, dead: usize) -> AdminRequest {
         let name = self.machines[dead].member.clone();
-        let mut edits = vec![Edit::Lose(name.clone())];
+        let datacenter = self.machines[dead].datacenter;
+        let members = self.moves.layout.members.iter().filter(|member| member.ring.datacenter == datacenter);
+        let is_alone = self.options.wan_ms > 0 && members.count() == 1;
+        let mut edits =
+            vec![if is_alone { Edit::LoseDatacenter(datacenter) } else { Edit::Lose(name.clone()) }];
         if let Some(candidate) = self.names(Admission::Candidate).pop().filter(|_| self.moves.rng.chance(800))
         {
             edits.push(Edit::Replace(name, candidate));
@@ -255,12 +294,17 @@ impl World {
             return Ok(());
         }
         let (layout, ring) = (&metadata.layout, metadata.layout.ring_after(&self.moves.ring));
-        self.check_phase(layout, &ring)?;
+        let replicas: Vec<_> =
+            self.history.keys.iter().map(|key| replica_map(&self.first, metadata, &ring, key)).collect();
+        self.check_phase(layout, &replicas)?;
         if layout.moving.is_none() {
-            if self.moves.layout.moving.as_ref().is_some_and(|moving| moving.record.is_aborted) {
-                c33_unnoticed::on_aborted(&self.history, &self.moves.ring_before, &ring)?;
+            if self.moves.layout.moving.is_some() {
+                self.moves.ended_us = self.now_us;
             }
-            self.moves.ring_before = layout.ring();
+            if self.moves.layout.moving.as_ref().is_some_and(|moving| moving.record.is_aborted) {
+                c33_unnoticed::on_aborted(&self.history, &self.moves.replicas_before, &replicas)?;
+            }
+            self.moves.replicas_before.clone_from(&replicas);
         }
         let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
         if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
@@ -286,13 +330,14 @@ impl World {
         }
         (self.moves.layout, self.moves.ring, self.moves.version) =
             (layout.clone(), ring, metadata.head.version);
-        for (key, holders) in self.history.keys.iter().zip(&mut self.moves.holders) {
+        for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
+        {
             holders.extend(
-                layout
-                    .nodes()
-                    .filter(|node| self.moves.ring.holds(*node, token(key.keyspace_id, &key.key), key.n)),
+                layout.nodes().filter(|node| replicas.holds(*node, token(key.keyspace_id, &key.key))),
             );
         }
+        self.moves.replicas = replicas;
+        self.follow_copies(metadata)?;
         for node in 0..self.machines.len() {
             let machine = &mut self.machines[node];
             if let Some(newcomer) = layout.newcomers.get(&machine.id) {

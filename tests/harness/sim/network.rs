@@ -48,7 +48,8 @@ impl Network {
         if self.blocks[link] > 0 {
             return Fate::Partitioned;
         }
-        let delay = self.delay(options, link);
+        let wan_us = options.wan_delay_us(from, to);
+        let delay = wan_us + self.delay(options, link);
         if !self.faults_enabled {
             return Fate::Arrives(delay, None);
         }
@@ -57,7 +58,7 @@ impl Network {
         }
         let again = self.rng.chance(options.duplicate_permille).then(|| {
             let later = if self.rng.chance(500) { 3 } else { 40 };
-            self.delay(options, link) * later
+            wan_us + self.delay(options, link) * later
         });
         Fate::Arrives(delay, again)
     }

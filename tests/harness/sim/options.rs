@@ -42,7 +42,7 @@ options! {
     ops,
     /// The number of nodes.
     nodes,
-    /// N of every keyspace.
+    /// N of every keyspace, or its most copies in one datacenter when the run begins.
     replicas,
     /// R of every keyspace.
     read_quorum,
@@ -159,7 +159,8 @@ options! {
     /// The number of fallback replicas per key; 0 means the production value, which exceeds the number of
     /// nodes.
     stand_ins,
-    /// If 1, nothing fails in this run, so membership changes must be invisible to clients (C33).
+    /// If 1, nothing fails in this run, so membership changes must be invisible to clients (C33). Only
+    /// `wan_fault_period_us` may partition the datacenters, which must be invisible at local levels (C41).
     calm,
     /// The number of clients that are plain gRPC stubs. They send neither `until` nor a request id, and keep
     /// using a drained node.
@@ -174,6 +175,15 @@ options! {
     value_files,
     /// The mean pause between two backups of one operator; 0 disables backups and the restore.
     backup_period_us,
+    /// The number of datacenters, up to three. With 0 there is one, and clients use only the global levels
+    /// and the default.
+    datacenters,
+    /// The round-trip time between the most distant datacenters.
+    wan_ms,
+    /// The mean time between two network partitions between datacenters; 0 disables them.
+    wan_fault_period_us,
+    /// The share of the operator's changes that alter the copies of keyspaces.
+    copies_permille,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -208,11 +218,14 @@ pub enum Profile {
     Conflicts,
     /// Operators create, prune and restore backups. In some runs members join and leave.
     Backups,
+    /// There are one to three datacenters, with network partitions between them. In most runs, copies change
+    /// and datacenters are added and removed.
+    Datacenters,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 13] = [
+    pub const ALL: [Profile; 14] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -226,6 +239,7 @@ impl Profile {
         Profile::Watches,
         Profile::Conflicts,
         Profile::Backups,
+        Profile::Datacenters,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -249,6 +263,7 @@ impl Profile {
             }
             Profile::Watches => options.tune_for_watches(rng),
             Profile::Conflicts => options.tune_for_conflicts(rng),
+            Profile::Datacenters => options.tune_for_datacenters(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);
@@ -530,21 +545,29 @@ impl Options {
 
     /// Enables membership changes on fast machines and links without faults.
     fn tune_for_calm(&mut self, rng: &mut SeededRng) {
+        self.remove_faults();
+        self.tune_for_moves(rng);
+    }
+
+    /// Makes machines and links fast, and disables their faults.
+    pub(super) fn remove_faults(&mut self) {
         (self.calm, self.faults, self.forget_ms, self.skew_ms_max) = (1, 0, 0, 0);
         (self.loss_permille, self.straggler_permille, self.late_request_permille) = (0, 0, 0);
         (self.disk_full_permille, self.plugin_failure_permille, self.refused_permille) = (0, 0, 0);
         self.plugin_us_max = self.plugin_us_max.min(300);
         self.disk_us_max = self.disk_us_max.min(500);
         (self.delay_us_min, self.delay_us_max) = (self.delay_us_min.min(200), self.delay_us_max.min(1_000));
-        self.tune_for_moves(rng);
     }
 
     /// Returns the fewest members with keys that survive this run's faults. A lost disk must be neither the
     /// only copy nor the only voter.
     pub(super) fn holders_min(&self) -> u64 {
-        let loses_disks =
-            self.allows(FaultKind::DiskLoss) || self.allows(FaultKind::BitRot) || self.forget_ms > 0;
-        if loses_disks { self.replicas.max(3) } else { 1 }
+        if self.loses_disks() { self.replicas.max(3) } else { 1 }
+    }
+
+    /// Returns whether a disk may be lost while members change.
+    pub(super) fn loses_disks(&self) -> bool {
+        self.allows(FaultKind::DiskLoss) || self.allows(FaultKind::BitRot) || self.forget_ms > 0
     }
 
     /// Parses the line that [`std::fmt::Display`] prints. Missing options are drawn from the seed, unless the

@@ -53,10 +53,10 @@ impl World {
             false => SimFs::new(),
         };
         disk.heal();
-        let is_older = self.machines[node].is_older;
+        let (is_older, datacenter) = (self.machines[node].is_older, self.machines[node].datacenter);
         let machine = &mut self.machines[spare];
         machine.replace_disk(disk, false);
-        machine.is_older = is_older;
+        (machine.is_older, machine.datacenter) = (is_older, datacenter);
         (machine.name, machine.member, machine.id) = (format!("{name}'"), name, id);
         self.machines[node].displaced = false;
         self.second = Some(Second { of: node, peers: BTreeSet::new() });

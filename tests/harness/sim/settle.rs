@@ -4,6 +4,7 @@
 //! The time that C6 allows for convergence is measured in anti-entropy periods.
 
 use super::machine::Machine;
+use super::moves;
 use super::rot::Rot;
 use super::world::World;
 use crate::history::KeyIndex;
@@ -11,8 +12,9 @@ use crate::properties::{
     self, Check, Final, c6_convergence, c7_hints, c14_progress, c17_small_contexts, c19_checked, violated,
 };
 use bytes::Bytes;
+use merganser_core::Node;
 use merganser_core::base::id::{ActorId, KeyspaceId, NodeId};
-use merganser_core::base::ring::token;
+use merganser_core::base::ring::{ReplicaMap, token};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::KeyState;
 
@@ -206,18 +208,14 @@ impl World {
 
     /// Checks the disks: C7, and C12 both on the running nodes and after a power loss.
     fn check_disks(&mut self) -> Check {
-        let ring = self.machines.iter().find_map(|machine| machine.process.as_ref()).map(|p| p.node.ring());
+        let any = self.machines.iter().find_map(|machine| machine.process.as_ref()).map(|it| &it.node);
         for machine in self.machines.iter() {
             machine.check_durable_writes()?;
             let primaries = |keyspace: KeyspaceId, key: &Bytes| {
-                let n = self
-                    .first
-                    .catalog
-                    .keyspaces
-                    .values()
-                    .find(|known| known.id == keyspace)
-                    .map_or(0, |it| it.settings.n as usize);
-                ring.map_or(Vec::new(), |ring| ring.primaries(token(keyspace, key), n).to_vec())
+                let entry =
+                    |node: &Node| node.catalog().keyspaces.values().find(|it| it.id == keyspace).cloned();
+                let replicas = any.and_then(|node| Some(node.replica_map(&entry(node)?)));
+                replicas.map_or(Vec::new(), |replicas| replicas.primaries(token(keyspace, key)).to_vec())
             };
             c7_hints::at_end(&machine.name, machine.id, machine.keys_on_disk().into_iter(), primaries)?;
         }
@@ -279,13 +277,22 @@ impl World {
     /// Returns the primaries of a key according to the newest metadata.
     pub(super) fn primaries(&self, key: KeyIndex) -> Vec<NodeId> {
         let facts = &self.history.keys[key];
-        self.moves.ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec()
+        self.moves.replicas[key].primaries(token(facts.keyspace_id, &facts.key)).to_vec()
     }
 
     /// Returns the primaries of a key according to one node's ring.
     pub(super) fn primaries_at(&self, node: usize, key: KeyIndex) -> Vec<NodeId> {
-        let (facts, process) = (&self.history.keys[key], self.machines[node].process.as_ref());
-        let ring = process.map_or(&self.moves.ring, |process| process.node.ring());
-        ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec()
+        let facts = &self.history.keys[key];
+        self.replicas_at(node, key).primaries(token(facts.keyspace_id, &facts.key)).to_vec()
+    }
+
+    /// Returns the replicas of a key's keyspace according to one node's metadata.
+    pub(super) fn replicas_at(&self, node: usize, key: KeyIndex) -> ReplicaMap {
+        match self.machines[node].process.as_ref().map(|process| &process.node) {
+            Some(node) => {
+                moves::replica_map(&self.first, node.metadata(), node.ring(), &self.history.keys[key])
+            }
+            None => self.moves.replicas[key].clone(),
+        }
     }
 }

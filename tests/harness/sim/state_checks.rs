@@ -56,7 +56,8 @@ impl World {
             }
         } else if let Some((keyspace, key)) = storage_key::parse_object(key) {
             self.check_other_state(keyspace, &key, Some(record))?;
-        } else if let Some((_, object)) = storage_key::parse_hint(key) {
+        } else if let Some((target, object)) = storage_key::parse_hint(key) {
+            self.check_hint_target(node, target)?;
             let (Ok(hint), Some((keyspace, key))) =
                 (handoff::hint(record), storage_key::parse_object(&object))
             else {
@@ -147,8 +148,10 @@ impl World {
     }
 
     pub(super) fn check_message(&mut self, node: usize, peer: usize, message: &Message) -> Check {
+        self.check_crossing(node, peer, message)?;
         match message {
             Message::Replicate { keyspace, key, record, .. }
+            | Message::Relay { keyspace, key, record, .. }
             | Message::Hint { keyspace, key, record, .. } => {
                 self.check_named(node, *keyspace, key, Some(record))
             }
@@ -192,7 +195,13 @@ impl World {
         if chosen.moving.is_some() && process.node.metadata().layout.placed < chosen.placed {
             return Ok(());
         }
-        c24_scope::on_state(&self.history, (&machine.name, machine.id), &process.node, key)
+        c24_scope::on_state(
+            &self.history,
+            (&machine.name, machine.id),
+            &process.node,
+            &self.replicas_at(node, key),
+            key,
+        )
     }
 
     /// Checks the scope of every key on a member's disk. A disk that was declared lost may hold anything,

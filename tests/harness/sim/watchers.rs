@@ -117,8 +117,7 @@ impl World {
         let (of, begun_us) = (watcher.of, watcher.request.1);
         let had_cursor = !std::mem::replace(&mut watcher.watch.cursor, reply.cursor).is_empty();
         self.count(if reply.reset && had_cursor { "watch reset" } else { "watch reply" });
-        let needed = self.options.read_quorum as u32;
-        reply.items.iter().try_for_each(|item| self.check_item(of, true, item, needed, begun_us))
+        reply.items.iter().try_for_each(|item| self.check_item(of, true, item, begun_us))
     }
 
     /// Checks C37. A write-back or an expiry may still be due, so a difference must last to count.

@@ -2,6 +2,7 @@
 //!
 //! This module chooses the keys of a run and each client's next request. `clients.rs` sends the requests.
 
+use super::copies;
 use super::options::Options;
 use super::plugins::{self, Plugin};
 use super::rng::SeededRng;
@@ -57,7 +58,10 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         "resets" => settings.delete_semantics = DeleteSemantics::DeleteWins,
         _ => {}
     }
-    settings
+    match options.datacenters {
+        0 => settings,
+        _ => settings.with_copies(copies::at_first(options, &mut rng.fork(bit as u64))),
+    }
 }
 
 /// The partition key of all keys that have sort keys.
@@ -87,7 +91,6 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
                 deletes: settings.delete_semantics,
                 storage_key: storage_key::object(id, &key),
                 key,
-                n: settings.n as usize,
                 durability: settings.durability,
                 solo,
             });
@@ -158,6 +161,9 @@ pub(super) fn plan(
     let what = what(options, rng, history, index, memory.is_some());
     let level = match rng.below(100) {
         _ if key.solo.is_some() => Level::Quorum,
+        0..=29 if options.datacenters > 0 => Level::LocalQuorum,
+        30..=44 if options.datacenters > 0 => Level::EachQuorum,
+        65..=69 if options.datacenters > 0 => Level::LocalOne,
         0..=64 => Level::Keyspace,
         65..=74 => Level::One,
         75..=86 => Level::Quorum,

@@ -7,7 +7,9 @@ use super::backups::Backups;
 use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
 use super::clocks::ClockSamples;
+use super::datacenters::FIRST_PARTITION_US;
 use super::faults::Undo;
+use super::lag::StoredWrites;
 use super::listers::Listers;
 use super::machine::{BootEntropy, BootFailure, Machine};
 use super::machines::Machines;
@@ -28,6 +30,7 @@ use crate::properties::c25_one_kind::Kinds;
 use crate::properties::c31_one_metadata_log::MetadataLog;
 use crate::properties::c34_ancestors::Descents;
 use crate::properties::c35_conflict_log::Log;
+use crate::properties::c44_one_crossing::Crossings;
 use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
@@ -81,6 +84,10 @@ pub(super) enum Due {
     Move,
     /// The next fault.
     Fault,
+    /// The next network partition between datacenters.
+    WanFault,
+    /// The next sample of the replication lag.
+    Lag,
     /// The end of a fault.
     Undo(Undo),
 }
@@ -126,7 +133,7 @@ pub(super) struct World {
     pub(super) machines: Machines,
     /// The duplicate process of a member, if one is running.
     pub(super) second: Option<Second>,
-    /// When the last member on a long absence returns.
+    /// When the last long absence, or network partition between datacenters, ends.
     pub(super) back_us: u64,
     pub(super) network: Network,
     pub(super) clients: Vec<Client>,
@@ -150,6 +157,8 @@ pub(super) struct World {
     pub(super) backups: Backups,
     pub(super) watchers: Watchers,
     pub(super) conflict_log: Log,
+    pub(super) crossings: Crossings,
+    pub(super) stored_writes: StoredWrites,
     pub(super) upgrade: Upgrade,
     pub(super) moves: Moves,
     /// Whether faults are injected. Cleared by [`World::heal`].
@@ -181,21 +190,23 @@ pub(super) struct World {
     pub(super) effects: Effects,
 }
 
+fn member(machine: &Machine, weight: f64) -> Member {
+    let ring = RingNode { datacenter: machine.datacenter, ..RingNode::new(machine.id, "", weight, 8) };
+    Member { name: machine.member.clone(), ring }
+}
+
 impl World {
     pub(super) fn new(options: Options, lines: bool) -> World {
         let rng = &mut SeededRng::new(options.seed).fork(2);
         let (mut catalog, keys) = workload::keyspaces(&options);
         let mut machines = Machines::new(options.nodes);
         upgrade::begins_with(&options, &mut catalog, &mut machines);
-        let member = |machine: &Machine| Member {
-            name: machine.name.clone(),
-            ring: RingNode::new(machine.id, "", 1.0, 8),
-        };
+        (0..machines.len()).for_each(|node| machines[node].datacenter = options.datacenter_of(node));
         for node in (options.founders..options.nodes).filter(|_| options.move_period_us > 0) {
             // This disk must not count as a founder's first disk, which starts with the catalog.
             (machines[node as usize].is_outside, machines[node as usize].boots) = (true, 1);
         }
-        let members: Vec<Member> = machines.inside().map(member).collect();
+        let members: Vec<Member> = machines.inside().map(|machine| member(machine, 1.0)).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
         // A cluster on the older release has not chosen its first decree yet, so it lists no disks.
         layout.disks.extend(machines.inside().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
@@ -203,7 +214,7 @@ impl World {
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
             keys.iter().enumerate().map(|(i, key)| ((key.keyspace_id, key.key.clone()), i)).collect();
-        let key_count = keys.len();
+        let history = History::of(keys);
         World {
             now_us: 0,
             latest_clock: Millis(0),
@@ -214,10 +225,9 @@ impl World {
             machines,
             second: None,
             back_us: 0,
-            clients: (0..options.clients).map(|_| Client::new(keys.len())).collect(),
+            clients: (0..options.clients).map(|_| Client::new(history.keys.len())).collect(),
             attempts: Vec::new(),
             ops_left: options.ops,
-            history: History::of(keys),
             descents: Descents::default(),
             signer: TokenSigner::new(&[ContextKey::of_secret(SECRET)], ""),
             trace: Trace::new(lines),
@@ -230,10 +240,13 @@ impl World {
             operators: Operators::new(rng.fork(5)),
             upgrade: Upgrade::new(rng.fork(6)),
             listers: Listers::new(rng.fork(7)),
-            moves: Moves::new(&first, key_count, rng.fork(8)),
+            moves: Moves::new(&first, &history.keys, rng.fork(8)),
+            history,
             backups: Backups::default(),
             watchers: Watchers::new(rng.fork(9)),
             conflict_log: Log::default(),
+            crossings: Crossings::default(),
+            stored_writes: StoredWrites::new(),
             first,
             faults_enabled: true,
             healthy: false,
@@ -257,6 +270,7 @@ impl World {
     /// Starts all processes.
     pub(super) fn begin(&mut self) -> Check {
         self.learn_context_keys(&self.first.catalog.clone());
+        self.follow_copies(&self.first.clone())?;
         for node in 0..self.machines.len() {
             if self.options.skew_ms_max > 0 {
                 let skew = self.rng.below(2 * self.options.skew_ms_max + 1) as i64;
@@ -289,6 +303,13 @@ impl World {
         }
         if self.options.move_period_us != 0 {
             self.schedule(self.options.move_period_us, Due::Move);
+        }
+        if self.options.wan_fault_period_us != 0 {
+            let first = self.fault_rng.below(self.options.wan_fault_period_us);
+            self.schedule(FIRST_PARTITION_US + first, Due::WanFault);
+        }
+        if self.options.wan_ms != 0 {
+            self.schedule(0, Due::Lag);
         }
         self.start_watchers();
         if self.options.backup_period_us != 0 {
@@ -385,6 +406,11 @@ impl World {
             Due::Upgrade => self.step_upgrade(),
             Due::Move => self.move_members(),
             Due::Fault => self.fault(),
+            Due::WanFault => {
+                self.partition_datacenters();
+                Ok(())
+            }
+            Due::Lag => self.sample_lag(),
             Due::Undo(undo) => self.undo(undo),
         }
     }
@@ -415,8 +441,7 @@ impl World {
         let (machine, mut members) = (&self.machines[node], self.first.layout.members.clone());
         if machine.invited_at.is_some() {
             members.retain(|member| member.ring.id != machine.id);
-            members
-                .push(Member { name: machine.member.clone(), ring: RingNode::new(machine.id, "", 0.0, 8) });
+            members.push(member(machine, 0.0));
         }
         let mut config = Config::new(machine.id, members, SECRET.to_vec());
         config.invited_at = machine.invited_at;
