@@ -2,7 +2,14 @@ use super::*;
 
 fn member(name: &str, host: &str) -> Member {
     let (client_address, peer_address) = (format!("{host}:1"), format!("{host}:2"));
-    Member { name: name.into(), client_address, peer_address, zone: String::new(), weight: 1.0 }
+    Member {
+        name: name.into(),
+        client_address,
+        peer_address,
+        datacenter: String::new(),
+        zone: String::new(),
+        weight: 1.0,
+    }
 }
 
 /// The configuration of node `name` in a cluster of a, b and c, in which b is at `host_of_b`.

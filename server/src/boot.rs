@@ -1,7 +1,7 @@
 //! Builds the core `Node` from an open database: loads the node's identity and its copy of the cluster
 //! metadata, or reports why the disk must not be used.
 
-use crate::config::Config;
+use crate::config::{Config, Member};
 use crate::error::Error;
 use crate::{migrate, owner, resolve, restored, store};
 use bytes::Bytes;
@@ -124,9 +124,9 @@ fn own_record(
     }
 }
 
-/// Replaces the configured zones, weights and vnodes with those of the stored layout, because that determines
-/// where keys are. Addresses still come from the configuration, so it must list the same members. After the
-/// first membership change, only the layout defines the members.
+/// Replaces the configured datacenters, zones, weights and vnodes with those of the stored layout, because that
+/// determines where keys are. Addresses still come from the configuration, so it must list the same members.
+/// After the first membership change, only the layout defines the members.
 fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
     if layout.plan != PlanVersion::FIRST || config.node.invited_at.is_some() {
         return Ok(());
@@ -139,13 +139,14 @@ fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
     }
     if configured.members != layout.members {
         tracing::warn!(
-            "the configured zones, weights or vnodes differ from the stored layout and are ignored"
+            "the configured datacenters, zones, weights or vnodes differ from the stored layout and are ignored"
         );
     }
     for stored in &layout.members {
         config.cluster.vnodes = stored.ring.vnodes;
         for member in config.cluster.members.iter_mut().filter(|member| member.name == stored.name) {
             (member.zone, member.weight) = (stored.ring.zone.clone(), stored.ring.weight);
+            member.datacenter = Member::datacenter_text(stored.ring.datacenter);
         }
     }
     Ok(())

@@ -8,7 +8,7 @@
 use crate::addresses::Announcements;
 use crate::config::{Config, Member};
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::{PlanVersion, Ring};
+use merganser_core::base::ring::{Datacenter, PlanVersion, Ring};
 use merganser_core::model::layout::{Admission, Layout};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ pub(crate) struct Roster {
     pub(crate) changed_at: Option<u64>,
     /// Whether this node joins without an invitation token and has not received the cluster metadata yet.
     pub(crate) awaits_invitation: bool,
+    /// Whether a change of some keyspace's copies is in progress.
+    pub(crate) changes_copies: bool,
     entries: BTreeMap<NodeId, Entry>,
     departed: BTreeMap<NodeId, String>,
 }
@@ -63,7 +65,8 @@ impl Roster {
                 (None, None) => Default::default(),
             };
             let (zone, weight) = (member.ring.zone.clone(), member.ring.weight);
-            let mut member = Member { name, client_address, peer_address, zone, weight };
+            let datacenter = Member::datacenter_text(member.ring.datacenter);
+            let mut member = Member { name, client_address, peer_address, datacenter, zone, weight };
             let (admission, listed) = (layout.admission(id), member.peer_address.clone());
             // An announcement under the name of a node that has not joined yet comes from a former member.
             if let Some(announced) = announced.get(&id).filter(|_| admission != Admission::Invited) {
@@ -78,6 +81,7 @@ impl Roster {
             since,
             changed_at: have_changed.then_some(layout.plan.0).max(config.node.invited_at),
             awaits_invitation: config.node.invited_at == Some(0) && !have_changed,
+            changes_copies: layout.moving.as_ref().is_some_and(|moving| !moving.copies.is_empty()),
             entries: layout.members.iter().map(entry).collect(),
             departed: layout.departed.iter().map(|departed| (departed.node, departed.name.clone())).collect(),
         }
@@ -97,6 +101,18 @@ impl Roster {
     /// Returns the number of members, including those that are only invited.
     pub(crate) fn count(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns the number of members in a datacenter that store keys.
+    pub(crate) fn holders_in(&self, datacenter: Datacenter) -> usize {
+        let members = self.entries().map(|(_, entry)| &entry.member);
+        members.filter(|member| member.weight > 0.0 && member.datacenter() == datacenter).count()
+    }
+
+    /// Returns whether the members that have joined are in more than one datacenter.
+    pub(crate) fn has_several_datacenters(&self) -> bool {
+        let mut datacenters = self.entries().map(|(_, entry)| &entry.member.datacenter);
+        datacenters.next().is_some_and(|first| datacenters.any(|other| other != first))
     }
 
     /// Returns the name of a current or former member.
@@ -136,6 +152,7 @@ pub(crate) mod tests {
             name: (*name).into(),
             client_address: format!("configured-{name}:1"),
             peer_address: format!("configured-{name}:2"),
+            datacenter: String::new(),
             zone: String::new(),
             weight: 1.0,
         };

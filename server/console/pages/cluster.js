@@ -1,9 +1,10 @@
-// The cluster: nodes, ring, traffic, hints, repair and membership changes.
+// The cluster: nodes and rings by datacenter, traffic, hints, repair and membership changes.
 
 import * as api from "../lib/api.js";
+import { datacentersOf } from "../lib/datacenters.js";
 import { askAll, command, dev, scope } from "../lib/dev.js";
 import { h } from "../lib/dom.js";
-import { duration, number, percent, size, time } from "../lib/format.js";
+import { count, duration, number, percent, size, time } from "../lib/format.js";
 import { reload } from "../lib/router.js";
 import * as traffic from "../lib/traffic.js";
 import { chart } from "../ui/chart.js";
@@ -35,9 +36,21 @@ function faults(name) {
   return dev?.nodes.length !== 1 && row(run("Isolate", "cut"), run("Kill", "kill"));
 }
 
-/** @param {Api["StatusReply"]} status */
-function nodes(status) {
-  const members = status.nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+/** Describes replication to another datacenter. @param {Api["DatacenterStatus"]} datacenter */
+function replication({ reachable, round_trip_ms, replicates, lag_ms, hints, oldest_hint_ms }) {
+  const parts = [
+    round_trip_ms !== undefined && `round trip ${duration(round_trip_ms)}`,
+    replicates && (lag_ms === undefined ? "lag not known yet" : `lag at most ${duration(lag_ms)}`),
+    hints > 0 && `${count(hints, "hint")}, the oldest ${duration(oldest_hint_ms ?? 0)}`,
+  ];
+  return [!reachable && badge("unreachable", "bad"), parts.filter(Boolean).join(" · ")];
+}
+
+/** Shows the ring and the nodes of one datacenter. @type {(status: Api["StatusReply"], name: string) => Node} */
+function datacenter(status, name) {
+  const members = status.nodes
+    .filter((node) => node.datacenter === name)
+    .toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   const rows = members.map((node, index) => [
     h("strong", `dot ${toneOf(index)}`, node.name),
     row(health(node), node.link === "self" && status.drained && badge("drained", "warn"), node.link_refused),
@@ -47,13 +60,22 @@ function nodes(status) {
     dev && faults(node.name),
   ]);
   const columns = ["Node", "Health", "Address", "Zone", "Share", ...(dev ? ["Faults"] : [])];
+  const isAlone = members.length === status.nodes.length;
+  const remote = status.datacenters.find((it) => it.name === name);
+  const aside = [
+    remote ? replication(remote) : `as ${status.node} sees them`,
+    dev && !dev.partition && !isAlone && button(`Isolate ${name}`, () => command(`cut ${name}`).then(reload), "small"),
+  ];
   return h(
     "div",
     "split",
-    card("Ring", "share of the keys", ring(members)),
-    card("Nodes", `as ${status.node} sees them`, table(columns, rows)),
+    card(isAlone ? "Ring" : `Ring of ${name}`, "share of the keys", ring(members)),
+    card(isAlone ? "Nodes" : `Nodes in ${name}`, aside, table(columns, rows)),
   );
 }
+
+/** @param {Api["StatusReply"]} status */
+const nodes = (status) => datacentersOf(status).map((name) => datacenter(status, name));
 
 /** They outlast the page, so that the charts continue after a fault. @type {traffic.Sample[]} */
 let samples = [];

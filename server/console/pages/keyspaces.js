@@ -2,6 +2,7 @@
 
 import * as api from "../lib/api.js";
 import { keyOf, sizeOf } from "../lib/bytes.js";
+import { copiesText } from "../lib/datacenters.js";
 import { h } from "../lib/dom.js";
 import { count, duration, number, size, time } from "../lib/format.js";
 import { isProblem } from "../lib/http.js";
@@ -34,7 +35,10 @@ import {
 /** @import { Page } from "../lib/router.js" */
 
 /** @param {Api["Keyspace"]} keyspace */
-const replication = ({ settings }) => `N=${settings?.n} R=${settings?.r} W=${settings?.w}, ${settings?.quorums}`;
+function replication({ settings }) {
+  const copies = settings?.copies.length ? `${copiesText(settings.copies)} ·` : `N=${settings?.n}`;
+  return `${copies} R=${settings?.r} W=${settings?.w}, ${settings?.quorums}`;
+}
 
 /** @type {Page} */
 export async function keyspaces() {

@@ -1,6 +1,7 @@
 // Shows and changes a keyspace's policy and settings.
 
 import * as api from "../lib/api.js";
+import { copiesText, datacentersOf, parseCopies } from "../lib/datacenters.js";
 import { dev } from "../lib/dev.js";
 import { fill, h } from "../lib/dom.js";
 import { duration, shortHash } from "../lib/format.js";
@@ -68,13 +69,30 @@ export function rollbackButton(keyspace) {
   return former && button("Roll back", confirm);
 }
 
+/** Returns the field for a keyspace's copies, which is hidden if there is nothing to show or choose. @param {Api["Keyspace"]} [keyspace] */
+async function copiesField(keyspace) {
+  // A user without the right to see the status may still know the datacenters.
+  const names = keyspace ? [] : await api.status().then(datacentersOf, () => undefined);
+  const control = input({
+    value: copiesText(keyspace?.settings?.copies),
+    placeholder: copiesText(names?.map((datacenter) => ({ datacenter, n: 3 }))),
+  });
+  control.disabled = Boolean(keyspace);
+  const hint = keyspace
+    ? ["Change them with ", h("code", "", "merganser cluster preview --copies"), "."]
+    : "Optional. If empty, every datacenter gets the number of replicas below.";
+  const view = field("Copies by datacenter", control, hint);
+  view.hidden = keyspace ? !control.value : names?.length === 1;
+  return { view, chosen: () => (keyspace || !control.value.trim() ? undefined : parseCopies(control.value)) };
+}
+
 /**
  * Creates a keyspace, or changes one.
  * @param {Api["Keyspace"]} [keyspace]
  * @param {{plugin: Api["Plugin"], config?: string}} [attach] What to propose instead of the current policy.
  */
 export async function settingsDialog(keyspace, attach) {
-  const { plugins } = await api.plugins();
+  const [{ plugins }, copies] = await Promise.all([api.plugins(), copiesField(keyspace)]);
   const now = keyspace?.settings;
   const policyNow = keyspace?.plugin_hash ? `${now?.policy.split(":")[0]}:${keyspace.plugin_hash}` : now?.policy;
   const all = plugins.map((it) => ({
@@ -133,6 +151,7 @@ export async function settingsDialog(keyspace, attach) {
     unlawful.view,
     configField,
     logField,
+    copies.view,
     quorums,
   ];
   /** Only changes are sent, so that other settings stay exactly as they are. @type {<T>(value: T, former: T) => T | undefined} */
@@ -146,6 +165,7 @@ export async function settingsDialog(keyspace, attach) {
         policy: changed(policy.value, policyNow),
         plugin_config: changed(configField.hidden ? "" : config.value, configNow),
         conflict_log_ms: changed(logField.hidden ? 0 : Number(log.value), logNow),
+        copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
         r: changed(Number(r.value), now?.r ?? 0),
         w: changed(Number(w.value), now?.w ?? 0),

@@ -4,7 +4,7 @@
 
 use super::{Config, ConfigError, Member, Secret};
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::{RingNode, WEIGHT_MAX};
+use merganser_core::base::ring::{Datacenter, RingNode, WEIGHT_MAX};
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::config::Member as CoreMember;
 use merganser_core::model::layout::MEMBERS_MAX;
@@ -88,6 +88,12 @@ impl Config {
         let mut ids: BTreeMap<NodeId, &str> = BTreeMap::new();
         for member in members {
             check_member(member)?;
+            if member.datacenter() != Datacenter::DEFAULT && self.protocol() < Protocol::V7 {
+                let (protocol, Member { name, datacenter, .. }) = (self.protocol(), member);
+                let problem = format!("is {protocol}, but {name:?} is in the datacenter {datacenter}");
+                let fix = format!("remove it, because datacenters need protocol {}", Protocol::V7);
+                return invalid("node.protocol_max", problem, fix);
+            }
             if let Some(other) = ids.insert(NodeId::from_name(&member.name), &member.name) {
                 let problem = format!("has {other:?} and {:?}, which share an id", member.name);
                 return invalid("cluster.members", problem, "rename one of them");
@@ -241,16 +247,27 @@ impl Config {
 
     /// Returns the members in core's representation.
     pub(crate) fn core_members(&self) -> Vec<CoreMember> {
-        let member = |member: &Member| CoreMember {
-            name: member.name.clone(),
-            ring: RingNode::new(
-                NodeId::from_name(&member.name),
-                &member.zone,
-                member.weight,
-                self.cluster.vnodes,
-            ),
+        let member = |member: &Member| {
+            let id = NodeId::from_name(&member.name);
+            let placed = RingNode::new(id, &member.zone, member.weight, self.cluster.vnodes);
+            CoreMember {
+                name: member.name.clone(),
+                ring: RingNode { datacenter: member.datacenter(), ..placed },
+            }
         };
         self.cluster.members.iter().map(member).collect()
+    }
+}
+
+impl Member {
+    /// Returns the datacenter of a member that has been validated.
+    pub(crate) fn datacenter(&self) -> Datacenter {
+        self.datacenter.parse().unwrap_or(Datacenter::DEFAULT)
+    }
+
+    /// Returns a datacenter as configurations and join bundles name it.
+    pub(crate) fn datacenter_text(datacenter: Datacenter) -> String {
+        if datacenter == Datacenter::DEFAULT { String::new() } else { datacenter.to_string() }
     }
 }
 
@@ -277,9 +294,13 @@ impl Secret {
 }
 
 fn check_member(member: &Member) -> Result<(), ConfigError> {
-    let Member { name, weight, .. } = member;
+    let Member { name, datacenter, weight, .. } = member;
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
         return invalid("cluster.members.name", format!("is {name:?}"), "use 1 to 64 bytes");
+    }
+    if !datacenter.is_empty() && datacenter.parse::<Datacenter>().is_err() {
+        let problem = format!("of {name:?} is {datacenter:?}");
+        return invalid("cluster.members.datacenter", problem, "use 1 to 32 characters from `a-z 0-9 - _ .`");
     }
     // Written so that a weight that is not a number fails it too.
     if !(*weight >= 0.0 && *weight <= WEIGHT_MAX) {

@@ -80,6 +80,7 @@ fn each_error_names_its_key_and_the_fix() {
     check("name = \"a\"\n", "name = \"a\"\nweight = 3\n", &["`node.weight`", "make them equal"]);
     check("name = \"b\"", "name = \"a\"", &["`cluster.members`", "share an id"]);
     check("weight = 2", "weight = -1", &["`cluster.members.weight` of \"b\" is -1"]);
+    check("weight = 2", "datacenter = \"EU\"", &["`cluster.members.datacenter` of \"b\" is \"EU\"", "a-z"]);
     check("weight = 2", "weight = nan", &["`cluster.members.weight`"]);
     check("127.0.0.1:7501", "127.0.0.1", &["`cluster.members.peer_address` of \"a\"", "HOST:PORT"]);
     check(
@@ -97,6 +98,19 @@ fn each_error_names_its_key_and_the_fix() {
     check("dir = \"data\"", "dir = \"~/data\"", &["`storage.dir` is ~/data", "in full"]);
     check("[storage]", "[storrage]", &["`storrage.dir`", "`storage.dir`"]);
     check("[storage]", "[storage", &["cannot read"]);
+}
+
+#[test]
+fn only_the_default_datacenter_works_with_earlier_protocols() {
+    let with = |datacenter: &str, protocol| {
+        let text = GOOD.replace("weight = 2", &format!("datacenter = {datacenter:?}"));
+        load(&text, &[], &[("node.protocol_max", protocol)])
+    };
+    assert!(with("default", "6").is_ok());
+    let members = with("eu", "7").unwrap().core_members();
+    assert_eq!([0, 1].map(|at| members[at].ring.datacenter.as_str()), ["default", "eu"]);
+    let error = with("eu", "6").unwrap_err().to_string();
+    assert!(error.starts_with("`node.protocol_max` is 6") && error.contains("need protocol 7"), "{error}");
 }
 
 /// Otherwise a node started from another working directory would begin with an empty disk.

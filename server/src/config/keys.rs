@@ -332,6 +332,12 @@ pub(crate) const MEMBER_KEYS: &[Key] = &[
     key("client_address", "—", "HOST:PORT at which clients reach the member."),
     key("peer_address", "—", "HOST:PORT at which other nodes reach the member."),
     key(
+        "datacenter",
+        "`default`",
+        "Datacenter of the member, which never changes: 1 to 32 characters from `a-z 0-9 - _ .`. Each \
+         datacenter has a ring of its own.",
+    ),
+    key(
         "zone",
         "none",
         "Failure domain, such as a rack or availability zone. The replicas of a key are spread across \

@@ -154,6 +154,9 @@ pub struct Member {
     pub client_address: String,
     /// HOST:PORT for the other nodes.
     pub peer_address: String,
+    /// The member's datacenter. Empty means `default`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub datacenter: String,
     /// The failure domain. Empty if zones are not used.
     #[serde(default)]
     pub zone: String,

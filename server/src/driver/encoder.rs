@@ -34,7 +34,7 @@ impl MessageEncoder {
         bodies: &mut Bodies,
     ) -> Outgoing {
         let body = match &mut message {
-            Message::Replicate { record, .. } if protocol >= PACKED_SINCE => {
+            Message::Replicate { record, .. } | Message::Relay { record, .. } if protocol >= PACKED_SINCE => {
                 bodies.share(&record.body).inspect(|_| record.body.clear())
             }
             _ => None,

@@ -8,6 +8,7 @@ use crate::addresses::Announcement;
 use crate::peers::{Incoming, Outbox};
 use crate::traces::TraceParent;
 use bytes::Bytes;
+use merganser_core::DatacenterView;
 use merganser_core::base::id::{NodeId, PluginHash, Ticket};
 use merganser_core::base::maintenance::{DrainView, Order};
 use merganser_core::base::ring::PlanVersion;
@@ -149,6 +150,8 @@ pub(crate) struct Snapshot {
     pub(crate) hints: Vec<HintView>,
     /// The state of anti-entropy with other nodes.
     pub(crate) repair: Vec<RepairView>,
+    /// Replication to the other datacenters.
+    pub(crate) datacenters: Vec<DatacenterView>,
     /// The progress of the scrub.
     pub(crate) scrub: ScrubView,
     /// The progress of tombstone GC.

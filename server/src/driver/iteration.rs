@@ -557,6 +557,7 @@ impl Driver {
             metadata_log: self.node.metadata_log(),
             hints: self.node.hints(now),
             repair: self.node.repair_views(now),
+            datacenters: self.node.datacenter_views(now),
             scrub: self.node.scrub(),
             collection: self.node.collection(now),
             hot_keys: self.node.hot_keys(now),

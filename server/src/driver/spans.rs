@@ -297,6 +297,7 @@ fn child_span(parent: &Parent, id: Parent, name: &'static str) -> Span {
 fn role(message: &Message) -> Option<(Role, OpId)> {
     Some(match message {
         Message::Replicate { op, .. } => (Role::Request("replicate"), (*op)?),
+        Message::Relay { op, .. } => (Role::Request("relay"), *op),
         Message::Hint { op, .. } => (Role::Request("hint"), *op),
         Message::Read { op, .. } => (Role::Request("read at replica"), *op),
         Message::Forward { op, .. } => (Role::Request("forward"), *op),

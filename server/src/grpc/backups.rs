@@ -3,15 +3,16 @@
 use super::keyspaces::{KeyspacesService, audited_settings, may_set};
 use super::sizes::{BATCH_ITEMS_MAX, CALL_BYTES_MAX, too_large};
 use super::throttle::{PAGE_BYTES_MAX, PAGE_KEYS_MAX};
-use super::{Shared, convert, node_stopping, problem};
+use super::{Shared, convert, copies, node_stopping, problem};
 use crate::access::{Requester, Who};
 use crate::driver::ReplyTo;
+use crate::roster::Roster;
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
 use merganser_core::base::wire::{Malformed, Reader};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right};
 use merganser_core::model::request::{
-    KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
+    KeyExport, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
     Segment, Show, Sloppiness, Want,
 };
 use merganser_core::model::version::codec;
@@ -107,13 +108,16 @@ impl BackupsService {
             problem::status(problem)
         };
         let (arrival, (quorum, field)) = (self.shared.clock.now(), scope.quorum);
-        let mut asked = Vec::with_capacity(operations.len());
+        let (mut asked, varying_n) = (Vec::with_capacity(operations.len()), self.varying_n(scope).await?);
         for (key, operation) in operations {
             let times = (TIMEOUT_MS, None, 0);
             let request =
                 convert::request(scope.keyspace.clone(), key.clone(), quorum, field, times, operation);
             let mut request = request.map_err(|problem| status(&key, problem))?;
             request.sloppiness = Sloppiness::Strict;
+            if let Some(n) = varying_n {
+                request.level = in_each_datacenter(request.level, n);
+            }
             self.shared.clock.fit(&mut request, arrival, None);
             let (reply, outcome) = oneshot::channel();
             self.shared.driver.send_request(
@@ -133,6 +137,16 @@ impl BackupsService {
             }
         }
         Ok(outcomes)
+    }
+
+    /// Returns the keyspace's N if a key may have another number of replicas: because there are several
+    /// datacenters, or because that number is changing.
+    async fn varying_n(&self, scope: &Scope) -> Result<Option<u32>, Status> {
+        let roster = self.shared.directory.roster();
+        if !roster.has_several_datacenters() && !roster.changes_copies {
+            return Ok(None);
+        }
+        Ok(self.find(&scope.requester, &scope.keyspace).await?.map(|view| view.entry.settings.n))
     }
 
     /// Gets the first states, up to `bytes_max`. Their sizes are unknown, so each round asks for as many as
@@ -163,6 +177,25 @@ impl BackupsService {
             view => view.map(Some),
         }
     }
+}
+
+/// Returns a level that reaches at least the same share of the replicas in every datacenter. A write may be
+/// acknowledged within any one of them, so a quorum of all replicas together could miss it.
+fn in_each_datacenter(level: Level, n: u32) -> Level {
+    match level {
+        Level::Count(count) if count > n / 2 + 1 => Level::All,
+        Level::Count(_) | Level::Quorum => Level::EachQuorum,
+        other => other,
+    }
+}
+
+/// Returns whether a restored keyspace can keep its saved copies. Otherwise it gets N in every datacenter.
+fn can_keep_copies(saved: &v1::KeyspaceSettings, roster: &Roster) -> bool {
+    roster.has_several_datacenters()
+        && copies::from_proto(&saved.copies).is_ok_and(|factor| {
+            [0, factor.most()].contains(&saved.n)
+                && factor.iter().all(|(datacenter, n)| n as usize <= roster.holders_in(datacenter))
+        })
 }
 
 fn unexpected() -> Status {
@@ -217,16 +250,18 @@ impl Backups for BackupsService {
             "" => self.keyspaces.views(&requester, AdminRequest::ListKeyspaces).await?,
             name => Vec::from_iter(self.find(&requester, name).await?),
         };
-        let describe = |view: KeyspaceView| v1::DescribedKeyspace {
-            id: view.entry.id.0,
-            restored_from: view
-                .entry
-                .settings
-                .restore
-                .as_ref()
-                .map(|it| it.source.clone())
-                .unwrap_or_default(),
-            keyspace: Some(self.keyspaces.to_proto(&requester, view)),
+        let has_several_datacenters = self.shared.directory.roster().has_several_datacenters();
+        let describe = |mut view: KeyspaceView| {
+            let settings = &mut view.entry.settings;
+            // Without explicit copies, a restore would spread a keyspace of `default` to every datacenter.
+            if has_several_datacenters {
+                settings.copies = Some(settings.replication_factor());
+            }
+            v1::DescribedKeyspace {
+                restored_from: settings.restore.as_ref().map(|it| it.source.clone()).unwrap_or_default(),
+                id: view.entry.id.0,
+                keyspace: Some(self.keyspaces.to_proto(&requester, view)),
+            }
         };
         let described = views.into_iter().map(describe);
         let is_open =
@@ -311,7 +346,10 @@ impl Backups for BackupsService {
         let v1::BeginRestoreRequest { keyspace, source, policy_epoch } = call.into_inner();
         let v1::CreateKeyspaceRequest { name, settings, allow_unlawful_plugin } =
             keyspace.unwrap_or_default();
-        let settings = settings.unwrap_or_default();
+        let mut settings = settings.unwrap_or_default();
+        if !can_keep_copies(&settings, &self.shared.directory.roster()) {
+            settings.copies.clear();
+        }
         may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
         // The later steps need these, and a restore that cannot finish should not take the name.
         [Right::Read, Right::Write].into_iter().try_for_each(|right| requester.must(right, &name))?;

@@ -200,6 +200,9 @@ pub(super) fn request(
             Ok(quorum::Level::One) => Level::One,
             Ok(quorum::Level::Quorum) => Level::Quorum,
             Ok(quorum::Level::All) => Level::All,
+            Ok(quorum::Level::LocalOne) => Level::LocalOne,
+            Ok(quorum::Level::LocalQuorum) => Level::LocalQuorum,
+            Ok(quorum::Level::EachQuorum) => Level::EachQuorum,
             Err(_) => return Err(invalid(quorum_field, "has an unknown level")),
         },
     };

@@ -4,16 +4,17 @@
 //! ring-aware clients follow. It does not track which members are up; the driver does.
 
 use crate::addresses::AddressBook;
-use crate::config::Config;
+use crate::config::{Config, Member};
 use crate::peers::{Finalized, Pairs, Refusals};
-use crate::roster::Roster;
+use crate::roster::{Entry, Roster};
 use crate::tls::Tls;
 use merganser_core::Node;
 use merganser_core::base::id::NodeId;
-use merganser_core::base::ring::{Arcs, RingNode};
-use merganser_core::model::catalog::Protocol;
+use merganser_core::base::ring::{Arcs, Datacenter, RingNode};
+use merganser_core::model::catalog::{KeyspaceEntry, Protocol};
 use merganser_core::model::layout::{Admission, Layout};
-use merganser_proto::v1::{TopologyKeyspace, TopologyNode, TopologyReply};
+use merganser_proto::v1::{TopologyDatacenter, TopologyKeyspace, TopologyNode, TopologyReply};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::watch;
@@ -100,37 +101,62 @@ impl Directory {
         ids.iter().map(|id| self.name(*id)).collect()
     }
 
-    /// Returns the topology for clients. `linked` reports whether the link to a peer is up.
+    /// Returns this node's datacenter. A node that has left is still in the configured one.
+    pub(crate) fn datacenter(&self) -> Datacenter {
+        let roster = self.roster();
+        let member = roster.entry(self.this).map(|entry| &entry.member).or(self.config.this_member().ok());
+        member.map_or(Datacenter::DEFAULT, Member::datacenter)
+    }
+
+    /// Returns the topology for clients. Its rings are those of this node's datacenter, so that a client stays
+    /// there and reads its own writes. `linked` reports whether the link to a peer is up.
     pub(crate) fn topology(&self, node: &Node, linked: impl Fn(NodeId) -> bool) -> TopologyReply {
-        let (ring, catalog, roster) = (node.ring(), node.catalog(), self.roster());
-        let node = |placed: &RingNode| {
-            let member =
-                &roster.entry(placed.id).filter(|entry| entry.admission != Admission::Invited)?.member;
-            let up = placed.id == self.this || linked(placed.id);
-            // Clients also try members that are down, and would read and write the keys of another cluster.
-            let is_withheld = !up && !roster.awaits_invitation && self.pairs.is_foreign(placed.id);
+        let (ring, roster, local) = (node.ring(), self.roster(), self.datacenter());
+        let is_up = |id| id == self.this || linked(id);
+        // Clients also try members that are down, and would read and write the keys of another cluster.
+        let is_withheld = |id| !is_up(id) && !roster.awaits_invitation && self.pairs.is_foreign(id);
+        let member = |placed: &RingNode| {
+            let is_listed =
+                |entry: &&Entry| entry.admission != Admission::Invited && placed.datacenter == local;
+            let member = &roster.entry(placed.id).filter(is_listed)?.member;
             Some(TopologyNode {
                 name: member.name.clone(),
-                client_address: if is_withheld { String::new() } else { member.client_address.clone() },
+                client_address: if is_withheld(placed.id) {
+                    String::new()
+                } else {
+                    member.client_address.clone()
+                },
                 zone: placed.zone.clone(),
                 weight: placed.trimmed_weight(),
                 vnodes: placed.vnodes,
                 seed: (placed.seed != placed.id.0).then_some(placed.seed),
-                up,
+                up: is_up(placed.id),
             })
         };
-        let keyspaces = catalog
-            .keyspaces
-            .values()
-            .filter(|entry| entry.is_visible())
-            .map(|entry| TopologyKeyspace { name: entry.name.clone(), n: entry.settings.n, id: entry.id.0 });
+        let keyspace = |entry: &KeyspaceEntry| {
+            let replicas = node.replica_map(entry);
+            let now = replicas.factor().copies_in(local);
+            let lower = replicas.next_factor().map_or(now, |next| now.min(next.copies_in(local)));
+            TopologyKeyspace { name: entry.name.clone(), n: lower.max(1), id: entry.id.0 }
+        };
+        let mut others: BTreeMap<Datacenter, Vec<String>> = BTreeMap::new();
+        for (id, Entry { member, .. }) in roster.entries().filter(|(_, it)| it.member.datacenter() != local) {
+            let address = (!is_withheld(id)).then(|| member.client_address.clone());
+            others.entry(member.datacenter()).or_default().extend(address);
+        }
+        let other = |(name, client_addresses): (Datacenter, _)| TopologyDatacenter {
+            name: name.to_string(),
+            client_addresses,
+        };
         let next = ring.next().filter(|(_, passage)| passage.reads_next != Arcs::NONE);
         TopologyReply {
             layout_version: ring.version().0,
-            nodes: ring.nodes().iter().filter_map(node).collect(),
-            keyspaces: keyspaces.collect(),
-            next_nodes: next.iter().flat_map(|(next, _)| next.nodes()).filter_map(node).collect(),
+            nodes: ring.nodes().iter().filter_map(member).collect(),
+            keyspaces: node.catalog().keyspaces.values().filter(|it| it.is_visible()).map(keyspace).collect(),
+            next_nodes: next.iter().flat_map(|(next, _)| next.nodes()).filter_map(member).collect(),
             next_sectors: next.iter().flat_map(|(_, passage)| passage.reads_next.0).collect(),
+            datacenter: local.to_string(),
+            others: others.into_iter().map(other).collect(),
         }
     }
 }

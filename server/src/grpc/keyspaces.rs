@@ -4,9 +4,11 @@
 //! plugin, which is pinned here by hash. Replies include warnings for the operator. Core checks that the
 //! settings are consistent.
 
-use super::{Shared, node_stopping, problem};
+use super::{Shared, copies, node_stopping, problem};
 use crate::access::Requester;
+use crate::roster::Roster;
 use bytes::Bytes;
+use merganser_core::base::ring::ReplicationFactor;
 use merganser_core::model::catalog::{
     ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
 };
@@ -134,6 +136,7 @@ impl KeyspacesService {
         };
         Ok(Change {
             n: some(given.n),
+            copies: (!given.copies.is_empty()).then(|| copies::from_proto(&given.copies)).transpose()?,
             r: some(given.r),
             w: some(given.w),
             policy,
@@ -158,21 +161,17 @@ impl KeyspacesService {
     pub(super) async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
         let change = self.change(given).await?;
         let mut base = Settings::new(Policy::Siblings);
-        if let Some(n) = change.n {
+        if let Some(n) = change.copies.as_ref().map(ReplicationFactor::most).or(change.n) {
             // R and W that were not given follow N.
-            (base.r, base.w) = (n / 2 + 1, n / 2 + 1);
+            (base.n, base.r, base.w) = (n, n / 2 + 1, n / 2 + 1);
         }
         if let Some(Policy::Resolver(plugin)) = &change.policy
             && self.plugin(&plugin.hash.to_string()).await?.entry.world == World::ThreeWay
         {
             base.ancestors = ANCESTORS_DEFAULT;
         }
+        base.copies.clone_from(&change.copies);
         Ok(change.apply(base))
-    }
-
-    /// Returns the number of members that store keys.
-    fn members(&self) -> usize {
-        self.0.directory.roster().entries().filter(|(_, entry)| entry.member.weight > 0.0).count()
     }
 
     pub(super) fn to_proto(&self, requester: &Requester, view: KeyspaceView) -> v1::Keyspace {
@@ -182,7 +181,7 @@ impl KeyspacesService {
             entry.settings.plugin_config = Bytes::new();
         }
         let directory = &self.0.directory;
-        let members = self.members();
+        let (roster, factor) = (directory.roster(), entry.settings.replication_factor());
         let former =
             |PluginRef { name, hash }| v1::FormerPlugin { name, hash: Bytes::copy_from_slice(&hash.0) };
         let restore = entry.settings.restore.clone().filter(|restore| !restore.is_complete);
@@ -194,8 +193,8 @@ impl KeyspacesService {
             restoring: restore.map_or_else(String::new, |restore| restore.source),
             name: entry.name,
             revision: entry.revision.to_string(),
-            thin: entry.settings.n as usize > members,
-            warnings: warnings(&entry.settings, members),
+            thin: factor.iter().any(|(datacenter, n)| n as usize > roster.holders_in(datacenter)),
+            warnings: warnings(&entry.settings, &roster),
             policy_epoch: entry.epoch,
             plugin_hash: entry
                 .settings
@@ -250,6 +249,7 @@ pub(super) fn settings(settings: Settings) -> KeyspaceSettings {
     };
     KeyspaceSettings {
         n: settings.n,
+        copies: settings.copies.as_ref().map_or_else(Vec::new, copies::to_proto),
         r: settings.r,
         w: settings.w,
         policy,
@@ -332,8 +332,11 @@ pub(super) fn may_set(
 /// Returns the settings that were set, for the audit log.
 pub(super) fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: bool) -> Value {
     let config = (!given.plugin_config.is_empty()).then(|| blake3::hash(&given.plugin_config).to_string());
+    let copies: Vec<_> =
+        given.copies.iter().map(|copies| format!("{}={}", copies.datacenter, copies.n)).collect();
     let all = json!({
         "n": given.n,
+        "copies": copies.join(","),
         "r": given.r,
         "w": given.w,
         "policy": given.policy,
@@ -358,20 +361,29 @@ pub(super) fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: 
     all.into_iter().filter(|(_, value)| is_given(value)).collect()
 }
 
-/// Returns warnings about `settings` in a cluster of `members` nodes.
-fn warnings(settings: &Settings, members: usize) -> Vec<String> {
-    let Settings { n, r, w, .. } = *settings;
-    if n as usize > members {
-        return vec![format!(
-            "under-replicated: each key has {members} of {n} copies until more members store keys; r \
-             and w are reduced in proportion"
-        )];
+/// Returns warnings about `settings`, for each datacenter that has copies.
+fn warnings(settings: &Settings, roster: &Roster) -> Vec<String> {
+    let (mut warnings, has_several) = (Vec::new(), roster.has_several_datacenters());
+    for (datacenter, n) in settings.replication_factor().iter() {
+        let members = roster.holders_in(datacenter);
+        let there = if has_several { format!(" in {datacenter}") } else { String::new() };
+        if n as usize > members {
+            warnings.push(format!(
+                "under-replicated: each key has {members} of {n} copies{there} until more members store \
+                 keys; r and w are reduced in proportion"
+            ));
+            continue;
+        }
+        let Settings { r, w, .. } = settings.clone().with_copies(ReplicationFactor::of(n));
+        for (name, quorum) in [("r", r), ("w", w)] {
+            if quorum as usize == members && members > 1 {
+                warnings.push(format!(
+                    "{name} is {quorum} of {members} members, so every node{there} must be up"
+                ));
+            }
+        }
     }
-    let needs_all =
-        [("r", r), ("w", w)].into_iter().filter(|(_, quorum)| *quorum as usize == members && members > 1);
-    needs_all
-        .map(|(name, quorum)| format!("{name} is {quorum} of {members} members, so every node must be up"))
-        .collect()
+    warnings
 }
 
 #[tonic::async_trait]

@@ -2,11 +2,11 @@
 //! methods are in `cluster`.
 
 use super::directory::Directory;
-use super::problem;
+use super::{copies, problem};
 use crate::driver::Snapshot;
 use merganser_core::base::id::NodeId;
 use merganser_core::model::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
-use merganser_core::protocol::admin::{Preview, When};
+use merganser_core::protocol::admin::{CopiesChange, Preview, When};
 use merganser_proto::v1::{self, edit};
 use tonic::Status;
 
@@ -24,6 +24,16 @@ pub(super) fn edits(given: Vec<v1::Edit>) -> Result<Vec<Edit>, Status> {
         Some(edit::Change::Weight(weight)) => Ok(Edit::Weight(node, weight)),
         Some(edit::Change::Zone(zone)) => Ok(Edit::Zone(node, zone)),
         Some(edit::Change::ReplaceBy(new)) => Ok(Edit::Replace(node, new)),
+        Some(edit::Change::Copies(_) | edit::Change::LoseDatacenter(_)) if !node.is_empty() => {
+            Err(problem::invalid("edits", "`node` must be empty with `copies` and `lose_datacenter`"))
+        }
+        Some(edit::Change::Copies(v1::KeyspaceCopies { keyspace, copies })) => match &copies[..] {
+            [only] if only.datacenter.is_empty() => Ok(Edit::CopiesInEach(keyspace, only.n)),
+            all => Ok(Edit::Copies(keyspace, copies::from_proto(all)?)),
+        },
+        Some(edit::Change::LoseDatacenter(name)) => {
+            Ok(Edit::LoseDatacenter(copies::datacenter("lose_datacenter", &name)?))
+        }
         None => Err(problem::invalid("edits", "each edit must specify a change".to_owned())),
     };
     given.into_iter().map(edit).collect()
@@ -34,13 +44,21 @@ pub(super) fn when(queue: bool) -> When {
 }
 
 pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
-    let Preview { digest, edits, behind, layout, forecast, under_replicated, lost_share, away } = preview;
+    let Preview { digest, edits, behind, layout, forecast, under_replicated, lost_share, away, keyspaces } =
+        preview;
     let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
         node: directory.name(node),
         before,
         after,
     };
     let flow = |((from, to), share)| v1::Flow { from: directory.name(from), to: directory.name(to), share };
+    let keyspace = |CopiesChange { keyspace, before, after, r, w }| v1::CopiesChange {
+        keyspace,
+        before: copies::to_proto(&before),
+        after: copies::to_proto(&after),
+        r,
+        w,
+    };
     v1::PreviewReply {
         plan: digest.to_string(),
         edits: edits.iter().map(Edit::to_string).collect(),
@@ -54,6 +72,7 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         copies_in_one_zone: forecast.copies_in_one_zone.map(|copies| copies as u32),
         lost_share,
         behind,
+        keyspaces: keyspaces.into_iter().map(keyspace).collect(),
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod body_timeout;
 mod cluster;
 mod conflicts;
 mod convert;
+mod copies;
 mod directory;
 mod frames;
 mod keyspaces;

@@ -1,13 +1,14 @@
-//! Converts core's views of members, hints, repair and tombstone GC to replies of the Cluster service.
+//! Converts core's views of members, datacenters, hints, repair and tombstone GC to replies of the Cluster service.
 
 use super::directory::Directory;
 use crate::driver::Snapshot;
+use merganser_core::DatacenterView;
 use merganser_core::cluster::membership::MemberState;
 use merganser_core::protocol::admin::MetadataLogView;
 use merganser_core::services::handoff::HintState;
 use merganser_proto::v1::{
-    Chain, CollectionProgress, CollectionReply, Equality, HintsFor, HintsReply, HotKey, HotKeysReply,
-    NodeStatus, RepairReply, Scrub,
+    Chain, CollectionProgress, CollectionReply, DatacenterStatus, Equality, HintsFor, HintsReply, HotKey,
+    HotKeysReply, NodeStatus, RepairReply, Scrub,
     node_status::{Health, Link},
 };
 
@@ -32,6 +33,7 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
             name: entry.member.name.clone(),
             client_address: entry.member.client_address.clone(),
             peer_address: entry.member.peer_address.clone(),
+            datacenter: entry.member.datacenter().to_string(),
             zone: entry.member.zone.clone(),
             weight: entry.member.weight,
             share: entry.share,
@@ -54,6 +56,20 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
         }
     };
     directory.roster().entries().map(node).collect()
+}
+
+pub(super) fn datacenters(snapshot: &Snapshot) -> Vec<DatacenterStatus> {
+    let of = |view: &DatacenterView| DatacenterStatus {
+        name: view.datacenter.to_string(),
+        members: view.members as u32,
+        reachable: view.reachable as u32,
+        round_trip_ms: view.round_trip_ms,
+        replicates: view.replicates,
+        lag_ms: view.lag_ms,
+        hints: view.hints,
+        oldest_hint_ms: view.oldest_hint_ms,
+    };
+    snapshot.datacenters.iter().map(of).collect()
 }
 
 pub(super) fn metadata_log(view: &MetadataLogView, directory: &Directory) -> Chain {

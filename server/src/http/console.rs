@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = files![
     "index.html",
     "lib/api.js",
     "lib/bytes.js",
+    "lib/datacenters.js",
     "lib/dev.js",
     "lib/diff.js",
     "lib/dom.js",

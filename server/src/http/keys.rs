@@ -32,10 +32,16 @@ pub(super) const KEY_HEX: &Param = &query(
 );
 pub(super) const SORT_KEY: &Param =
     &query("sort_key", Kind::Bytes, "Orders this entry among those with the same key. Any bytes.");
-pub(super) const READ: &Param =
-    &query("read", Kind::Quorum, "How many replicas must respond. The default is the keyspace's R.");
-pub(super) const WRITE: &Param =
-    &query("write", Kind::Quorum, "How many replicas must acknowledge. The default is the keyspace's W.");
+pub(super) const READ: &Param = &query(
+    "read",
+    Kind::Quorum,
+    "How many replicas must respond. The default is the keyspace's R, in this node's datacenter.",
+);
+pub(super) const WRITE: &Param = &query(
+    "write",
+    Kind::Quorum,
+    "How many replicas must acknowledge. The default is the keyspace's W, in this node's datacenter.",
+);
 pub(super) const QUORUMS: &Param = &query(
     "quorums",
     Kind::Choice(&["strict", "sloppy"]),
@@ -149,6 +155,9 @@ pub(super) fn quorum(args: &Args, param: &Param) -> Option<v1::Quorum> {
         b"one" => level(Level::One),
         b"quorum" => level(Level::Quorum),
         b"all" => level(Level::All),
+        b"local_one" => level(Level::LocalOne),
+        b"local_quorum" => level(Level::LocalQuorum),
+        b"each_quorum" => level(Level::EachQuorum),
         _ => args.has(param).then(|| quorum::Kind::Replicas(args.small(param))),
     };
     let strictness = match args.number(QUORUMS) {

@@ -17,7 +17,8 @@ const WRITE_HEADERS: [&str; 6] = [
     "idempotency-key",
     "content-range",
 ];
-pub(super) const QUORUM_LEVELS: [&str; 3] = ["one", "quorum", "all"];
+pub(super) const QUORUM_LEVELS: [&str; 6] =
+    ["one", "quorum", "all", "local_one", "local_quorum", "each_quorum"];
 
 /// A parameter of a route.
 pub(super) struct Param {
@@ -208,7 +209,8 @@ fn parse(kind: Kind, given: Vec<u8>) -> Result<Value, String> {
         Kind::Choice(words) => choice(words),
         Kind::Quorum => match position(&QUORUM_LEVELS) {
             Some(index) => Ok(Value::Bytes(QUORUM_LEVELS[index].into())),
-            None => number(u32::MAX.into()).map_err(|_| "one, quorum, all or a number of replicas".into()),
+            None => number(u32::MAX.into())
+                .map_err(|_| format!("{} or a number of replicas", QUORUM_LEVELS.join(", "))),
         },
     }
 }

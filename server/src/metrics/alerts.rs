@@ -76,7 +76,10 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          guide.",
         Some(alert(
             "NodeDown",
-            "min by (cluster, member) (merganser_member_up) == 0",
+            // A node that reaches nobody in a datacenter cannot tell whether its members are down.
+            "min by (cluster, member) (merganser_member_up unless on (cluster, node, member) \
+             (merganser_member_datacenter and on (cluster, node, remote_datacenter) \
+             merganser_datacenter_reachable_members == 0)) == 0",
             "1m",
             "critical",
             "{{ $labels.member }} is down. Fallback replicas are taking its place.",
@@ -95,6 +98,41 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
             "critical",
             "Prometheus cannot reach any node{{ with $labels.cluster }} of the cluster {{ . }}{{ end }}.",
         )),
+    ),
+    guide(
+        "`datacenter_reachable_members`",
+        "all members of that datacenter",
+        "At 0, the datacenter is down or there is a network partition. Local consistency levels still \
+         work, and the writes are replicated later. Check the network between the datacenters.",
+        Some(alert(
+            "DatacenterUnreachable",
+            "count by (cluster, remote_datacenter) (merganser_datacenter_reachable_members == 0)",
+            "1m",
+            "critical",
+            "The datacenter {{ $labels.remote_datacenter }} is unreachable from {{ $value }} of the other nodes.",
+        )),
+    ),
+    guide(
+        "`datacenter_lag_seconds`, `datacenter_hint_age_seconds`",
+        "up to about a minute",
+        "Writes may not have reached the other datacenter. Look for a member there that is down or \
+         slow, check the bandwidth between the datacenters, or raise `repair.mb_per_s`.",
+        // The lag is unknown during a membership change.
+        Some(alert(
+            "DatacenterLags",
+            "max by (cluster, remote_datacenter) (merganser_datacenter_lag_seconds > 600 and \
+             merganser_datacenter_reachable_members > 0) unless on (cluster) merganser_move_phase > 0",
+            "10m",
+            "warning",
+            "Replication to the datacenter {{ $labels.remote_datacenter }} is up to {{ $value | humanizeDuration }} behind.",
+        )),
+    ),
+    guide(
+        "`datacenter_round_trip_seconds`",
+        "steady",
+        "The network between the datacenters is congested. Requests that wait for another datacenter \
+         take at least this long.",
+        None,
     ),
     guide(
         "`storage_full`",
@@ -250,7 +288,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`links_refused_*`",
         "0",
         "A peer has a different secret, cluster name or release, or is not a member. For \
-         `links_refused_layout`, its members, zones, weights or `cluster.vnodes` differ. `cluster \
+         `links_refused_layout`, its members, datacenters, zones, weights or `cluster.vnodes` differ. `cluster \
          status` shows the nodes and the difference.",
         Some(alert(
             "LinksRefused",

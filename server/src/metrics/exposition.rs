@@ -13,6 +13,7 @@ use super::requests::{KINDS, OUTCOMES};
 use super::{GAUGES, Metrics};
 use crate::driver::Snapshot;
 use crate::grpc::Directory;
+use merganser_core::DatacenterView;
 use merganser_core::cluster::membership::{MemberState, MemberView};
 use merganser_core::services::anti_entropy::RepairView;
 use merganser_core::services::handoff::HintView;
@@ -85,6 +86,7 @@ pub(crate) fn render(
     families.plugins(metrics, snapshot);
     families.storage(metrics, snapshot);
     families.members(snapshot, directory);
+    families.datacenters(snapshot, directory);
     families.repair(snapshot, directory);
     families.machine(machine);
 
@@ -234,6 +236,47 @@ impl Families {
             "member_hint_age_seconds",
             "Age of the oldest hint that this node stores for a member, by member.",
             hints(|view| view.oldest_ms.unwrap_or(0) as f64 / 1e3),
+        );
+    }
+
+    /// Adds the other datacenters. Their label is not `datacenter`, which scrape configurations often set.
+    fn datacenters(&mut self, snapshot: &Snapshot, directory: &Directory) {
+        const LABEL: &str = "remote_datacenter";
+        let (roster, local) = (directory.roster(), directory.datacenter());
+        let remote = roster.entries().map(|(_, entry)| &entry.member).filter(|it| it.datacenter() != local);
+        self.gauge(
+            "member_datacenter",
+            "Always 1, for each member in another datacenter. The label `remote_datacenter` names it.",
+            remote.map(|it| (vec![("member", it.name.clone()), (LABEL, it.datacenter().to_string())], 1.0)),
+        );
+        let of_others = |value: &dyn Fn(&DatacenterView) -> Option<f64>| -> Vec<_> {
+            let views = snapshot.datacenters.iter();
+            views.filter_map(|view| Some((of(LABEL, view.datacenter.as_str()), value(view)?))).collect()
+        };
+        self.gauge(
+            "datacenter_reachable_members",
+            "Members of another datacenter that this node can reach, by remote datacenter.",
+            of_others(&|view| Some(view.reachable as f64)),
+        );
+        self.gauge(
+            "datacenter_round_trip_seconds",
+            "Round-trip time to the nearest member of another datacenter, by remote datacenter.",
+            of_others(&|view| Some(view.round_trip_ms? as f64 / 1e3)),
+        );
+        let up_ms = directory.started.elapsed().as_millis() as u64;
+        let lag_ms =
+            |view: &DatacenterView| view.lag_ms.unwrap_or(up_ms.max(view.oldest_hint_ms.unwrap_or(0)));
+        self.gauge(
+            "datacenter_lag_seconds",
+            "Upper bound on the replication lag from this node, by remote datacenter. Until the first \
+             comparison after a start or a membership change, it is the node's uptime or the age of its \
+             oldest hint, whichever is greater.",
+            of_others(&|view| view.replicates.then(|| lag_ms(view) as f64 / 1e3)),
+        );
+        self.gauge(
+            "datacenter_hint_age_seconds",
+            "Age of the oldest hint that this node stores for another datacenter, by remote datacenter.",
+            of_others(&|view| view.replicates.then(|| view.oldest_hint_ms.unwrap_or(0) as f64 / 1e3)),
         );
     }
 

@@ -77,7 +77,7 @@ counters! {
     links_refused_cluster: "Peer connections refused because the peer belongs to another cluster.",
     links_refused_node: "Peer connections refused because the peer is not a member or not the expected node.",
     links_refused_in_use: "Peer connections refused because another process is running under the peer's name. Should be 0.",
-    links_refused_layout: "Peer connections refused because the peer is configured with different members, zones, weights \
+    links_refused_layout: "Peer connections refused because the peer is configured with different members, datacenters, zones, weights \
         or vnodes.",
     links_refused_tls: "Outgoing peer connections that failed in TLS because of an invalid certificate on either side.",
     links_refused_protocol: "Peer connections refused because the peer uses an incompatible protocol version or sent \

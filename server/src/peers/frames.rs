@@ -82,7 +82,7 @@ fn attach(
     body: wire::PackedBody,
     bytes_left: &mut usize,
 ) -> Result<PackedBody, Malformed> {
-    let Message::Replicate { record, .. } = message else {
+    let (Message::Replicate { record, .. } | Message::Relay { record, .. }) = message else {
         return Err(Malformed("message of a packed body"));
     };
     let raw_bytes = body.raw_bytes as usize;

@@ -323,6 +323,7 @@ mod tests {
             name: name.into(),
             client_address: String::new(),
             peer_address: String::new(),
+            datacenter: String::new(),
             zone: String::new(),
             weight: 1.0,
         };

@@ -1,11 +1,12 @@
 //! Detects peers whose layout settings differ. All members must agree on them, or one would write a key where
 //! another does not read it.
 //!
-//! The first frame of a link carries digests of the member names, zones and weights, plus the number of
-//! vnodes, as stored in the cluster metadata (see `boot`). Addresses are excluded, because nodes may reach a
-//! member under different names.
+//! The first frame of a link carries digests of the member names, datacenters, zones and weights, plus the
+//! number of vnodes, as stored in the cluster metadata (see `boot`). Addresses are excluded, because nodes may
+//! reach a member under different names.
 
 use crate::config::Cluster;
+use merganser_core::base::ring::Datacenter;
 use merganser_proto::internal::v1::Layout;
 
 const DIGEST_BYTES: usize = 16;
@@ -26,6 +27,10 @@ pub(super) fn of(cluster: &Cluster) -> Layout {
     };
     Layout {
         members: digest(|_| Vec::new()),
+        datacenters: match members.iter().all(|member| member.datacenter() == Datacenter::DEFAULT) {
+            true => bytes::Bytes::new(),
+            false => digest(|member| member.datacenter().to_string().into_bytes()),
+        },
         zones: digest(|member| member.zone.as_bytes().to_vec()),
         weights: digest(|member| member.weight.to_be_bytes().to_vec()),
         vnodes: cluster.vnodes,
@@ -37,9 +42,11 @@ pub(super) fn of(cluster: &Cluster) -> Layout {
 pub(super) fn difference(ours: &Layout, theirs: &Layout) -> Option<String> {
     let mut parts = Vec::new();
     if ours.members != theirs.members {
-        // With different members, the zone and weight digests differ too and add no information.
+        // With different members, the other digests differ too and add no information.
         parts.push("members (names in `cluster.members`)".to_owned());
     } else {
+        let datacenters = ours.datacenters != theirs.datacenters;
+        parts.extend(datacenters.then(|| "datacenters (`datacenter` in `cluster.members`)".to_owned()));
         parts.extend((ours.zones != theirs.zones).then(|| "zones (`zone` in `cluster.members`)".to_owned()));
         let weights = ours.weights != theirs.weights;
         parts.extend(weights.then(|| "weights (`weight` in `cluster.members`)".to_owned()));
@@ -63,6 +70,7 @@ mod tests {
             name: name.into(),
             client_address: format!("{name}:1"),
             peer_address: format!("{name}:2"),
+            datacenter: String::new(),
             zone: String::new(),
             weight: 1.0,
         };
@@ -78,8 +86,11 @@ mod tests {
         assert_eq!(said(|_| {}), None);
         assert_eq!(said(|cluster| cluster.members.reverse()), None);
         assert_eq!(said(|cluster| cluster.members[1].peer_address = "elsewhere:2".into()), None);
+        assert_eq!(said(|cluster| cluster.members[1].datacenter = "default".into()), None);
+        assert!(ours.datacenters.is_empty(), "earlier releases send none");
         type Change = fn(&mut Cluster);
-        let cases: [(Change, &str); 4] = [
+        let cases: [(Change, &str); 5] = [
+            (|cluster| cluster.members[0].datacenter = "eu".into(), "datacenters"),
             (|cluster| drop(cluster.members.pop()), "members"),
             (|cluster| cluster.members[0].zone = "east".into(), "zones"),
             (|cluster| cluster.members[2].weight = 2.0, "weights"),

@@ -26,11 +26,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 /// Timeout for the whole handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the side that dials first tries its own way before it accepts a link that the peer has dialled.
 const OWN_DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// That time is extended by the round trips of a dial: one for TCP, one for TLS and two for the handshake.
+const DIAL_ROUND_TRIPS: u32 = 4;
+/// The longest round trip that counts there, so that the peer's handshake does not time out meanwhile.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 /// Maximum number of frames of one peer that may be queued for the driver.
 const FRAMES_WAITING_MAX: usize = 8;
 
@@ -105,10 +110,12 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
         }
         let peer = verdict?;
         shared.credentials.check_certificate(&theirs, caller.identity.as_deref())?;
+        let replied_at = Instant::now();
         let proof = next_proof(&mut wire).await?;
+        let round_trip = replied_at.elapsed();
         shared.credentials.verify(&proof, &theirs, &nonce)?;
         caller.mark_authenticated();
-        if !theirs.chunk && is_linked_by_own_dial(&shared, peer, theirs.session).await {
+        if !theirs.chunk && is_linked_by_own_dial(&shared, peer, theirs.session, round_trip).await {
             return Err(Failure::Superseded);
         }
         wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
@@ -144,13 +151,14 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
 /// Returns whether this node's own link to this boot of the peer is up, or comes up shortly. If both sides
 /// kept the link that they saw last, two simultaneous links could close each other, so the side that dials
 /// first prefers its own.
-async fn is_linked_by_own_dial(shared: &Shared, peer: NodeId, boot_id: u64) -> bool {
+async fn is_linked_by_own_dial(shared: &Shared, peer: NodeId, boot_id: u64, round_trip: Duration) -> bool {
     if !shared.credentials.dials_first(peer) {
         return false;
     }
     let pair = shared.pairs.with(peer);
     pair.dial_now.notify_one();
-    tokio::time::timeout(OWN_DIAL_TIMEOUT, pair.until(|boot_ids| boot_ids.contains(&boot_id))).await.is_ok()
+    let timeout = OWN_DIAL_TIMEOUT + DIAL_ROUND_TRIPS * round_trip.min(ROUND_TRIP_MAX);
+    tokio::time::timeout(timeout, pair.until(|boot_ids| boot_ids.contains(&boot_id))).await.is_ok()
 }
 
 /// Runs a link that this node opened to `name`. Returns `Ok` once it has been up and has ended.

@@ -56,6 +56,7 @@ fn open(
         name: name.into(),
         client_address: String::new(),
         peer_address: String::new(),
+        datacenter: String::new(),
         zone: String::new(),
         weight: 1.0,
     };

@@ -5,7 +5,7 @@ use super::ClusterService;
 use crate::access::{Requester, new_key};
 use crate::addresses::Announcement;
 use crate::config::{Member, is_address};
-use crate::grpc::{Shared, problem};
+use crate::grpc::{Shared, copies, problem};
 use crate::roster::Roster;
 use merganser_core::base::id::NodeId;
 use merganser_core::cluster::membership::MemberState;
@@ -28,16 +28,35 @@ pub(super) async fn invite(
     request: InviteRequest,
 ) -> Result<InviteReply, Status> {
     check(&request)?;
-    let InviteRequest { name, zone, client_address, peer_address, ttl_ms, certificates, again } = request;
+    let InviteRequest { name, zone, client_address, peer_address, ttl_ms, certificates, again, datacenter } =
+        request;
     let Shared { directory, config, invitations, .. } = &service.0;
     let key = new_key().map_err(|error| Status::internal(error.to_string()))?;
     let node = NodeId::from_name(&name);
-    let what = json!({ "name": name, "peer_address": peer_address, "again": again });
-    let admission = directory.roster().entry(node).map(|entry| entry.admission);
+    let mut what = json!({ "name": name, "peer_address": peer_address, "again": again });
+    let given =
+        (!datacenter.is_empty()).then(|| copies::datacenter("datacenter", &datacenter)).transpose()?;
+    if given.is_some() {
+        what["datacenter"] = datacenter.into();
+    }
+    let known = directory.roster().entry(node).map(|entry| (entry.admission, entry.member.datacenter()));
+    let (admission, kept) = (known.map(|known| known.0), known.map(|known| known.1).filter(|_| again));
+    if let (Some(given), Some(kept)) = (given, kept)
+        && given != kept
+    {
+        let reason = format!("must be empty or {kept}: a member that returns keeps its datacenter");
+        return Err(problem::invalid("datacenter", reason));
+    }
     let (roster, invited_at) = match (admission, again) {
         (Some(Admission::Invited), _) | (None, false) => {
             let (client_address, peer_address) = (client_address.clone(), peer_address.clone());
-            let invitation = Invitation { name: name.clone(), zone, client_address, peer_address };
+            let invitation = Invitation {
+                name: name.clone(),
+                datacenter: given.or(kept),
+                zone,
+                client_address,
+                peer_address,
+            };
             let layout = service.change_members(requester, what, AdminRequest::Invite(invitation)).await?;
             (directory.roster_of(&layout), layout.newcomers.get(&node).map(|newcomer| newcomer.since))
         }
@@ -54,10 +73,11 @@ pub(super) async fn invite(
     }
     let others = roster.entries().filter(|(id, _)| *id != node).map(|(_, entry)| entry.member.clone());
     let members = others.chain([Member { client_address, peer_address, ..invited.member.clone() }]);
-    let to_wire = |Member { name, client_address, peer_address, zone, weight }| InvitedTo {
+    let to_wire = |Member { name, client_address, peer_address, datacenter, zone, weight }| InvitedTo {
         name,
         client_address,
         peer_address,
+        datacenter,
         zone,
         weight,
     };

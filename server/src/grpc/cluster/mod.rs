@@ -86,6 +86,8 @@ impl Cluster for ClusterService {
             uptime_ms: directory.started.elapsed().as_millis() as u64,
             incarnation: snapshot.actor,
             nodes: views::nodes(&snapshot, directory),
+            datacenter: directory.datacenter().to_string(),
+            datacenters: views::datacenters(&snapshot),
             chain: Some(views::metadata_log(&snapshot.metadata_log, directory)),
             metrics: snapshot.metrics,
             insecure: directory.tls.is_none(),

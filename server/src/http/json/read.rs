@@ -89,7 +89,8 @@ fn nested(outer: &'static Field, name: &str, mut value: Value) -> Result<Vec<u8>
     let fields = &message(name).fields;
     let expected = || {
         let names: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
-        invalid(&outer.name, format!("must be an object with the fields {}", names.join(", ")))
+        let what = if outer.is_repeated { "a list of objects" } else { "an object" };
+        invalid(&outer.name, format!("must be {what} with the fields {}", names.join(", ")))
     };
     let object = value.as_object_mut().filter(|object| object.len() == fields.len()).ok_or_else(expected)?;
     object.retain(|_, value| !value.is_null());
@@ -108,6 +109,15 @@ fn encode(field: &'static Field, given: Given, out: &mut Vec<u8>) -> Result<bool
         Ok(bytes.is_empty() && !field.is_optional)
     };
     let number = match (given, &field.kind) {
+        (Given::Json(Value::Null), _) if field.is_repeated => return Ok(false),
+        (Given::Json(value), Kind::Message(name)) if field.is_repeated => {
+            let Value::Array(items) = value else { return Err(expected("a list")) };
+            for item in items {
+                delimited(nested(field, name, item)?)?;
+            }
+            // An empty list resets nothing, so that settings that were read can be written back.
+            return Ok(false);
+        }
         (Given::Json(value), Kind::Message(name)) => return delimited(nested(field, name, value)?),
         (Given::Json(Value::Null), _) => return Ok(true),
         (Given::Binary(bytes), _) => return delimited(bytes),
