@@ -216,6 +216,38 @@ test("under merganser dev", async (t) => {
   });
 });
 
+test("datacenters show with their lag, get their own copies, and are partitioned with one click", async (t) => {
+  const cluster = await startCluster("--datacenters", "eu=3,us=3", "--wan-delay", "80ms");
+  t.after(cluster.stop);
+  const { card, press, follow, field, sees, picture, assertClean } = await visit(browser, cluster.console);
+  await sees("as eu1 sees them", card("Nodes in eu"));
+  await follow("Keyspaces");
+  await press("New keyspace");
+  await field("Name").fill("carts");
+  for (const [copies, refusal] of [
+    ["eu 3", "such as"],
+    ["eu=3, mars=1", /datacenter.*mars|mars.*datacenter/],
+  ]) {
+    await field("Copies by datacenter").fill(String(copies));
+    await press("Create");
+    await sees(refusal);
+  }
+  assertClean(400);
+  await field("Copies by datacenter").fill("eu=3, us=2");
+  await picture("copies");
+  await press("Create");
+  await sees("eu=3, us=2 · R=2 W=2");
+  await follow("Cluster");
+  await sees(/round trip .* lag at most/, card("Nodes in us")).then(() => picture("datacenters"));
+  await press("Isolate us");
+  await sees("unreachable", card("Nodes in us").locator("header"));
+  cluster.run("put", "carts", "ada", "milk", "--blind");
+  await picture("datacenters-partitioned");
+  await press("Heal");
+  await card("Nodes in us").filter({ hasNotText: "unreachable" }).waitFor();
+  assertClean();
+});
+
 test("a node's own console asks for a token, and shows only what its user may see", async (t) => {
   const cluster = await startCluster("--nodes", "1", "--insecure");
   t.after(cluster.stop);
