@@ -2,7 +2,9 @@
 
 use crate::args::{Global, Read, Write};
 use crate::failure::Failure;
+use crate::output::Output;
 use anyhow::Result;
+use futures::future::join_all;
 use merganser_client::{Builder, Client, Keyspace, Tls, Token};
 use std::{io::Write as _, net::SocketAddr, path::Path};
 use tracing_subscriber::{
@@ -39,6 +41,32 @@ impl Global {
         Ok(self.traced(self.builder()?.connect(self.addresses.iter()).await?))
     }
 
+    /// Connects a client to each datacenter, the local one first, because a topology describes only one. Warns
+    /// of those that do not respond, and also returns their names.
+    pub(crate) async fn connect_to_each_datacenter(
+        &self,
+        output: Output,
+    ) -> Result<(Vec<Client>, Vec<String>)> {
+        let first = self.connect().await?;
+        let topology = first.topology();
+        let builder = self.builder()?;
+        let others = topology.other_datacenters().map(|(name, addresses)| {
+            let builder = builder.clone().local_datacenter(name);
+            async move { (name, builder.connect(addresses.iter().map(|it| &**it)).await) }
+        });
+        let (mut clients, mut away) = (vec![first], Vec::new());
+        for (name, connected) in join_all(others).await {
+            match connected {
+                Ok(client) => clients.push(client),
+                Err(error) => {
+                    output.warn(format_args!("warning: datacenter {name} is left out: {}", error.what()));
+                    away.push(name.to_owned());
+                }
+            }
+        }
+        Ok((clients, away))
+    }
+
     /// Attaches the client to the trace that --trace or TRACEPARENT requests, if any.
     pub(crate) fn traced(&self, client: Client) -> Client {
         let outer = std::env::var(TRACEPARENT).ok();
@@ -56,6 +84,9 @@ impl Global {
         let mut builder = Client::builder();
         if let Some(timeout) = self.timeout {
             builder = builder.timeout(timeout);
+        }
+        if let Some(datacenter) = self.datacenter {
+            builder = builder.local_datacenter(datacenter.as_str());
         }
         if let Some(tls) = self.tls()? {
             builder = builder.tls(tls);
@@ -89,14 +120,14 @@ impl Global {
     }
 
     /// Returns a client that contacts only the nodes given by --node, in order. An operator who queries a troubled
-    /// node thus gets the response of that node.
+    /// node thus gets the response of that node. With --datacenter, it contacts the nodes there instead.
     pub(crate) async fn connect_to_given(&self) -> Result<Client> {
         Ok(self.builder()?.follow_topology(false).connect(self.addresses.iter()).await?)
     }
 
     /// Returns an admin client for the nodes given by --node, with the timeout given by --timeout.
     pub(crate) async fn admin(&self) -> Result<merganser_client::Admin> {
-        let admin = self.connect_to_given().await?.admin();
+        let admin = Global { datacenter: None, ..self.clone() }.connect_to_given().await?.admin();
         Ok(match self.timeout {
             Some(timeout) => admin.with_timeout(timeout),
             None => admin,
@@ -141,12 +172,12 @@ fn traceparent(outer: Option<&str>) -> String {
 
 /// Returns a handle to the keyspace with the read quorum from the command line.
 pub(crate) fn reader(client: &Client, name: &str, read: &Read) -> Keyspace {
-    let keys = client.keyspace(name).with_read(read.quorum.unwrap_or_default());
+    let keys = client.keyspace(name).with_read_level(read.quorum.unwrap_or_default());
     keys.with_strictness(read.stand_ins.strictness())
 }
 
 /// Returns a handle to the keyspace with the write quorum from the command line.
 pub(crate) fn writer(client: &Client, name: &str, write: &Write) -> Keyspace {
-    let keys = client.keyspace(name).with_write(write.quorum.unwrap_or_default());
+    let keys = client.keyspace(name).with_write_level(write.quorum.unwrap_or_default());
     keys.with_strictness(write.stand_ins.strictness())
 }

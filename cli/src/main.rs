@@ -79,7 +79,7 @@ fn main() -> ExitCode {
 fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
     let global = &cli.global;
     match cli.command {
-        Command::Serve(args) => serve::run(args, output),
+        Command::Serve(args) => serve::run(args, global.datacenter, output),
         Command::Dev(args) => dev::run(args, output),
         Command::Inspect(args) => inspect::run(args, output),
         Command::Cert(args) => cert::run(args, output),

@@ -9,6 +9,7 @@
 
 use crate::failure::{Exit, Failure};
 use crate::hex::hex;
+use merganser_client::proto::Copies;
 use serde_json::Value;
 use std::{
     io::{self, IsTerminal, Write},
@@ -184,6 +185,18 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     table.add_rows(rows);
     let lines: Vec<String> = table.lines().map(|line| line.trim_end().to_owned()).collect();
     lines.join("\n")
+}
+
+/// Formats the copies in each datacenter as the command line takes them: `eu=3,us=3`.
+pub(crate) fn copies_text(copies: &[Copies]) -> String {
+    copies.iter().map(|Copies { datacenter, n }| format!("{datacenter}={n}")).collect::<Vec<_>>().join(",")
+}
+
+/// Returns an object with the number of copies in each datacenter.
+pub(crate) fn copies_json(copies: &[Copies]) -> Value {
+    Value::Object(
+        copies.iter().map(|Copies { datacenter, n }| (datacenter.clone(), Value::from(*n))).collect(),
+    )
 }
 
 #[cfg(test)]

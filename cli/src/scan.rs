@@ -15,7 +15,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use merganser_client::{Bare, Entry, Error, Page, Quorum, Scan, add_counts, proto::Counts};
+use merganser_client::{Bare, Entry, Error, Level, Page, Scan, add_counts, proto::Counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -49,9 +49,10 @@ pub(crate) struct Range {
     /// Read the whole keyspace in this many parallel segments; their keys are interleaved.
     #[arg(long, value_name = "NUMBER", conflicts_with = "partition", value_parser = clap::value_parser!(u32).range(1..=32))]
     parallel: Option<u32>,
-    /// How many replicas must answer for each key: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    /// How many replicas must answer for each key: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
+    /// number [default: the keyspace's].
     #[arg(long, value_name = "R")]
-    read: Option<Quorum>,
+    read: Option<Level>,
 }
 
 #[derive(Debug, Args)]
@@ -88,7 +89,7 @@ impl Range {
     /// Returns one scan for each segment.
     async fn scans(&self, global: &Global) -> Result<Vec<Scan>> {
         let client = global.connect().await?;
-        let keyspace = client.keyspace(&self.keyspace).with_read(self.read.unwrap_or_default());
+        let keyspace = client.keyspace(&self.keyspace).with_read_level(self.read.unwrap_or_default());
         let Some(partition) = &self.partition else {
             let count = self.parallel.unwrap_or(1);
             return Ok((0..count).map(|index| keyspace.scan().segment(index, count)).collect());

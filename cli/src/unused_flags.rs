@@ -38,7 +38,13 @@ pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
             | "import"
             | "export"
     );
+    let has_datacenter = match (command, action) {
+        ("serve", _) | ("cluster", "invite" | "topology") => true,
+        ("cluster" | "keyspace" | "plugin" | "user" | "node" | "config" | "doctor" | "support", _) => false,
+        _ => !is_offline,
+    };
     let unused = (CONNECTION.into_iter().filter(|_| is_offline))
+        .chain((!has_datacenter).then_some(("datacenter", "--datacenter")))
         .chain((!is_traced).then_some(("trace", TRACE)))
         .chain((command == "completions").then_some(("json", "--json")));
     let is_typed = |(id, _): &Flag| matches.value_source(id) == Some(ValueSource::CommandLine);
@@ -62,6 +68,10 @@ mod tests {
             ("config show --node a:1", ""),
             ("config show --config f --node a:1", "--node"),
             ("doctor --config f --node a:1", "--node"),
+            ("get k a --datacenter eu", ""),
+            ("cluster invite e1 --datacenter eu", ""),
+            ("keyspace create k --datacenter eu", "--datacenter"),
+            ("dev --datacenter eu", "--datacenter"),
             ("batch k --trace", "--trace"),
             ("completions bash --json", "--json"),
         ] {

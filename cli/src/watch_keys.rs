@@ -15,7 +15,7 @@ use crate::{
 use anyhow::Result;
 use clap::Args;
 use futures::TryStreamExt as _;
-use merganser_client::{Quorum, WatchEvent};
+use merganser_client::{Level, WatchEvent};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -39,15 +39,16 @@ pub(crate) struct WatchArgs {
     /// the watch reports a reset and prints all keys again.
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
-    /// How many replicas must answer for each key: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    /// How many replicas must answer for each key: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
+    /// number [default: the keyspace's].
     #[arg(long, value_name = "R")]
-    read: Option<Quorum>,
+    read: Option<Level>,
 }
 
 pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Result<Exit> {
     let cursor = args.cursor_file.as_deref().map(read_cursor).transpose()?.unwrap_or_default();
     let keyspace =
-        global.connect().await?.keyspace(&args.at.keyspace).with_read(args.read.unwrap_or_default());
+        global.connect().await?.keyspace(&args.at.keyspace).with_read_level(args.read.unwrap_or_default());
     let watch = match (args.at.key()?, &args.prefix) {
         (key, Some(prefix)) => keyspace.watch_partition(key).prefix(prefix.as_encoded_bytes()),
         (key, None) if args.partition => keyspace.watch_partition(key),

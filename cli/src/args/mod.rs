@@ -2,13 +2,18 @@
 //!
 //! The doc comments on clap types are the `--help` text.
 
+mod copies;
 mod values;
 
-pub(crate) use values::{PORT_DEFAULT, conflict_log, duration, keep, list_item, ttl, write_back_delay};
+pub(crate) use copies::{PerDatacenter, keyspace_copies, per_datacenter};
+pub(crate) use values::{
+    PORT_DEFAULT, conflict_log, duration, keep, list_item, ttl, wan_delay, write_back_delay,
+};
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
-use merganser_client::{Quorum, Strictness};
+use merganser_client::{Level, Strictness};
+use merganser_core::base::ring::Datacenter;
 use std::{path::PathBuf, time::Duration};
 
 /// Options that every command accepts.
@@ -26,6 +31,10 @@ pub(crate) struct Global {
         global = true
     )]
     pub(crate) addresses: Vec<String>,
+    /// The datacenter whose nodes serve the request [default: that of the node given by --node]. For `cluster
+    /// invite` and `serve`, the datacenter of the new node.
+    #[arg(long, value_name = "NAME", global = true)]
+    pub(crate) datacenter: Option<Datacenter>,
     /// Directory with the client certificates, or `none` for plaintext [default: those of a `merganser dev`
     /// cluster started in this directory].
     // An empty variable is rejected only when a command connects, so that it does not break offline commands.
@@ -50,9 +59,10 @@ pub(crate) struct Global {
 /// How many replicas must answer a read.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Read {
-    /// How many replicas must answer: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    /// How many replicas must answer: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
+    /// number [default: the keyspace's].
     #[arg(long = "read", value_name = "R")]
-    pub(crate) quorum: Option<Quorum>,
+    pub(crate) quorum: Option<Level>,
     #[command(flatten)]
     pub(crate) stand_ins: Fallbacks,
 }
@@ -60,9 +70,10 @@ pub(crate) struct Read {
 /// How many replicas must acknowledge a write.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Write {
-    /// How many replicas must acknowledge: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    /// How many replicas must acknowledge: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
+    /// number [default: the keyspace's].
     #[arg(long = "write", value_name = "W")]
-    pub(crate) quorum: Option<Quorum>,
+    pub(crate) quorum: Option<Level>,
     #[command(flatten)]
     pub(crate) stand_ins: Fallbacks,
 }

@@ -49,6 +49,16 @@ pub(crate) fn write_back_delay(text: &str) -> Result<Duration, String> {
     duration_up_to(text, WRITE_BACK_DELAY_MS_MAX.into())
 }
 
+/// Parses the round-trip time between the datacenters of `dev`. Nodes could not connect over a much longer one.
+pub(crate) fn wan_delay(text: &str) -> Result<Duration, String> {
+    match text.trim() {
+        "0" => Ok(Duration::ZERO),
+        text => Some(duration_up_to(text, u64::MAX)?)
+            .filter(|delay| *delay <= Duration::from_secs(1))
+            .ok_or_else(|| "must be at most 1s".into()),
+    }
+}
+
 /// Parses whole numbers with units, the largest unit first, such as `90s`, `1h30m` or `1H 30min`.
 fn duration_up_to(text: &str, most_ms: u64) -> Result<Duration, String> {
     let malformed = || {

@@ -115,7 +115,7 @@ fn now_ms() -> u64 {
 }
 
 async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exit> {
-    let nodes = Nodes::new(global.connect().await?, args.rate.mb_per_s);
+    let nodes = Nodes::new(&global.connect().await?, args.rate.mb_per_s);
     args.at.create()?;
     let repository = open(&args.at).await?;
     let options = CreateOptions {

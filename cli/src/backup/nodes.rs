@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 /// A cluster, reached through its gRPC API.
 pub(super) struct Nodes {
-    client: Client,
     admin: Admin,
     pub(super) backups: Backups,
     pub(super) allows_unlawful_plugin: bool,
@@ -23,16 +22,16 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) fn new(client: Client, mb_per_s: Option<u32>) -> Nodes {
+    pub(super) fn new(client: &Client, mb_per_s: Option<u32>) -> Nodes {
         let (admin, due) = (client.admin(), Cell::new(Instant::now()));
-        Nodes { backups: admin.backups(), admin, client, allows_unlawful_plugin: false, mb_per_s, due }
+        Nodes { backups: admin.backups(), admin, allows_unlawful_plugin: false, mb_per_s, due }
     }
 
     /// Returns the number of hints on the nodes that are up, unless one does not tell.
     pub(super) async fn pending_hints(&self) -> Option<u64> {
-        let topology = self.client.topology();
-        let asked =
-            topology.members().filter(|member| member.up).map(|member| self.admin.hints_of(&member.address));
+        let nodes = self.admin.status().await.ok()?.nodes;
+        let up = nodes.iter().filter(|node| node.link() != proto::node_status::Link::Down);
+        let asked = up.map(|node| self.admin.hints_of(&node.client_address));
         let replies = futures::future::try_join_all(asked).await.ok()?;
         Some(replies.iter().flat_map(|reply| &reply.targets).map(|target| target.count).sum())
     }
@@ -151,6 +150,7 @@ impl Cluster for Nodes {
         if settings.n != keyspace.n {
             // Zero selects a majority.
             (settings.n, settings.r, settings.w) = (keyspace.n, 0, 0);
+            settings.copies.clear();
         }
         if let (Some((kind, name)), Some(hash), Some(module)) =
             (settings.policy.split_once(':'), &keyspace.plugin, module)

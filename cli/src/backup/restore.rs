@@ -26,7 +26,7 @@ pub(super) struct RestoreArgs {
     /// Give the one restored keyspace this name.
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// Change the number of replicas. R and W then become a majority.
+    /// Change the number of replicas in each datacenter. R and W then become a majority.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     n: Option<u32>,
     /// Postpone the expiry of every value that has one by this long, such as 7d.
@@ -97,7 +97,7 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
     let id = repository.find(args.id).await?;
     let manifest = repository.manifest(id).await?;
     let plan = args.plan(&manifest)?;
-    let mut nodes = Nodes::new(global.connect().await?, args.rate.mb_per_s);
+    let mut nodes = Nodes::new(&global.connect().await?, args.rate.mb_per_s);
     nodes.allows_unlawful_plugin = args.allow_unlawful_plugin;
     check_names(&nodes, &plan).await?;
     let hint =

@@ -53,6 +53,14 @@ pub(super) struct InviteArgs {
 pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let status = admin.status().await?;
+    // A node can never change its datacenter, so do not guess one.
+    let datacenters = super::datacenters::names(&status.nodes);
+    if datacenters.len() > 1 && global.datacenter.is_none() && !args.again {
+        let what = format!("the cluster has several datacenters: {}", datacenters.join(", "));
+        return Err(
+            Failure::usage(what, "name the node's datacenter, or a new one, with --datacenter").into()
+        );
+    }
     let invited = status.members.map(|members| members.invited).unwrap_or_default();
     if args.address.is_none() && invited.len() > 1 && invited.contains(&args.name) {
         let what =
@@ -98,12 +106,14 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
         ttl_ms,
         certificates,
         again: args.again,
+        datacenter: global.datacenter.map(|name| name.to_string()).unwrap_or_default(),
     };
     let token = admin.invite(request).await?.token;
     if args.configured {
         output.result(|| format!("{name} is invited"), || json!({ "node": name }))?;
+        let datacenter = global.datacenter.map(|name| format!(" --datacenter {name}")).unwrap_or_default();
         output.note(format!(
-            "It joins when it runs `merganser serve --config FILE --join --address {address}`."
+            "It joins when it runs `merganser serve --config FILE --join --address {address}{datacenter}`."
         ));
         return Ok(Exit::Ok);
     }

@@ -1,9 +1,9 @@
-//! The `cluster` subcommands: their arguments, their dispatch, and the output of `cluster status` and
-//! `cluster topology`.
+//! The `cluster` subcommands: their arguments, their dispatch, and the output of `cluster status`.
 //!
 //! `cluster status` queries every node directly, because the other nodes notice a hung node only after a
 //! delay. The other subcommands are in submodules.
 
+mod datacenters;
 mod drain;
 pub(crate) mod foreign;
 mod invite;
@@ -12,6 +12,7 @@ mod moves;
 pub(crate) mod progress;
 mod repair_now;
 mod settings;
+mod topology;
 mod views;
 
 use crate::{
@@ -25,7 +26,7 @@ use clap::{Args, Subcommand};
 use foreign::Foreign;
 use futures::future::join_all;
 use merganser_client::{
-    Admin, Error, Member, Topology,
+    Admin, Error,
     proto::{
         NodeStatus, StatusReply,
         node_status::{Health, Link},
@@ -46,7 +47,7 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the nodes, and how each sees the others.
+    /// Show the nodes, how each sees the others, and the replication lag between datacenters.
     Status {
         /// Also show the metrics of the first node that responds.
         #[arg(long)]
@@ -67,12 +68,12 @@ enum Action {
     /// Prepare a node for shutdown: redirect its clients and flush its memory to disk.
     Drain(drain::DrainArgs),
     /// Print an invitation token, with which a new node joins or a member that lost its data directory
-    /// returns.
+    /// returns. --datacenter names a new node's datacenter, which may be new too.
     Invite(invite::InviteArgs),
-    /// Preview what a membership change would move, and print the command that commits it. Without flags, the
-    /// change adds all nodes that have joined.
+    /// Preview what a change of the members or of a keyspace's copies would move, and print the command that
+    /// commits it. Without flags, the change adds all nodes that have joined.
     Preview(moves::Edits),
-    /// Start the previewed membership change. Rebalancing runs in the background while clients keep working.
+    /// Start the previewed change. Rebalancing runs in the background while clients keep working.
     Commit(moves::CommitArgs),
     /// Pause the copying of data for a membership change.
     Pause,
@@ -159,13 +160,8 @@ async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
         Action::Collection => views::collection(global, output).await,
         Action::Hot => views::hot(global, output).await,
         Action::Topology { key, key_hex, keyspace } => {
-            let topology = global.connect().await?.topology();
-            match key.as_ref().zip(keyspace.as_ref()) {
-                Some((key, keyspace)) => {
-                    primaries(&topology, keyspace, &crate::key::bytes(key, *key_hex)?, output)
-                }
-                None => members(&topology, output),
-            }
+            let key = key.as_ref().map(|key| crate::key::bytes(key, *key_hex)).transpose()?;
+            topology::run(keyspace.as_deref().zip(key.as_deref()), global, output).await
         }
         _ => unreachable!("`run` handles every action that is not a view"),
     }
@@ -176,7 +172,7 @@ type MemberStatus = (NodeStatus, Result<StatusReply, Error>);
 
 async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
     let mut first = admin.status().await?;
-    first.nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    first.nodes.sort_by(|a, b| (&a.datacenter, &a.name).cmp(&(&b.datacenter, &b.name)));
     let statuses = first.nodes.iter().map(|node| async {
         let own = admin.status_of(&node.client_address).await;
         (node.clone(), own)
@@ -206,6 +202,7 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
 }
 
 fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) -> String {
+    let has_several = datacenters::names(&first.nodes).len() > 1;
     let rows = last_heard.iter().map(|(node, own)| {
         let (state, clock, version, up) = match own {
             Ok(own) => {
@@ -221,9 +218,14 @@ fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) 
         let seen = if seen_down.is_empty() { "all".into() } else { format!("not {}", seen_down.join(", ")) };
         let share = format!("{:.1} %", node.share * 100.0);
         let address = node.client_address.clone();
-        vec![node.name.clone(), address, node.zone.clone(), share, state, seen, clock, up, version]
+        let mut row = vec![node.name.clone(), address];
+        row.extend(has_several.then(|| datacenters::of(node).to_owned()));
+        row.extend([node.zone.clone(), share, state, seen, clock, up, version]);
+        row
     });
-    let header = ["NODE", "CLIENTS", "ZONE", "SHARE", "STATE", "REACHED BY", "CLOCK", "UP FOR", "VERSION"];
+    let mut header = vec!["NODE", "CLIENTS"];
+    header.extend(has_several.then_some("DATACENTER"));
+    header.extend(["ZONE", "SHARE", "STATE", "REACHED BY", "CLOCK", "UP FOR", "VERSION"]);
     let mut text = format!("cluster {}\n{}", first.cluster, table(&header, rows));
     if let Some(chain) = &first.chain {
         text += &format!("\n{}", metadata::text(chain));
@@ -241,6 +243,9 @@ fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) 
         text.push_str(&line);
     }
     text.extend(progress_of(last_heard).map(|progress| progress.text()));
+    if has_several {
+        text += &format!("\n\n{}", datacenters::text(last_heard));
+    }
     let peers = first.nodes.iter().filter(|node| node.link() != Link::Self_).map(|node| {
         let last_heard = node.last_heard_ms.map_or_else(|| "never".into(), |ms| format!("{ms} ms ago"));
         vec![
@@ -325,6 +330,7 @@ fn status_json(first: &StatusReply, statuses: &[MemberStatus]) -> Value {
             "name": node.name,
             "client_address": node.client_address,
             "peer_address": node.peer_address,
+            "datacenter": datacenters::of(node),
             "zone": node.zone,
             "weight": node.weight,
             "share": node.share,
@@ -338,6 +344,7 @@ fn status_json(first: &StatusReply, statuses: &[MemberStatus]) -> Value {
                 "joining": own_state(own) == "joining",
                 "drained": own.drained,
                 "transfer": own.transfer.as_ref().map(progress::transfer_json),
+                "datacenters": own.datacenters.iter().map(datacenters::view_json).collect::<Vec<_>>(),
                 "insecure": own.insecure,
                 "protocol": own.protocol,
                 "protocol_newest": own.protocol_newest,
@@ -350,7 +357,7 @@ fn status_json(first: &StatusReply, statuses: &[MemberStatus]) -> Value {
         };
         value
     };
-    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(metadata::to_json), "members": progress_of(statuses).map(|progress| progress.json()), "nodes": statuses.iter().map(node).collect::<Vec<_>>() })
+    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(metadata::to_json), "members": progress_of(statuses).map(|progress| progress.json()), "nodes": statuses.iter().map(node).collect::<Vec<_>>(), "replication": datacenters::json(statuses) })
 }
 
 fn peer_json(node: &NodeStatus) -> Value {
@@ -376,55 +383,6 @@ fn link_name(link: Link) -> &'static str {
         Link::Up => "up",
         Link::Down => "down",
     }
-}
-
-fn members(topology: &Topology, output: Output) -> Result<Exit> {
-    let mut members: Vec<&Member> = topology.members().collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    let rows = || {
-        members.iter().map(|member| {
-            let up = if member.up { "up" } else { "down" };
-            let (zone, weight) = (member.zone.clone(), number(member.weight));
-            vec![member.name.clone(), member.address.to_string(), zone, weight, up.into()]
-        })
-    };
-    output.result(
-        || {
-            let table = table(&["NODE", "CLIENTS", "ZONE", "WEIGHT", "STATE"], rows());
-            format!("layout {}\n{table}", topology.layout_version())
-        },
-        || {
-            let members: Vec<Value> = members.iter().map(|member| member_json(member)).collect();
-            json!({ "layout_version": topology.layout_version(), "members": members })
-        },
-    )?;
-    Ok(Exit::Ok)
-}
-
-fn primaries(topology: &Topology, keyspace: &str, key: &[u8], output: Output) -> Result<Exit> {
-    let primaries = topology.primaries(keyspace, key);
-    if primaries.is_empty() {
-        let what = format!("the topology has no keyspace `{keyspace}`");
-        return Err(Failure::new("unknown_keyspace", what, "list them with `merganser keyspace list`").into());
-    }
-    output.result(
-        || {
-            let lines = primaries.iter().map(|member| format!("{}  {}", member.name, member.address));
-            lines.collect::<Vec<_>>().join("\n")
-        },
-        || primaries.iter().map(|member| member_json(member)).collect(),
-    )?;
-    Ok(Exit::Ok)
-}
-
-fn member_json(member: &Member) -> Value {
-    json!({
-        "name": member.name,
-        "client_address": &*member.address,
-        "zone": member.zone,
-        "weight": member.weight,
-        "up": member.up,
-    })
 }
 
 /// Formats a number: whole numbers without a decimal point, others with three decimals.
@@ -454,6 +412,18 @@ mod tests {
         }
         for (ms, text) in [(999, "0 s"), (119_999, "119 s"), (120_000, "2 min"), (7_200_000, "2 h")] {
             assert_eq!(age(ms), text);
+        }
+    }
+
+    #[test]
+    fn status_mentions_datacenters_only_if_there_are_several() {
+        let text = |datacenters: [&str; 2]| {
+            let nodes = datacenters.map(|name| NodeStatus { datacenter: name.into(), ..Default::default() });
+            let first = StatusReply { nodes: nodes.to_vec(), ..Default::default() };
+            status_text(&first, &nodes.map(|node| (node, Ok(first.clone()))), false)
+        };
+        for word in ["DATACENTER", "LAG"] {
+            assert!(text(["eu", "us"]).contains(word) && !text(["eu", "eu"]).contains(word), "{word}");
         }
     }
 

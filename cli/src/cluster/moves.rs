@@ -1,25 +1,27 @@
-//! `cluster preview | commit | pause | resume | abort`: membership changes and the rebalancing that they
-//! cause.
+//! `cluster preview | commit | pause | resume | abort`: changes of the members or of a keyspace's copies, and
+//! the rebalancing that they cause.
 //!
-//! The flags describe edits to the membership. `preview` prints their effect and the command that commits
+//! The flags describe the edits. `preview` prints their effect and the command that commits
 //! them. The cluster validates the change, and `progress` reports how far it is.
 
 use super::{age, progress};
 use crate::args::Global;
 use crate::failure::Exit;
-use crate::output::{Output, size, table};
+use crate::output::{Output, copies_json, copies_text, size, table};
 use crate::serve::setting;
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use merganser_client::Admin;
 use merganser_client::proto::{
-    Edit, Flow, Members, PreviewReply, Transfer, edit::Change, edit::Plain, steer_request::Steer,
+    Copies, CopiesChange, Edit, Flow, KeyspaceCopies, Members, PreviewReply, Transfer, edit::Change,
+    edit::Plain, steer_request::Steer,
 };
+use merganser_core::base::ring::Datacenter;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The membership changes to make. Without any of these options, all nodes that have joined are added.
+/// The changes to make. Without any of these options, all nodes that have joined are added.
 #[derive(Debug, Args)]
 pub(super) struct Edits {
     /// Add these nodes, which have joined, to the ring so that they hold keys.
@@ -42,6 +44,13 @@ pub(super) struct Edits {
     /// that only they held is lost.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     lose: Vec<String>,
+    /// Like --lose, for all members of a datacenter. Writes that it had not yet sent to the others are lost.
+    #[arg(long, value_name = "NAME")]
+    lose_datacenter: Vec<Datacenter>,
+    /// Change a keyspace's copies: carts:5 in each of its datacenters, or carts:eu=3,us=3. A datacenter that is
+    /// left out loses its copies.
+    #[arg(long, value_name = "KEYSPACE:COPIES", value_parser = crate::args::keyspace_copies)]
+    copies: Vec<KeyspaceCopies>,
     /// Queue this change behind any that are in progress or already queued.
     #[arg(long)]
     queue: bool,
@@ -68,11 +77,15 @@ impl Edits {
     /// Returns the edits for the request, ordered so that each comes after those that it depends on.
     fn to_proto(&self) -> Vec<Edit> {
         let edit = |node: &String, change| Edit { node: node.clone(), change: Some(change) };
-        let mut edits: Vec<Edit> = self.lose.iter().map(|node| edit(node, Change::Lose(Plain {}))).collect();
+        let without_node = |change| Edit { node: String::new(), change: Some(change) };
+        let lost = self.lose_datacenter.iter().map(|name| Change::LoseDatacenter(name.to_string()));
+        let mut edits: Vec<Edit> = lost.map(without_node).collect();
+        edits.extend(self.lose.iter().map(|node| edit(node, Change::Lose(Plain {}))));
         edits.extend(self.add.iter().map(|node| edit(node, Change::Add(Plain {}))));
         edits.extend(self.replace.iter().map(|(old, new)| edit(old, Change::ReplaceBy(new.clone()))));
         edits.extend(self.weight.iter().map(|(node, weight)| edit(node, Change::Weight(*weight))));
         edits.extend(self.zone.iter().map(|(node, zone)| edit(node, Change::Zone(zone.clone()))));
+        edits.extend(self.copies.iter().cloned().map(Change::Copies).map(without_node));
         edits.extend(self.leave.iter().map(|node| edit(node, Change::Leave(Plain {}))));
         edits
     }
@@ -81,10 +94,39 @@ impl Edits {
 /// Formats an edit as a flag, quoted for a Unix shell where necessary. A zone may contain any character.
 fn flag(edit: &str) -> String {
     let (name, value) = edit.split_once(' ').unwrap_or((edit, ""));
-    if value.starts_with('-') || value.contains(|c: char| !c.is_ascii_alphanumeric() && !"=._-".contains(c)) {
+    if value.starts_with('-') || value.contains(|c: char| !c.is_ascii_alphanumeric() && !"=._-:,".contains(c))
+    {
         return format!("--{name}='{}'", value.replace('\'', r"'\''"));
     }
     format!("--{name} {value}")
+}
+
+/// Describes how the copies of keyspaces change, and what that means for their clients.
+fn copies_lines(changes: &[CopiesChange]) -> Vec<String> {
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    let rows = changes.iter().map(|CopiesChange { keyspace, before, after, r, w }| {
+        vec![keyspace.clone(), copies_text(before), copies_text(after), r.to_string(), w.to_string()]
+    });
+    let mut lines = vec![table(&["KEYSPACE", "COPIES", "WILL HAVE", "R", "W"], rows)];
+    for CopiesChange { keyspace, before, after, .. } in changes {
+        let missing_in =
+            |list: &[Copies], one: &Copies| list.iter().all(|it| it.datacenter != one.datacenter);
+        if after.len() > 1 && after.iter().any(|new| missing_in(before, new)) {
+            lines.push(format!(
+                "warning: QUORUM and ALL on {keyspace} will span datacenters and wait for the WAN; \
+                 LOCAL_QUORUM and the keyspace's R and W stay within one"
+            ));
+        }
+        lines.extend(before.iter().filter(|old| missing_in(after, old)).map(|old| {
+            format!(
+                "warning: {keyspace} will have no copy in {}, so local levels will fail there",
+                old.datacenter
+            )
+        }));
+    }
+    lines
 }
 
 /// A preview, with the disk usage that converts its shares into bytes.
@@ -98,6 +140,7 @@ impl Estimate {
     /// Estimates the bytes that `flow` moves. Returns `None` if its source did not report its stored size.
     fn bytes(&self, flow: &Flow) -> Option<u64> {
         let held = self.reply.shares.iter().find(|share| share.node == flow.from)?.before;
+        let held = Some(held).filter(|held| *held > 0.0)?;
         Some((self.disks.get(&flow.from)?.stored_bytes as f64 * flow.share / held) as u64)
     }
 
@@ -129,6 +172,7 @@ impl Estimate {
         if !reply.behind.is_empty() {
             lines.push(format!("queued behind: {}", reply.behind.join("; ")));
         }
+        lines.extend(copies_lines(&reply.keyspaces));
         let percent = |share: f64| format!("{:.1} %", share * 100.0);
         if !reply.awaited.is_empty() {
             let rows = reply.shares.iter().map(|share| {
@@ -187,11 +231,15 @@ impl Estimate {
             .iter()
             .map(|share| json!({ "node": share.node, "before": share.before, "after": share.after }));
         let flows = reply.flows.iter().map(|flow| json!({ "from": flow.from, "to": flow.to, "share": flow.share, "bytes": self.bytes(flow) }));
+        let keyspaces = reply.keyspaces.iter().map(|CopiesChange { keyspace, before, after, r, w }| {
+            json!({ "keyspace": keyspace, "before": copies_json(before), "after": copies_json(after), "r": r, "w": w })
+        });
         json!({
             "plan": reply.plan,
             "edits": reply.edits,
             "behind": reply.behind,
             "copies": reply.copies,
+            "keyspaces": keyspaces.collect::<Vec<_>>(),
             "shares": shares.collect::<Vec<_>>(),
             "flows": flows.collect::<Vec<_>>(),
             "bytes": self.sum(|_| true),
@@ -235,8 +283,7 @@ pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -
         true => admin.commit_queued(args.edits.to_proto(), args.plan.clone()).await?,
         false => admin.commit(args.edits.to_proto(), args.plan.clone()).await?,
     };
-    let is_pending = members.moving.iter().chain(&members.queued).any(|change| change.plan == args.plan);
-    if !(args.wait && is_pending) {
+    if !(args.wait && progress::is_pending(&members, &args.plan)) {
         return print_members(&members, output);
     }
     let (ended, members) =
@@ -271,9 +318,24 @@ mod tests {
             ("weight c=0.5", "--weight c=0.5"),
             ("zone c=east; rm x", "--zone='c=east; rm x'"),
             ("zone c=it's", r"--zone='c=it'\''s'"),
+            ("copies carts:eu=3,us=3", "--copies carts:eu=3,us=3"),
             ("add -d", "--add='-d'"),
         ] {
             assert_eq!(flag(edit), said);
         }
+    }
+
+    #[test]
+    fn a_preview_warns_when_a_keyspace_gains_or_loses_a_datacenter() {
+        let lines = |before, after| {
+            let [before, after] =
+                [before, after].map(|it| crate::args::per_datacenter(it).unwrap().to_proto());
+            copies_lines(&[CopiesChange { keyspace: "carts".into(), before, after, r: 3, w: 4 }])
+        };
+        let [table] = &lines("eu=3,us=3", "eu=5,us=3")[..] else { panic!("a warning for a plain change") };
+        let row: Vec<&str> = table.lines().last().unwrap().split_whitespace().collect();
+        assert_eq!(row, ["carts", "eu=3,us=3", "eu=5,us=3", "3", "4"]);
+        assert!(lines("eu=3", "eu=3,us=3")[1].contains("QUORUM and ALL on carts will span datacenters"));
+        assert!(lines("eu=3", "us=3")[1].contains("no copy in eu"));
     }
 }

@@ -255,6 +255,20 @@ pub(super) fn transfer_json(transfer: &Transfer) -> Value {
     })
 }
 
+/// Returns whether a move of this plan is running or queued. A change that adds a datacenter has two moves.
+pub(super) fn is_pending(members: &Members, plan: &str) -> bool {
+    members.moving.iter().chain(&members.queued).any(|change| change.plan == plan)
+}
+
+/// Returns the change with this plan id once all its moves have ended, combined into one.
+fn ended_change(members: &Members, plan: &str) -> Option<Move> {
+    let moves = members.ended.iter().filter(|ended| ended.plan == plan && !is_pending(members, plan));
+    moves.cloned().reduce(|later, earlier| match earlier.aborted {
+        true => earlier,
+        false => Move { began_ms: earlier.began_ms.min(later.began_ms), ..later },
+    })
+}
+
 /// Polls `nodes` until one of them reports that the change with this plan id has ended. Meanwhile, passes
 /// progress lines to `report`.
 pub(crate) async fn until_ended(
@@ -269,8 +283,8 @@ pub(crate) async fn until_ended(
         let statuses = join_all(nodes.iter().map(|node| admin.status_of(&node.client_address))).await;
         if let Some(progress) = Progress::of(statuses.iter().flatten()) {
             last_reply_at = Instant::now();
-            if let Some(ended) = progress.members.ended.iter().find(|ended| ended.plan == plan) {
-                return Ok((ended.clone(), progress.members.clone()));
+            if let Some(ended) = ended_change(progress.members, plan) {
+                return Ok((ended, progress.members.clone()));
             }
             let is_news = |moving: &&Move| {
                 last_report.is_none_or(|(phase, at): (i32, Instant)| {
@@ -306,6 +320,16 @@ pub(crate) async fn until_ended(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_of_two_moves_ends_with_the_second() {
+        let step = |began_ms| Move { plan: "p".into(), began_ms, since_ms: began_ms + 1, ..Move::default() };
+        let after_first = Members { ended: vec![step(1)], ..Members::default() };
+        assert_eq!(ended_change(&Members { queued: vec![step(2)], ..after_first.clone() }, "p"), None);
+        assert_eq!(ended_change(&Members { moving: Some(step(2)), ..after_first }, "p"), None);
+        let after_both = Members { ended: vec![step(2), step(1)], ..Members::default() };
+        assert_eq!(ended_change(&after_both, "p"), Some(Move { since_ms: 3, ..step(1) }));
+    }
 
     #[test]
     fn a_stalled_change_names_the_members_that_hold_it_up() {

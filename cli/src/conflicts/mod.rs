@@ -19,7 +19,7 @@ use crate::{
 use anyhow::Result;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use merganser_client::{Conflicts, Context, Quorum, Strictness, proto, proto::policy_answer::Kind};
+use merganser_client::{Conflicts, Context, Level, Strictness, proto, proto::policy_answer::Kind};
 use serde_json::{Value, json};
 use std::{ffi::OsString, path::PathBuf};
 
@@ -44,9 +44,10 @@ enum Action {
         /// Continue from the page token that an earlier listing printed.
         #[arg(long, value_name = "PAGE_TOKEN", value_parser = page_token)]
         page: Option<Bytes>,
-        /// How many replicas must confirm each conflict: ONE, QUORUM, ALL or a number [default: the keyspace's].
+        /// How many replicas must confirm each conflict: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
+        /// number [default: the keyspace's].
         #[arg(long, value_name = "R")]
-        read: Option<Quorum>,
+        read: Option<Level>,
     },
     /// List the logged resolutions of a keyspace or a key, newest first.
     Log {

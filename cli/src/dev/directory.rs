@@ -4,7 +4,7 @@
 //!   merganser-data/
 //!     console         a socket for commands from other terminals
 //!     dev.lock        locked while a supervisor runs; contains its process id
-//!     dev.toml        nodes, ports, secret: read by the next `merganser dev`
+//!     dev.toml        nodes, ports, secret, WAN delay: read by the next `merganser dev`
 //!     authority/      the certificate authority
 //!     client/         certificates for clients: their --tls
 //!     a/node.toml     the node's configuration, rewritten at each start
@@ -16,12 +16,13 @@
 //!
 //! [`Directory::open`] locks the directory, assigns ports and saves the result. It starts no processes.
 
-use crate::args::PORT_DEFAULT;
+use crate::args::{PORT_DEFAULT, PerDatacenter};
 use crate::cert::{Authority, Certificates, local_addresses, new_secret};
 use crate::failure::Failure;
 use crate::serve::PEER_PORT_OFFSET;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, bail};
+use merganser_core::base::ring::Datacenter;
 use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
 use rand::Rng as _;
@@ -32,6 +33,7 @@ use std::{
     io::{Read as _, Write as _},
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// The name of the cluster, and of its one zone.
@@ -47,11 +49,21 @@ const ADMIN_PORT_OFFSET: u16 = 200;
 /// port stays free while its node is down.
 const ANY_PORT: std::ops::Range<u16> = 10_000..30_000;
 
+/// What the command line asks for. What it leaves out comes from `dev.toml`, or has its default.
+#[derive(Debug, Default)]
+pub(super) struct Shape {
+    pub(super) nodes: Option<u16>,
+    pub(super) datacenters: Option<PerDatacenter>,
+    pub(super) wan_delay: Option<Duration>,
+}
+
 /// A node's name and ports, as saved in `dev.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeSpec {
     pub(super) name: String,
+    #[serde(default = "default_datacenter", skip_serializing_if = "is_default_datacenter")]
+    pub(super) datacenter: String,
     client_port: u16,
     peer_port: u16,
     /// 0 if the file was written by an older release.
@@ -67,6 +79,8 @@ pub(super) struct NodeSpec {
 struct Plan {
     /// The cluster secret, in hex.
     secret: String,
+    /// The round-trip time between datacenters.
+    wan_delay_ms: Option<u16>,
     node: Vec<NodeSpec>,
 }
 
@@ -109,10 +123,10 @@ impl NodeSpec {
 }
 
 impl Directory {
-    /// Opens or creates the directory. If it already holds a cluster, its size must match `nodes`.
+    /// Opens or creates the directory. If it already holds a cluster, its nodes must match `shape`.
     pub(super) fn open(
         path: &Path,
-        nodes: Option<u16>,
+        shape: &Shape,
         base_port: Option<u16>,
         has_tls: bool,
     ) -> anyhow::Result<Directory> {
@@ -133,14 +147,14 @@ impl Directory {
             Err(error) => return Err(error).with_context(|| format!("failed to read {}", file.display())),
         };
         let resumed = found.is_some();
-        let mut plan = found.unwrap_or_else(|| Plan::fresh(nodes.unwrap_or(NODES_DEFAULT)));
-        if let Some(nodes) = nodes
-            && usize::from(nodes) != plan.node.len()
-        {
-            let held = plan.node.len();
-            let what = format!("{} holds a cluster of {held} nodes, not {nodes}", path.display());
-            let hint = "leave --nodes out, or choose another --dir";
-            return Err(Failure::new("dev_directory", what, hint).into());
+        let mut plan = match (found, &shape.datacenters) {
+            (Some(plan), _) => plan,
+            (None, Some(datacenters)) => Plan::with_datacenters(&datacenters.0),
+            (None, None) => Plan::fresh(shape.nodes.unwrap_or(NODES_DEFAULT)),
+        };
+        plan.check(shape, &path)?;
+        if let Some(delay) = shape.wan_delay {
+            plan.wan_delay_ms = Some(u16::try_from(delay.as_millis())?).filter(|ms| *ms > 0);
         }
         let moved = plan.assign_ports(base_port, is_free)?;
         let directory = Directory { path, plan, moved, resumed, has_tls, _lock: lock };
@@ -164,10 +178,9 @@ impl Directory {
     }
 
     /// Returns a name and ports for one more node. The ports are above those of the last node.
-    pub(super) fn next_spec(&self) -> anyhow::Result<NodeSpec> {
+    pub(super) fn next_spec(&self, datacenter: &str) -> anyhow::Result<NodeSpec> {
         let last = self.plan.node.last().context("the cluster has no node")?;
-        let is_taken = |name: &String| self.plan.node.iter().any(|place| place.name == *name);
-        let name = ('a'..='z').map(String::from).find(|name| !is_taken(name)).context("no name is left")?;
+        let name = self.plan.next_name(datacenter, &[]).context("no name is left")?;
         let mut given: BTreeSet<u16> = self
             .plan
             .node
@@ -181,7 +194,14 @@ impl Directory {
         };
         let (client_port, peer_port, admin_port) =
             (above(last.client_port)?, above(last.peer_port)?, above(last.admin_port)?);
-        Ok(NodeSpec { name, client_port, peer_port, admin_port, invited_at: None })
+        Ok(NodeSpec {
+            name,
+            datacenter: datacenter.into(),
+            client_port,
+            peer_port,
+            admin_port,
+            invited_at: None,
+        })
     }
 
     /// Records a node that the cluster has invited, and issues its certificate.
@@ -263,6 +283,11 @@ impl Directory {
         &self.plan.node
     }
 
+    /// Returns the round-trip time between datacenters.
+    pub(super) fn wan_delay(&self) -> Duration {
+        Duration::from_millis(self.plan.wan_delay_ms.unwrap_or(0).into())
+    }
+
     /// Returns the ports that differ from the requested ones.
     pub(super) fn reassigned_ports(&self) -> &[ReassignedPort] {
         &self.moved
@@ -292,6 +317,7 @@ impl Directory {
             peer_address: if place == node { place.peer() } else { peer_address(place) },
             zone: CLUSTER,
             weight: 1.0,
+            datacenter: place.datacenter.clone(),
         };
         let config = NodeConfig {
             node: NodePart { name: &node.name, zone: CLUSTER, weight: 1.0, invited_at: node.invited_at },
@@ -319,24 +345,87 @@ impl Directory {
 
 impl Plan {
     fn fresh(nodes: u16) -> Plan {
-        let node = ('a'..='z').take(nodes.into()).map(|name| NodeSpec {
-            name: name.to_string(),
-            client_port: 0,
-            peer_port: 0,
-            admin_port: 0,
-            invited_at: None,
-        });
-        Plan { secret: new_secret(), node: node.collect() }
+        Plan::with_datacenters(&[(Datacenter::DEFAULT, nodes.into())])
+    }
+
+    fn with_datacenters(datacenters: &[(Datacenter, u32)]) -> Plan {
+        let mut plan = Plan { secret: new_secret(), wan_delay_ms: None, node: Vec::new() };
+        let reserved: Vec<&str> = datacenters.iter().map(|(datacenter, _)| datacenter.as_str()).collect();
+        for (datacenter, count) in datacenters {
+            for _ in 0..*count {
+                plan.node.extend(plan.next_name(datacenter.as_str(), &reserved).map(|name| NodeSpec {
+                    name,
+                    datacenter: datacenter.to_string(),
+                    client_port: 0,
+                    peer_port: 0,
+                    admin_port: 0,
+                    invited_at: None,
+                }));
+            }
+        }
+        plan
+    }
+
+    /// Returns a name that no node or datacenter has, because console commands take both.
+    fn next_name(&self, datacenter: &str, reserved: &[&str]) -> Option<String> {
+        node_names(datacenter).find(|name| {
+            !reserved.contains(&name.as_str())
+                && self.node.iter().all(|place| place.name != *name && place.datacenter != *name)
+        })
     }
 
     fn parse(text: &str) -> anyhow::Result<Plan> {
         let plan: Plan = toml::from_str(text)?;
         let names: BTreeSet<&str> = plan.node.iter().map(|place| place.name.as_str()).collect();
-        let named = |name: &&str| name.len() == 1 && name.starts_with(|c: char| c.is_ascii_lowercase());
-        if names.is_empty() || names.len() != plan.node.len() || !names.iter().all(named) {
-            bail!("its nodes are not named a, b, c and so on");
+        let is_named = |place: &NodeSpec| {
+            place.datacenter.parse::<Datacenter>().is_ok()
+                && node_names(&place.datacenter).any(|name| name == place.name)
+        };
+        if names.is_empty() || names.len() != plan.node.len() || !plan.node.iter().all(is_named) {
+            bail!("its nodes are not named a, b, c and so on, or after their datacenters");
         }
         Ok(plan)
+    }
+
+    /// Returns the number of nodes in each datacenter.
+    fn datacenters(&self) -> PerDatacenter {
+        let mut counts: Vec<(Datacenter, u32)> = Vec::new();
+        for datacenter in self.node.iter().filter_map(|place| place.datacenter.parse().ok()) {
+            match counts.iter_mut().find(|(counted, _)| *counted == datacenter) {
+                Some((_, count)) => *count += 1,
+                None => counts.push((datacenter, 1)),
+            }
+        }
+        PerDatacenter(counts)
+    }
+
+    /// Checks that the command line asks for the cluster that the directory at `path` holds.
+    fn check(&self, shape: &Shape, path: &Path) -> Result<(), Failure> {
+        let differs = |what: String, flag: &str| {
+            let hint = format!("leave {flag} out, or choose another --dir");
+            Err(Failure::new("dev_directory", format!("{} holds {what}", path.display()), hint))
+        };
+        let held = self.datacenters();
+        let has_named_datacenter = held.0.iter().any(|(datacenter, _)| *datacenter != Datacenter::DEFAULT);
+        let as_set = |nodes: &PerDatacenter| nodes.0.iter().copied().collect::<BTreeSet<_>>();
+        match (shape.nodes, &shape.datacenters) {
+            (_, Some(wanted)) if as_set(wanted) != as_set(&held) => {
+                differs(format!("a cluster with the nodes {held}, not {wanted}"), "--datacenters")
+            }
+            (Some(_), _) if has_named_datacenter => {
+                differs(format!("a cluster with the datacenters {held}"), "--nodes")
+            }
+            (Some(nodes), _) if usize::from(nodes) != self.node.len() => {
+                differs(format!("a cluster of {} nodes, not {nodes}", self.node.len()), "--nodes")
+            }
+            _ if !has_named_datacenter && shape.wan_delay.is_some_and(|delay| !delay.is_zero()) => {
+                Err(Failure::usage(
+                    "--wan-delay applies between datacenters, and this cluster has only one",
+                    "start a new cluster with --datacenters eu=3,us=3, or leave --wan-delay out",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Assigns every node its client, peer and admin ports: the requested ones, the saved ones, or the next
@@ -382,6 +471,23 @@ impl Plan {
         }
         Ok(moved)
     }
+}
+
+/// Returns the names for the nodes of a datacenter: a, b, c in `default`, otherwise eu1, eu2 or dc1-1, dc1-2.
+fn node_names(datacenter: &str) -> impl Iterator<Item = String> {
+    let separator = if datacenter.ends_with(|c: char| c.is_ascii_digit()) { "-" } else { "" };
+    ('a'..='z').zip(1..).map(move |(letter, number): (char, u32)| match is_default_datacenter(datacenter) {
+        true => letter.to_string(),
+        false => format!("{datacenter}{separator}{number}"),
+    })
+}
+
+fn default_datacenter() -> String {
+    Datacenter::DEFAULT.to_string()
+}
+
+fn is_default_datacenter(name: &str) -> bool {
+    name == Datacenter::DEFAULT.as_str()
 }
 
 fn lock(path: &Path) -> anyhow::Result<File> {
@@ -469,6 +575,8 @@ struct Member<'a> {
     peer_address: SocketAddr,
     zone: &'a str,
     weight: f64,
+    #[serde(skip_serializing_if = "is_default_datacenter")]
+    datacenter: String,
 }
 
 #[cfg(test)]

@@ -7,6 +7,14 @@ fn ports(plan: &Plan) -> Vec<(u16, u16)> {
     plan.node.iter().map(|place| (place.client_port, place.peer_port)).collect()
 }
 
+fn nodes(count: u16) -> Shape {
+    Shape { nodes: Some(count), ..Shape::default() }
+}
+
+fn datacenters(text: &str) -> Shape {
+    Shape { datacenters: Some(crate::args::per_datacenter(text).unwrap()), ..Shape::default() }
+}
+
 #[test]
 fn ports_follow_the_base_and_step_over_taken_ones() {
     let mut plan = Plan::fresh(3);
@@ -44,26 +52,26 @@ fn a_base_port_that_is_too_high_is_refused() {
 #[test]
 fn a_directory_is_resumed_with_its_secret_and_refuses_another_number_of_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Directory::open(dir.path(), Some(2), Some(0), true).unwrap();
+    let first = Directory::open(dir.path(), &nodes(2), Some(0), true).unwrap();
     let (secret, places) = (first.plan.secret.clone(), first.specs().to_vec());
     assert!(!first.resumed());
     drop(first);
 
-    let second = Directory::open(dir.path(), None, None, true).unwrap();
+    let second = Directory::open(dir.path(), &Shape::default(), None, true).unwrap();
     assert!(second.resumed());
     assert_eq!((&second.plan.secret, second.specs()), (&secret, places.as_slice()));
     assert_eq!(secret.len(), 64);
     drop(second);
 
-    let refused = Directory::open(dir.path(), Some(3), None, true).unwrap_err().to_string();
+    let refused = Directory::open(dir.path(), &nodes(3), None, true).unwrap_err().to_string();
     assert!(refused.contains("holds a cluster of 2 nodes, not 3"), "{refused}");
 }
 
 #[test]
 fn a_second_supervisor_on_a_directory_is_told_who_holds_it() {
     let dir = tempfile::tempdir().unwrap();
-    let _first = Directory::open(dir.path(), None, Some(0), true).unwrap();
-    let refused = Directory::open(dir.path(), None, Some(0), true).unwrap_err().to_string();
+    let _first = Directory::open(dir.path(), &Shape::default(), Some(0), true).unwrap();
+    let refused = Directory::open(dir.path(), &Shape::default(), Some(0), true).unwrap_err().to_string();
     assert!(refused.contains(&format!("(process {})", std::process::id())), "{refused}");
 }
 
@@ -78,7 +86,7 @@ fn a_damaged_plan_is_an_error_and_is_left_as_it_is() {
         "\u{0}\u{1}",
     ] {
         fs::write(dir.path().join("dev.toml"), damaged).unwrap();
-        let refused = Directory::open(dir.path(), None, Some(0), true).unwrap_err().to_string();
+        let refused = Directory::open(dir.path(), &Shape::default(), Some(0), true).unwrap_err().to_string();
         assert!(refused.contains("dev.toml is damaged"), "{refused}");
         assert_eq!(fs::read_to_string(dir.path().join("dev.toml")).unwrap(), damaged);
     }
@@ -88,7 +96,7 @@ fn a_damaged_plan_is_an_error_and_is_left_as_it_is() {
 fn a_node_dials_its_peers_where_it_is_told_and_only_the_owner_reads_the_secret() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = tempfile::tempdir().unwrap();
-    let directory = Directory::open(dir.path(), Some(2), Some(0), true).unwrap();
+    let directory = Directory::open(dir.path(), &nodes(2), Some(0), true).unwrap();
     let [a, b] = directory.specs() else { unreachable!("two were asked for") };
     let proxy = local(4);
     let file = directory.write_config(a, |_| proxy).unwrap();
@@ -101,4 +109,47 @@ fn a_node_dials_its_peers_where_it_is_told_and_only_the_owner_reads_the_secret()
     assert_eq!(field_of(&members[1], "peer_address"), proxy.to_string());
     assert_eq!(field_of(&members[1], "client_address"), b.client().to_string());
     assert_eq!(config["cluster"]["secret"].as_str(), Some(directory.plan.secret.as_str()));
+}
+
+#[test]
+fn nodes_are_named_after_their_datacenter_and_never_like_one() {
+    for (text, expected) in [
+        ("us=2,eu=1", "us1 us2 eu1"),
+        ("default=2,dc1=2", "a b dc1-1 dc1-2"),
+        ("eu=2,eu1=1,default=1,a=1", "eu2 eu3 eu1-1 b a1"),
+    ] {
+        let plan = Plan::with_datacenters(&crate::args::per_datacenter(text).unwrap().0);
+        let plan = Plan::parse(&toml::to_string(&plan).unwrap()).unwrap();
+        let names: Vec<&str> = plan.node.iter().map(|place| place.name.as_str()).collect();
+        assert_eq!(names.join(" "), expected);
+    }
+}
+
+#[test]
+fn datacenters_and_their_delay_are_resumed_and_other_ones_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = |shape: Shape| Directory::open(dir.path(), &shape, Some(0), false);
+    let delayed = |ms, shape| Shape { wan_delay: Some(Duration::from_millis(ms)), ..shape };
+    let delay_ms = |shape| open(shape).unwrap().wan_delay().as_millis();
+    let refusal = |shape| open(shape).unwrap_err().to_string();
+
+    assert!(refusal(delayed(80, Shape::default())).contains("between datacenters"));
+    assert_eq!(delay_ms(delayed(80, datacenters("eu=2,us=1"))), 80);
+    assert_eq!(delay_ms(Shape::default()), 80);
+    assert_eq!(delay_ms(datacenters("us=1,eu=2")), 80);
+    assert_eq!(delay_ms(delayed(0, Shape::default())), 0);
+    assert!(refusal(datacenters("eu=3")).contains("the nodes eu=2,us=1, not eu=3"));
+    assert!(refusal(nodes(3)).contains("the datacenters eu=2,us=1"));
+
+    let directory = open(Shape::default()).unwrap();
+    let file = directory.write_config(&directory.specs()[0], NodeSpec::peer).unwrap();
+    let config = merganser_server::Config::load(Some(&file), &[]).unwrap();
+    let placed: Vec<&str> = config.cluster.members.iter().map(|member| member.datacenter.as_str()).collect();
+    assert_eq!(placed, ["eu", "eu", "us"]);
+}
+
+#[test]
+fn a_plan_without_datacenters_has_no_key_that_earlier_releases_reject() {
+    let text = toml::to_string(&Plan::fresh(2)).unwrap();
+    assert!(!text.contains("datacenter") && !text.contains("wan_delay"), "{text}");
 }

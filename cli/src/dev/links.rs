@@ -6,32 +6,36 @@
 //!
 //! Each node is configured with the proxy addresses of its peers. A partitioned link is either *closed*
 //! (connections break, and new ones are dropped) or *silent* (connections stay open and bytes are held back,
-//! as with a lost route or a firewall). Delay, loss and reordering are left to the simulator.
+//! as with a lost route or a firewall). A link between two datacenters also delays and counts its bytes (see
+//! `pump`). Loss and reordering are left to the simulator.
 
+use super::pump::{Traffic, Wan, pump, wait_until_flowing};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
     net::SocketAddr,
+    time::Duration,
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, tcp},
+    net::{TcpListener, TcpStream},
     sync::watch,
     task::AbortHandle,
 };
 
-const BUFFER_BYTES: usize = 64 << 10;
 /// The source name of the link at a node's invitation address, which any member may dial. No node has this
 /// name, so it is on no side of a network partition.
 const ANYBODY: &str = "";
 
-/// What happens to bytes on a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Traffic {
-    Flows,
-    Closed,
-    Silent,
+/// A node to which links lead.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    pub(super) name: String,
+    pub(super) datacenter: String,
+    pub(super) peer: SocketAddr,
 }
+
+/// The paths from the dialling node's datacenter and back to it; `None` within a datacenter.
+type Crossing = Option<(Wan, Wan)>;
 
 /// A directed pair of nodes: the one that dials, and the one that is dialled.
 pub(super) type Pair = (String, String);
@@ -40,6 +44,10 @@ pub(super) type Pair = (String, String);
 #[derive(Debug)]
 pub(super) struct Links {
     links: BTreeMap<Pair, Link>,
+    /// The path for each directed pair of datacenters.
+    wans: BTreeMap<(String, String), Wan>,
+    /// The round-trip time between datacenters.
+    wan_delay: Duration,
 }
 
 #[derive(Debug)]
@@ -50,42 +58,66 @@ struct Link {
 }
 
 impl Link {
-    async fn open(target: SocketAddr) -> io::Result<Link> {
+    async fn open(target: SocketAddr, crossing: Crossing) -> io::Result<Link> {
         let listener = TcpListener::bind((target.ip(), 0)).await?;
         let address = listener.local_addr()?;
         let (traffic, seen) = watch::channel(Traffic::Flows);
-        let task = tokio::spawn(accept(listener, target, seen)).abort_handle();
+        let task = tokio::spawn(accept(listener, target, seen, crossing)).abort_handle();
         Ok(Link { address, traffic, task })
     }
 }
 
 impl Links {
-    /// Opens a link for each directed pair of `nodes` (name, peer address).
-    pub(super) async fn open(nodes: &[(String, SocketAddr)]) -> io::Result<Links> {
-        let mut links = Links { links: BTreeMap::new() };
+    /// Opens a link for each directed pair of `nodes`.
+    pub(super) async fn open(nodes: &[Endpoint], wan_delay: Duration) -> io::Result<Links> {
+        let mut links = Links { links: BTreeMap::new(), wans: BTreeMap::new(), wan_delay };
         links.set_nodes(nodes).await?;
         Ok(links)
     }
 
     /// Opens and closes links to match `nodes`. Links between nodes that remain are left untouched.
-    pub(super) async fn set_nodes(&mut self, nodes: &[(String, SocketAddr)]) -> io::Result<()> {
-        let stays = |name: &String| name == ANYBODY || nodes.iter().any(|(node, _)| node == name);
+    pub(super) async fn set_nodes(&mut self, nodes: &[Endpoint]) -> io::Result<()> {
+        let stays = |name: &String| name == ANYBODY || nodes.iter().any(|node| node.name == *name);
         self.links
             .extract_if(.., |(from, to), _| !stays(from) || !stays(to))
             .for_each(|(_, link)| link.task.abort());
-        for (from, _) in nodes {
-            for (to, target) in nodes.iter().filter(|(to, _)| to != from) {
-                let Entry::Vacant(pair) = self.links.entry((from.clone(), to.clone())) else { continue };
-                pair.insert(Link::open(*target).await?);
+        let has_nodes = |datacenter: &String| nodes.iter().any(|node| node.datacenter == *datacenter);
+        self.wans.retain(|(from, to), _| has_nodes(from) && has_nodes(to));
+        for from in nodes {
+            for to in nodes.iter().filter(|to| to.name != from.name) {
+                let crossing =
+                    (from.datacenter != to.datacenter).then(|| (self.wan(from, to), self.wan(to, from)));
+                if let Entry::Vacant(pair) = self.links.entry((from.name.clone(), to.name.clone())) {
+                    pair.insert(Link::open(to.peer, crossing).await?);
+                }
             }
         }
+        for (_, link) in self.links.iter().filter(|((from, _), _)| self.is_always_closed(from)) {
+            link.traffic.send_replace(Traffic::Closed);
+        }
         Ok(())
+    }
+
+    fn wan(&mut self, from: &Endpoint, to: &Endpoint) -> Wan {
+        let path = self.wans.entry((from.datacenter.clone(), to.datacenter.clone()));
+        path.or_insert_with(|| Wan::new(self.wan_delay)).clone()
+    }
+
+    /// An invitation address cannot tell which datacenter dials it, so it is closed if there are several. The
+    /// invited node then dials the earlier members itself.
+    fn is_always_closed(&self, from: &str) -> bool {
+        from == ANYBODY && !self.wans.is_empty()
+    }
+
+    /// Returns the bytes that each datacenter has delivered to each other one.
+    pub(super) fn wan_bytes(&self) -> impl Iterator<Item = (&str, &str, u64)> {
+        self.wans.iter().map(|((from, to), wan)| (from.as_str(), to.as_str(), wan.delivered_bytes()))
     }
 
     /// Opens a link to an invited node, and returns the address for its invitation. All earlier members dial
     /// that address when they have no connection, so every network partition blocks this link.
     pub(super) async fn invite(&mut self, name: &str, target: SocketAddr) -> io::Result<SocketAddr> {
-        let link = Link::open(target).await?;
+        let link = Link::open(target, None).await?;
         let address = link.address;
         if let Some(older) = self.links.insert((ANYBODY.to_owned(), name.to_owned()), link) {
             older.task.abort();
@@ -102,7 +134,7 @@ impl Links {
     pub(super) fn set(&self, traffic: impl Fn(&str, &str) -> Traffic) {
         for ((from, to), link) in &self.links {
             link.traffic.send_if_modified(|now| {
-                let next = traffic(from, to);
+                let next = if self.is_always_closed(from) { Traffic::Closed } else { traffic(from, to) };
                 std::mem::replace(now, next) != next
             });
         }
@@ -117,18 +149,28 @@ impl Drop for Links {
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, traffic: watch::Receiver<Traffic>) {
+async fn accept(
+    listener: TcpListener,
+    target: SocketAddr,
+    traffic: watch::Receiver<Traffic>,
+    crossing: Crossing,
+) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(proxy(stream, target, traffic.clone()))),
+            Ok((stream, _)) => drop(tokio::spawn(proxy(stream, target, traffic.clone(), crossing.clone()))),
             // The process is out of file descriptors, or a pending connection broke. Keep accepting others.
-            Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
+            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
 }
 
 /// Proxies one connection until either end closes it or the link is closed.
-async fn proxy(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Receiver<Traffic>) {
+async fn proxy(
+    dialled: TcpStream,
+    target: SocketAddr,
+    mut traffic: watch::Receiver<Traffic>,
+    crossing: Crossing,
+) {
     let mut pumped = traffic.clone();
     let both = async {
         wait_until_flowing(&mut pumped).await?;
@@ -137,8 +179,8 @@ async fn proxy(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Recei
         let _ = (dialled.set_nodelay(true), onward.set_nodelay(true));
         let (from_dialled, to_dialled) = dialled.into_split();
         let (from_onward, to_onward) = onward.into_split();
-        let there = pump(from_dialled, to_onward, pumped.clone());
-        let back = pump(from_onward, to_dialled, pumped);
+        let there = pump(from_dialled, to_onward, pumped.clone(), crossing.as_ref().map(|(there, _)| there));
+        let back = pump(from_onward, to_dialled, pumped, crossing.as_ref().map(|(_, back)| back));
         tokio::try_join!(there, back).map(|_| ())
     };
     // The nodes detect for themselves how the connection ended, so the result is ignored.
@@ -148,33 +190,14 @@ async fn proxy(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Recei
     }
 }
 
-async fn pump(
-    mut from: tcp::OwnedReadHalf,
-    mut to: tcp::OwnedWriteHalf,
-    mut traffic: watch::Receiver<Traffic>,
-) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let count = from.read(&mut buffer).await?;
-        wait_until_flowing(&mut traffic).await?;
-        if count == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&buffer[..count]).await?;
-    }
-}
-
-/// Waits until traffic may flow, that is, until a silent network partition ends.
-async fn wait_until_flowing(traffic: &mut watch::Receiver<Traffic>) -> io::Result<()> {
-    match traffic.wait_for(|now| *now == Traffic::Flows).await {
-        Ok(_) => Ok(()),
-        Err(_) => Err(io::ErrorKind::ConnectionAborted.into()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    async fn node(name: &str, datacenter: &str) -> Endpoint {
+        Endpoint { name: name.into(), datacenter: datacenter.into(), peer: echo().await }
+    }
 
     async fn echo() -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -199,8 +222,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_closed_link_breaks_connections_and_a_healed_one_takes_new_ones() {
-        let nodes = [("a".to_owned(), echo().await), ("b".to_owned(), echo().await)];
-        let links = Links::open(&nodes).await.unwrap();
+        let nodes = [node("a", "eu").await, node("b", "eu").await];
+        let links = Links::open(&nodes, Duration::ZERO).await.unwrap();
         let address = links.address("a", "b").unwrap();
         assert_eq!(links.address("a", "a"), None);
 
@@ -217,9 +240,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn all_bytes_between_datacenters_are_counted_and_no_others() {
+        let nodes = [node("a", "eu").await, node("b", "eu").await, node("c", "us").await];
+        let mut links = Links::open(&nodes[..2], Duration::from_millis(2)).await.unwrap();
+        let invitation = links.invite("c", nodes[2].peer).await.unwrap();
+        links.set_nodes(&nodes).await.unwrap();
+        links.set(|_, _| Traffic::Flows);
+        assert!(echoes(&mut TcpStream::connect(invitation).await.unwrap(), b"ping").await.is_err());
+        for (from, to) in [("a", "b"), ("a", "c"), ("c", "b")] {
+            let mut stream = TcpStream::connect(links.address(from, to).unwrap()).await.unwrap();
+            assert!(echoes(&mut stream, b"ping").await.unwrap());
+        }
+        assert_eq!(links.wan_bytes().collect::<Vec<_>>(), [("eu", "us", 8), ("us", "eu", 8)]);
+    }
+
+    #[tokio::test]
     async fn a_silent_link_keeps_the_connection_and_delivers_after_healing() {
-        let nodes = [("a".to_owned(), echo().await), ("b".to_owned(), echo().await)];
-        let links = Links::open(&nodes).await.unwrap();
+        let nodes = [node("a", "eu").await, node("b", "eu").await];
+        let links = Links::open(&nodes, Duration::ZERO).await.unwrap();
         let mut stream = TcpStream::connect(links.address("b", "a").unwrap()).await.unwrap();
         assert!(echoes(&mut stream, b"ping").await.unwrap());
 

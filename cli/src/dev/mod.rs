@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The nodes are child processes of this executable, and behave exactly as in production. They reach one
-//! another only through proxies in this process, so a network partition is real and needs no privileges. All
-//! state is in the directory, so the data survives a restart. `gateway` serves the web console.
+//! another only through proxies in this process, so a network partition or a delay is real and needs no
+//! privileges. All state is in the directory, so the data survives a restart. `gateway` serves the web console.
 
 mod connect;
 mod console;
@@ -18,17 +18,20 @@ mod directory;
 mod gateway;
 mod links;
 mod process;
+mod pump;
 mod remote;
 mod report;
 mod supervisor;
 
+use crate::args::PerDatacenter;
 use crate::failure::Exit;
 use crate::output::Output;
 use anyhow::Context as _;
-use directory::Directory;
+use directory::{Directory, Shape};
 use process::Signals;
 use report::Report;
 use std::path::PathBuf;
+use std::time::Duration;
 use supervisor::Supervisor;
 
 /// Runs a cluster on this machine.
@@ -36,11 +39,17 @@ use supervisor::Supervisor;
 pub(crate) struct DevArgs {
     /// A console command for the cluster that is running in --dir, such as `grow 4`, `kill a` or `help`
     /// [default: run the cluster].
-    #[arg(value_name = "COMMAND", conflicts_with_all = ["node_count", "base_port", "insecure", "demo"])]
+    #[arg(value_name = "COMMAND", conflicts_with_all = ["node_count", "datacenters", "wan_delay", "base_port", "insecure", "demo"])]
     words: Vec<String>,
     /// Number of nodes [default: 3, or as many as the directory holds].
     #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=console::NODES_MAX as i64))]
     node_count: Option<u16>,
+    /// Number of nodes in each datacenter, such as eu=3,us=3. The nodes are named eu1, eu2 and so on.
+    #[arg(long, value_name = "NAME=N,...", value_parser = datacenters, conflicts_with_all = ["node_count", "demo"])]
+    datacenters: Option<PerDatacenter>,
+    /// Round-trip time to add between datacenters, such as 80ms [default: 0, or the one saved in the directory].
+    #[arg(long, value_name = "TIME", value_parser = crate::args::wan_delay, conflicts_with_all = ["node_count", "demo"])]
+    wan_delay: Option<Duration>,
     /// Directory in which the nodes keep their data.
     #[arg(long, default_value = "merganser-data")]
     dir: PathBuf,
@@ -56,6 +65,14 @@ pub(crate) struct DevArgs {
     /// With --demo: stop the cluster when the demo ends.
     #[arg(long, requires = "demo")]
     exit: bool,
+}
+
+fn datacenters(text: &str) -> Result<PerDatacenter, String> {
+    let nodes = crate::args::per_datacenter(text)?;
+    match nodes.0.iter().map(|(_, count)| u64::from(*count)).sum::<u64>() <= console::NODES_MAX as u64 {
+        true => Ok(nodes),
+        false => Err(format!("at most {} nodes can run in all", console::NODES_MAX)),
+    }
 }
 
 /// Runs the cluster until it is stopped, or sends a console command to a cluster that is already running.
@@ -78,7 +95,9 @@ async fn supervise(args: DevArgs, out: Output) -> anyhow::Result<()> {
     let report = Report::new(out);
     let mut signals = Signals::listen()?;
     let executable = std::env::current_exe().context("failed to find this executable")?;
-    let directory = Directory::open(&args.dir, args.node_count, args.base_port, !args.insecure)?;
+    let shape =
+        Shape { nodes: args.node_count, datacenters: args.datacenters.clone(), wan_delay: args.wan_delay };
+    let directory = Directory::open(&args.dir, &shape, args.base_port, !args.insecure)?;
     let mut supervisor = Supervisor::new(directory, executable, report).await?;
     let outcome = tokio::select! {
         outcome = run_cluster(&mut supervisor, &args) => outcome,

@@ -2,8 +2,8 @@
 //!
 //! With `--json`, each event is one JSON object on a line. Otherwise it is text, in colour on a terminal.
 
-use super::connect;
-use crate::output::{Output, table};
+use super::{connect, console};
+use crate::output::{Output, size, table};
 use serde::Serialize;
 use std::{io::IsTerminal as _, os::unix::net::UnixStream, path::Path};
 
@@ -16,13 +16,20 @@ pub(super) enum Event<'a> {
     /// A node of an earlier run was still running, and was stopped.
     OrphanEnded { node: &'a str },
     /// All nodes respond and are connected to one another. `console` is the address of the web console.
-    Ready { dir: &'a Path, resumed: bool, tls: Option<&'a Path>, nodes: Vec<Node<'a>>, console: &'a str },
+    Ready {
+        dir: &'a Path,
+        resumed: bool,
+        tls: Option<&'a Path>,
+        nodes: Vec<Node<'a>>,
+        wan_delay_ms: u64,
+        console: &'a str,
+    },
     /// A command succeeded.
     Done { command: &'a str, what: String },
     /// A command failed.
     Failed { command: &'a str, error: String },
     /// The response to `status`. `cut` is the current network partition, if any.
-    Status { nodes: Vec<NodeSummary<'a>>, cut: Option<String> },
+    Status { nodes: Vec<NodeSummary<'a>>, cut: Option<String>, wan: Vec<WanBytes<'a>> },
     /// The response to `help`.
     Help { text: &'a str },
     /// A node exited unexpectedly. `last_words` holds the last lines of its log.
@@ -37,6 +44,7 @@ pub(super) enum Event<'a> {
 #[derive(Debug, Serialize)]
 pub(super) struct Node<'a> {
     pub(super) name: &'a str,
+    pub(super) datacenter: &'a str,
     pub(super) client: String,
     pub(super) peer: String,
     pub(super) admin: String,
@@ -48,11 +56,20 @@ pub(super) struct Node<'a> {
 #[derive(Debug, Serialize)]
 pub(super) struct NodeSummary<'a> {
     pub(super) name: &'a str,
+    pub(super) datacenter: &'a str,
     pub(super) client: String,
     pub(super) condition: &'static str,
     pub(super) pid: Option<u32>,
     /// The peers that the node reports as up and as down; `None` if it does not respond.
     pub(super) sees: Option<PeerLinks>,
+}
+
+/// The bytes that one datacenter has sent to another since `dev` started, including TLS and background traffic.
+#[derive(Debug, Serialize)]
+pub(super) struct WanBytes<'a> {
+    pub(super) from: &'a str,
+    pub(super) to: &'a str,
+    pub(super) bytes: u64,
 }
 
 /// How a node sees its peers.
@@ -152,7 +169,7 @@ impl Report {
             Event::OrphanEnded { node } => {
                 format!("Node {node} was still running from an earlier start, and was stopped.")
             }
-            Event::Ready { dir, resumed, tls, nodes, console } => {
+            Event::Ready { dir, resumed, tls, nodes, wan_delay_ms, console } => {
                 let again = if *resumed { " again, with its existing data" } else { "" };
                 let mut text =
                     self.paint(Tone::Title, &format!("A cluster of {} nodes is up{again}.", nodes.len()));
@@ -169,8 +186,27 @@ impl Report {
                 if let Some(tls) = tls {
                     text.push_str(&format!("Clients elsewhere: export MERGANSER_TLS={}\n", tls.display()));
                 }
-                let addresses: Vec<&str> = nodes.iter().map(|node| node.client.as_str()).collect();
-                text.push_str("\nConnect from your program (see clients/README.md):\n");
+                let placed: Vec<_> = nodes.iter().map(|node| (node.name, node.datacenter)).collect();
+                let datacenters = console::datacenters(&placed);
+                let addresses_in = |datacenter: &str| -> Vec<&str> {
+                    let local = nodes.iter().filter(|node| node.datacenter == datacenter);
+                    local.map(|node| node.client.as_str()).collect()
+                };
+                let first = datacenters.first().copied().unwrap_or_default();
+                let mut to_first = String::new();
+                if datacenters.len() > 1 {
+                    to_first = format!(" to {first}");
+                    text.push_str(&format!(
+                        "\nDatacenters, with a round trip of {wan_delay_ms} ms between them. A client uses \
+                         the one whose addresses it is given:\n"
+                    ));
+                    for datacenter in &datacenters {
+                        let flag = format!("merganser --node {}", addresses_in(datacenter).join(","));
+                        text.push_str(&format!("  {datacenter:<11} {}\n", self.paint(Tone::Command, &flag)));
+                    }
+                }
+                let addresses = addresses_in(first);
+                text.push_str(&format!("\nConnect{to_first} from your program (see clients/README.md):\n"));
                 for (language, code) in connect::lines(&addresses, *tls) {
                     text.push_str(&format!("  {language:<11} {}\n", self.paint(Tone::Command, &code)));
                 }
@@ -179,7 +215,7 @@ impl Report {
             }
             Event::Done { what, .. } => self.paint(Tone::Good, what),
             Event::Failed { error, .. } => self.paint(Tone::Bad, error),
-            Event::Status { nodes, cut } => {
+            Event::Status { nodes, cut, wan } => {
                 let row = |node: &NodeSummary<'_>| {
                     let pid = node.pid.map(|pid| pid.to_string()).unwrap_or_default();
                     let sees = match &node.sees {
@@ -191,6 +227,9 @@ impl Report {
                     vec![node.name.into(), node.client.clone(), node.condition.into(), pid, sees]
                 };
                 let mut text = table(&["node", "clients", "state", "process", "sees"], nodes.iter().map(row));
+                for WanBytes { from, to, bytes } in wan {
+                    text.push_str(&format!("\nsent from {from} to {to}: {}", size(*bytes)));
+                }
                 if let Some(cut) = cut {
                     text.push_str(&format!("\nnetwork partition: {cut}"));
                 }
@@ -251,8 +290,14 @@ mod tests {
 
     #[test]
     fn status_tells_who_sees_whom() {
-        let summary =
-            |name, sees| NodeSummary { name, client: "x:1".into(), condition: "running", pid: Some(7), sees };
+        let summary = |name, sees| NodeSummary {
+            name,
+            datacenter: "default",
+            client: "x:1".into(),
+            condition: "running",
+            pid: Some(7),
+            sees,
+        };
         let sees = |up: &[&str], down: &[&str]| {
             let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             Some(PeerLinks { up: own(up), down: own(down) })
@@ -262,10 +307,41 @@ mod tests {
             summary("b", sees(&["c"], &["a"])),
             summary("c", None),
         ];
-        let text = plain().text(&Event::Status { nodes, cut: Some("a | b c".into()) });
+        let text = plain().text(&Event::Status { nodes, cut: Some("a | b c".into()), wan: Vec::new() });
         let rows: Vec<&str> =
             text.lines().map(|line| line.rsplit("  ").next().unwrap_or(line).trim()).collect();
         assert_eq!(rows, ["sees", "b, c down", "c up, a down", "(no answer)", "network partition: a | b c"]);
+    }
+
+    #[test]
+    fn the_start_gives_each_datacenter_its_own_addresses() {
+        let ready = |datacenters: [&'static str; 3]| {
+            let node = |(datacenter, port)| Node {
+                name: "n",
+                datacenter,
+                client: format!("h:{port}"),
+                peer: String::new(),
+                admin: String::new(),
+                pid: 7,
+                log: Path::new("log"),
+            };
+            let (dir, nodes) = (Path::new("d"), datacenters.into_iter().zip(1..4).map(node).collect());
+            plain().text(&Event::Ready {
+                dir,
+                resumed: false,
+                tls: None,
+                nodes,
+                wan_delay_ms: 80,
+                console: "",
+            })
+        };
+        let text = ready(["eu", "us", "eu"]);
+        for part in
+            ["80 ms", "eu          merganser --node h:1,h:3\n", "--node h:2\n", "connect(\"h:1,h:3\")"]
+        {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        assert!(!ready(["default"; 3]).contains("atacenter"));
     }
 
     #[test]

@@ -5,8 +5,10 @@
 
 mod views;
 
+pub(crate) use views::copies;
+
 use crate::{
-    args::Global,
+    args::{Global, PerDatacenter},
     failure::{Exit, Failure},
     output::Output,
     watch::Watch,
@@ -97,10 +99,14 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Settings {
-    /// Number of replicas of each key; fixed at creation. A smaller cluster keeps one replica on each node
-    /// until it grows [default: 3].
+    /// Number of replicas of each key in each datacenter; change it later with `cluster preview --copies`. A
+    /// smaller cluster keeps one replica on each node until it grows [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     n: Option<u32>,
+    /// Number of replicas in each of up to three datacenters, such as eu=3,us=3; change it later with `cluster
+    /// preview --copies` [default: N in every datacenter].
+    #[arg(long, value_name = "DATACENTER=N,...", value_parser = crate::args::per_datacenter, conflicts_with = "n")]
+    copies: Option<PerDatacenter>,
     /// Replicas that must answer a read [default: a majority].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     r: Option<u32>,
@@ -225,6 +231,7 @@ impl Settings {
         let delay_ms = self.write_back_delay.map(|delay| u32::try_from(delay.as_millis())).transpose()?;
         Ok(KeyspaceSettings {
             n: self.n.unwrap_or_default(),
+            copies: self.copies.as_ref().map(PerDatacenter::to_proto).unwrap_or_default(),
             r: self.r.unwrap_or_default(),
             w: self.w.unwrap_or_default(),
             policy,

@@ -3,10 +3,13 @@
 use crate::{
     failure::Exit,
     hex::hex,
-    output::{Output, table},
+    output::{Output, copies_json, copies_text, table},
 };
 use anyhow::Result;
-use merganser_client::proto::{self, Compaction, DeleteSemantics, Durability, OnUnvalidated, Quorums};
+use merganser_client::proto::{
+    self, Compaction, Copies, DeleteSemantics, Durability, OnUnvalidated, Quorums,
+};
+use merganser_core::base::ring::Datacenter;
 use serde_json::{Value, json};
 
 pub(super) fn list_dropped(keyspaces: &[proto::Keyspace]) -> String {
@@ -24,13 +27,22 @@ pub(super) fn print_keyspace(keyspace: &proto::Keyspace, output: Output) -> Resu
     Ok(Exit::Ok)
 }
 
+/// Returns a keyspace's copies in each datacenter. A reply lists none if all are in `default`.
+pub(crate) fn copies(settings: &proto::KeyspaceSettings) -> Vec<Copies> {
+    match settings.copies.is_empty() {
+        true => vec![Copies { datacenter: Datacenter::DEFAULT.to_string(), n: settings.n }],
+        false => settings.copies.clone(),
+    }
+}
+
 pub(super) fn list(keyspaces: &[proto::Keyspace]) -> String {
+    let has_copies = keyspaces.iter().filter_map(|it| it.settings.as_ref()).any(|it| !it.copies.is_empty());
     let rows = keyspaces.iter().map(|keyspace| {
         let settings = keyspace.settings.clone().unwrap_or_default();
         let waiting = keyspace.prepared.as_ref().map_or(0, |prepared| prepared.waiting.len());
-        vec![
-            keyspace.name.clone(),
-            format!("{}/{}/{}", settings.n, settings.r, settings.w),
+        let mut row = vec![keyspace.name.clone(), format!("{}/{}/{}", settings.n, settings.r, settings.w)];
+        row.extend(has_copies.then(|| copies_text(&copies(&settings))));
+        row.extend([
             settings.policy,
             keyspace.policy_epoch.to_string(),
             if !keyspace.restoring.is_empty() {
@@ -42,9 +54,13 @@ pub(super) fn list(keyspaces: &[proto::Keyspace]) -> String {
             } else {
                 format!("{waiting} nodes not ready")
             },
-        ]
+        ]);
+        row
     });
-    table(&["KEYSPACE", "N/R/W", "POLICY", "EPOCH", "READY"], rows)
+    let mut header = vec!["KEYSPACE", "N/R/W"];
+    header.extend(has_copies.then_some("COPIES"));
+    header.extend(["POLICY", "EPOCH", "READY"]);
+    table(&header, rows)
 }
 
 fn show(keyspace: &proto::Keyspace) -> String {
@@ -61,6 +77,9 @@ fn show(keyspace: &proto::Keyspace) -> String {
         ("quorums", quorums_name(settings.quorums()).into()),
         ("compaction", compaction_name(settings.compaction()).into()),
     ];
+    if !settings.copies.is_empty() {
+        rows.insert(2, ("copies", copies_text(&settings.copies)));
+    }
     if !keyspace.plugin_hash.is_empty() {
         rows.push(("plugin", hex(&keyspace.plugin_hash)));
         rows.push(("unvalidated", unvalidated_name(settings.on_unvalidated()).into()));
@@ -168,6 +187,7 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
     json!({
         "name": keyspace.name,
         "n": settings.n,
+        "copies": copies_json(&copies(&settings)),
         "r": settings.r,
         "w": settings.w,
         "policy": settings.policy,
@@ -197,4 +217,25 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
         "waiting": prepared.waiting,
         "restorable_until_ms": keyspace.restorable_until_ms,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_shows_copies_only_if_a_keyspace_has_some_outside_the_default_datacenter() {
+        let keyspace = |copies| proto::Keyspace {
+            settings: Some(proto::KeyspaceSettings { n: 3, copies, ..Default::default() }),
+            ..Default::default()
+        };
+        let plain = keyspace(Vec::new());
+        let spread = keyspace(crate::args::per_datacenter("us=3,eu=2").unwrap().to_proto());
+        assert!(!show(&plain).contains("copies") && !list(std::slice::from_ref(&plain)).contains("COPIES"));
+        assert!(show(&spread).contains("\ncopies        us=3,eu=2\n"));
+        assert_eq!(keyspace_json(&plain)["copies"], json!({ "default": 3 }));
+        assert_eq!(keyspace_json(&spread)["copies"], json!({ "us": 3, "eu": 2 }));
+        let both = list(&[plain, spread]);
+        assert!(both.contains("default=3") && both.contains("us=3,eu=2"), "{both}");
+    }
 }

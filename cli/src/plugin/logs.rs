@@ -12,7 +12,7 @@ use crate::{
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
-use merganser_client::{Admin, Member, proto::PluginLogEntry};
+use merganser_client::{Admin, Client, Member, proto::PluginLogEntry};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -81,20 +81,23 @@ fn unseen(seen: &[PluginLogEntry], reply: &[PluginLogEntry]) -> Vec<PluginLogEnt
 
 pub(super) async fn run(args: LogsArgs, global: &Global, output: Output) -> Result<Exit> {
     // Unlike the status, the topology needs no right, and it follows membership changes.
-    let client = global.connect().await?;
-    let admin = client.admin();
+    let (clients, datacenters_away) = global.connect_to_each_datacenter(output).await?;
+    let admin = clients[0].admin();
     let hash = hex(&admin.plugin(&args.plugin).await?.hash);
     if let Some(keyspace) = &args.keyspace {
         admin.keyspace(keyspace).await?;
     }
     let mut reader = Reader { admin, hash, seen: BTreeMap::new(), away: BTreeSet::new() };
     loop {
-        let members: Vec<Member> = client.topology().members().cloned().collect();
+        let topologies: Vec<_> = clients.iter().map(Client::topology).collect();
+        let members: Vec<Member> = topologies.iter().flat_map(|it| it.members()).cloned().collect();
         let mut entries = reader.read(&members, output).await;
         entries.retain(|(_, entry)| args.keyspace.as_ref().is_none_or(|only| entry.keyspace == *only));
         if output.json && !args.follow {
             let entries: Vec<Value> = entries.iter().map(|(node, entry)| entry_json(node, entry)).collect();
-            output.result(String::new, || json!({ "entries": entries, "away": reader.away }))?;
+            let json =
+                || json!({ "entries": entries, "away": reader.away, "datacenters_away": datacenters_away });
+            output.result(String::new, json)?;
         } else {
             for (node, entry) in &entries {
                 output.result(|| entry_text(node, entry), || entry_json(node, entry))?;

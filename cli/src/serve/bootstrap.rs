@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, Result};
 use merganser_client::proto::{Charter, InvitedTo};
+use merganser_core::base::ring::Datacenter;
 use merganser_core::model::catalog::{FIRST_OPERATOR, KeyspaceEntry};
 use merganser_server::{Holder, InviteToken, Member, NotRedeemed};
 use serde_json::json;
@@ -85,7 +86,12 @@ pub(super) fn config_in(node_dir: &Path) -> PathBuf {
 ///
 /// A node that other machines can reach uses TLS. In that case, this also creates a certificate authority if
 /// there is none, issues an operator's certificate, and returns the directory of that certificate.
-pub(super) fn create_cluster(name: &str, addresses: Addresses, node_dir: &Path) -> Result<Option<PathBuf>> {
+pub(super) fn create_cluster(
+    name: &str,
+    datacenter: Option<Datacenter>,
+    addresses: Addresses,
+    node_dir: &Path,
+) -> Result<Option<PathBuf>> {
     let (mut cluster, mut secret, mut certificates, mut operator_dir) =
         (CLUSTER.to_owned(), new_secret(), None, None);
     if !bind_address(&addresses.client).ip().is_loopback() {
@@ -101,8 +107,14 @@ pub(super) fn create_cluster(name: &str, addresses: Addresses, node_dir: &Path) 
             (authority.cluster().to_owned(), crate::cert::secret_in(dir)?, Some(operator));
     }
     let Addresses { client: client_address, peer: peer_address } = addresses;
-    let members =
-        vec![InvitedTo { name: name.into(), client_address, peer_address, zone: String::new(), weight: 1.0 }];
+    let members = vec![InvitedTo {
+        name: name.into(),
+        client_address,
+        peer_address,
+        datacenter: datacenter.map(|name| name.to_string()).unwrap_or_default(),
+        zone: String::new(),
+        weight: 1.0,
+    }];
     write(Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates }, node_dir)?;
     Ok(operator_dir)
 }
@@ -157,10 +169,11 @@ pub(super) fn refusal(error: NotRedeemed) -> Failure {
 /// Writes the node's files. The configuration comes last, so that a directory that has one is complete.
 fn write(join_bundle: Charter, node_dir: &Path) -> Result<()> {
     let Charter { cluster, name, invited_at, secret, members, certificates } = join_bundle;
-    let member = |InvitedTo { name, client_address, peer_address, zone, weight }| Member {
+    let member = |InvitedTo { name, client_address, peer_address, datacenter, zone, weight }| Member {
         name,
         client_address,
         peer_address,
+        datacenter,
         zone,
         weight,
     };
@@ -199,8 +212,10 @@ mod tests {
     #[test]
     fn a_founder_has_a_configuration_that_loads_and_that_no_token_replaces() {
         let node_dir = tempfile::tempdir().unwrap();
-        create_cluster("a", Addresses::new("127.0.0.1", None).unwrap(), node_dir.path()).unwrap();
+        create_cluster("a", "eu".parse().ok(), Addresses::new("127.0.0.1", None).unwrap(), node_dir.path())
+            .unwrap();
         let load = || merganser_server::Config::load(Some(&config_in(node_dir.path())), &[]).unwrap();
+        assert_eq!(load().cluster.members[0].datacenter, "eu");
         let secret = load().cluster.secret.0;
         let token = format!("merganser2/a/127.0.0.1:1/{}", "0".repeat(64)).parse().unwrap();
         assert!(join(&token, node_dir.path()).unwrap_err().to_string().contains("of another node"));

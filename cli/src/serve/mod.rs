@@ -16,6 +16,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use clap::Args;
+use merganser_core::base::ring::Datacenter;
 use merganser_server::{Config, ConfigError, InviteToken, KEYS};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -63,12 +64,12 @@ pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-pub(crate) fn run(args: ServeArgs, output: Output) -> Result<Exit> {
+pub(crate) fn run(args: ServeArgs, datacenter: Option<Datacenter>, output: Output) -> Result<Exit> {
     if args.keys {
         return keys(output);
     }
-    let file = config_file(&args, output)?;
-    let config = load(&args, file.as_deref())?;
+    let file = config_file(&args, datacenter, output)?;
+    let config = load(&args, datacenter, file.as_deref())?;
     config.warnings().iter().for_each(|warning| output.note(format!("warning: {warning}")));
     if args.check_config {
         config.check_certificates().map_err(failure)?;
@@ -96,7 +97,7 @@ pub(crate) fn run(args: ServeArgs, output: Output) -> Result<Exit> {
 }
 
 /// Loads and validates the configuration, applying the name and the addresses from the command line.
-fn load(args: &ServeArgs, file: Option<&Path>) -> Result<Config> {
+fn load(args: &ServeArgs, datacenter: Option<Datacenter>, file: Option<&Path>) -> Result<Config> {
     let mut config = Config::load_unchecked(file, &args.settings).map_err(failure)?;
     if let (Some(name), Some(node_dir)) = (&args.name, file.and_then(Path::parent))
         && *name != config.node.name
@@ -110,7 +111,7 @@ fn load(args: &ServeArgs, file: Option<&Path>) -> Result<Config> {
         .into());
     }
     let given = place::Given { client: args.address.as_deref(), peer: args.peer_address.as_deref() };
-    place::apply(&mut config, given, args.join == Some(None))?;
+    place::apply(&mut config, given, datacenter, args.join == Some(None))?;
     Ok(config.checked().map_err(failure)?)
 }
 
@@ -139,7 +140,7 @@ fn has_not_started(error: &merganser_server::Error) -> bool {
 
 /// Returns the node's configuration file, and creates it on the first start. Returns `None` if environment
 /// variables and --set provide the whole configuration.
-fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
+fn config_file(args: &ServeArgs, datacenter: Option<Datacenter>, output: Output) -> Result<Option<PathBuf>> {
     let refused = |what, hint| Err(Failure::usage(what, hint).into());
     match (&args.join, &args.config) {
         (Some(Some(_)), Some(_)) => {
@@ -180,7 +181,7 @@ fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
         let addresses =
             Addresses::new(args.address.as_deref().unwrap_or("127.0.0.1"), args.peer_address.as_deref())?;
         let address = addresses.client.clone();
-        let operator_dir = bootstrap::create_cluster(name, addresses, &node_dir)?;
+        let operator_dir = bootstrap::create_cluster(name, datacenter, addresses, &node_dir)?;
         output.note(format!(
             "Created a new single-node cluster in {}. Add nodes with `merganser cluster invite NAME`.",
             node_dir.display()

@@ -1,10 +1,12 @@
-//! Applies `serve --address`, `--peer-address` and `--join` to a node that already has a configuration.
+//! Applies `serve --address`, `--peer-address`, `--datacenter` and `--join` to a node that already has a
+//! configuration.
 //!
 //! The node either moves to the new addresses, or adds itself to the list of members.
 
 use super::bootstrap::{Addresses, bind_address, split};
 use crate::failure::Failure;
 use anyhow::{Context as _, Result};
+use merganser_core::base::ring::Datacenter;
 use merganser_server::{Config, Identity, Member, Origin};
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -54,7 +56,12 @@ fn moved_listen_address(listen: &str, old: &str, new: &str) -> String {
 ///
 /// With `joins`, a node that `cluster.members` does not list is added to the list, and waits for its
 /// invitation.
-pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()> {
+pub(super) fn apply(
+    config: &mut Config,
+    given: Given,
+    datacenter: Option<Datacenter>,
+    joins: bool,
+) -> Result<()> {
     let name = config.node.name.clone();
     let Some(place) = config.cluster.members.iter().position(|member| member.name == name) else {
         if joins && !name.is_empty() {
@@ -64,12 +71,28 @@ pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()
                 Addresses::new(client, given.peer)?;
             let (zone, weight) =
                 (config.node.zone.clone().unwrap_or_default(), config.node.weight.unwrap_or(1.0));
-            config.cluster.members.push(Member { name, client_address, peer_address, zone, weight });
+            let datacenter = datacenter.map(|name| name.to_string()).unwrap_or_default();
+            config.cluster.members.push(Member {
+                name,
+                client_address,
+                peer_address,
+                datacenter,
+                zone,
+                weight,
+            });
             config.node.invited_at.get_or_insert(0);
         }
         // Otherwise, validation of the configuration reports what is missing.
         return Ok(());
     };
+    let own = config.cluster.members[place].datacenter.parse().unwrap_or(Datacenter::DEFAULT);
+    if let Some(other) = datacenter.filter(|given| *given != own) {
+        return Err(Failure::usage(
+            format!("{name} is in datacenter {own}, not in {other}"),
+            "leave --datacenter out; a node keeps the datacenter of its invitation or of `cluster.members`",
+        )
+        .into());
+    }
     if given.client.is_none() && given.peer.is_none() {
         return Ok(());
     }
@@ -176,7 +199,14 @@ mod tests {
 
     fn member(client: &str, peer: &str) -> Member {
         let (client_address, peer_address) = (client.into(), peer.into());
-        Member { name: "b".into(), client_address, peer_address, zone: String::new(), weight: 1.0 }
+        Member {
+            name: "b".into(),
+            client_address,
+            peer_address,
+            datacenter: String::new(),
+            zone: String::new(),
+            weight: 1.0,
+        }
     }
 
     #[test]
@@ -213,11 +243,22 @@ mod tests {
         let placed = |name: &str, client| {
             let mut config = Config::default();
             (config.node.name, config.cluster.members) = (name.into(), vec![member("b:7401", "b:7501")]);
-            apply(&mut config, Given { client, peer: None }, true)
+            apply(&mut config, Given { client, peer: None }, None, true)
                 .map(|()| (config.node.invited_at, config.cluster.members.len(), config.moved_from))
         };
         assert_eq!(placed("b", Some("b")).unwrap(), (None, 1, None));
         assert_eq!(placed("c", Some("c")).unwrap(), (Some(0), 2, None));
         assert!(placed("c", None).is_err());
+    }
+
+    #[test]
+    fn only_a_new_node_takes_the_given_datacenter() {
+        let mut config = Config::default();
+        (config.node.name, config.cluster.members) = ("c".into(), vec![member("b:7401", "b:7501")]);
+        let mut start_in =
+            |name: &str| apply(&mut config, Given { client: Some("c"), peer: None }, name.parse().ok(), true);
+        start_in("eu").unwrap();
+        start_in("eu").unwrap();
+        assert_eq!(start_in("us").unwrap_err().to_string(), "c is in datacenter eu, not in us");
     }
 }

@@ -39,6 +39,9 @@ pub(super) async fn run(supervisor: &mut Supervisor) -> anyhow::Result<()> {
     if supervisor.names().len() < 3 {
         bail!("the demo needs three nodes");
     }
+    if supervisor.has_several_datacenters() {
+        bail!("the demo needs a cluster with one datacenter; choose another --dir");
+    }
     let began = Instant::now();
     let mut stage = Presenter::new(supervisor)?;
     stage.title("A demo of conflict resolution");

@@ -60,6 +60,7 @@ struct State {
 #[derive(Serialize)]
 pub(super) struct Target {
     pub(super) name: String,
+    pub(super) datacenter: String,
     pub(super) client: SocketAddr,
     pub(super) condition: &'static str,
 }

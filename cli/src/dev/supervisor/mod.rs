@@ -8,13 +8,14 @@ mod resize;
 mod web;
 
 use super::{
-    console::{self, Command},
+    console::{self, Command, Placed},
     directory::{Directory, NodeSpec},
     gateway::{Gateway, WebCommand},
-    links::{Links, Traffic},
+    links::{Endpoint, Links},
     process::{Process, ProcessState, Signals},
+    pump::Traffic,
     remote,
-    report::{Event, Node, NodeSummary, PeerLinks, Report},
+    report::{Event, Node, NodeSummary, PeerLinks, Report, WanBytes},
 };
 use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
@@ -52,9 +53,10 @@ impl Supervisor {
         executable: PathBuf,
         report: Report,
     ) -> anyhow::Result<Supervisor> {
-        let peers: Vec<_> =
-            directory.specs().iter().map(|place| (place.name.clone(), place.peer())).collect();
-        let links = Links::open(&peers).await.context("failed to open the links between the nodes")?;
+        let peers: Vec<_> = directory.specs().iter().map(endpoint).collect();
+        let links = Links::open(&peers, directory.wan_delay())
+            .await
+            .context("failed to open the links between the nodes")?;
         let process = |place: &NodeSpec| (place.clone(), Process::new(directory.node_dir(&place.name)));
         let nodes = directory.specs().iter().map(process).collect();
         let tls = directory.client_tls_dir().map(Tls::read).transpose()?;
@@ -95,6 +97,7 @@ impl Supervisor {
         let facts: Vec<_> = self.nodes.iter().map(node).collect();
         let nodes = facts.iter().zip(&self.nodes).map(|((client, peer, admin, pid, log), (place, _))| Node {
             name: &place.name,
+            datacenter: &place.datacenter,
             client: client.clone(),
             peer: peer.clone(),
             admin: admin.clone(),
@@ -110,6 +113,7 @@ impl Supervisor {
             resumed,
             tls: tls.as_deref(),
             nodes: nodes.collect(),
+            wan_delay_ms: self.directory.wan_delay().as_millis() as u64,
             console,
         });
         Ok(())
@@ -122,7 +126,7 @@ impl Supervisor {
     pub(super) async fn run_console(&mut self) {
         let (mut lines, mut closed) = (read_lines(), false);
         if self.report.is_interactive() {
-            self.report.event(&Event::Help { text: console::USAGE_HINT });
+            self.report.event(&Event::Help { text: &console::usage_hint(&self.placed()) });
         }
         let mut orders = remote::listen(self.directory.path()).unwrap_or_else(|error| {
             let line = format!("Other terminals cannot send commands to this cluster: {error}.");
@@ -164,7 +168,7 @@ impl Supervisor {
 
     /// Executes one console line. Returns `Break` for `quit`.
     async fn handle_line(&mut self, line: &str) -> ControlFlow<()> {
-        match console::parse(line, &self.names()) {
+        match console::parse(line, &self.placed()) {
             Ok(None) => {}
             Ok(Some(Command::Quit)) => return ControlFlow::Break(()),
             Ok(Some(command)) => self.execute(line.trim(), command).await,
@@ -197,7 +201,7 @@ impl Supervisor {
             Command::Wipe(name) => self.wipe(&name).await,
             Command::Pause(name) => self.pause(&name).await,
             Command::Resume(name) => self.resume(&name),
-            Command::Grow(count) => self.grow(count).await,
+            Command::Grow(count, datacenter) => self.grow(count, datacenter).await,
             Command::Shrink(count) => self.shrink(count).await,
             Command::Help | Command::Status | Command::Console | Command::Quit => {
                 bail!("this command works only in a terminal")
@@ -289,9 +293,17 @@ impl Supervisor {
             let (condition, asked) = (process.state().name(), process.state() == ProcessState::Running);
             let sees = if asked { peer_links(self.client(), place).await.ok() } else { None };
             let (client, pid) = (place.client().to_string(), process.pid());
-            nodes.push(NodeSummary { name: &place.name, client, condition, pid, sees });
+            nodes.push(NodeSummary {
+                name: &place.name,
+                datacenter: &place.datacenter,
+                client,
+                condition,
+                pid,
+                sees,
+            });
         }
-        self.report.event(&Event::Status { nodes, cut: self.partition.clone() });
+        let wan = self.links.wan_bytes().map(|(from, to, bytes)| WanBytes { from, to, bytes }).collect();
+        self.report.event(&Event::Status { nodes, cut: self.partition.clone(), wan });
     }
 
     fn report_crash(&self, index: usize, how: std::io::Result<ExitStatus>) {
@@ -325,6 +337,14 @@ impl Supervisor {
     /// Returns the names of all nodes.
     pub(super) fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|(place, _)| place.name.clone()).collect()
+    }
+
+    fn placed(&self) -> Vec<Placed<'_>> {
+        self.nodes.iter().map(|(place, _)| (place.name.as_str(), place.datacenter.as_str())).collect()
+    }
+
+    pub(super) fn has_several_datacenters(&self) -> bool {
+        console::datacenters(&self.placed()).len() > 1
     }
 
     /// Returns a node's client address.
@@ -419,6 +439,10 @@ impl Supervisor {
         }
         Ok(process)
     }
+}
+
+fn endpoint(place: &NodeSpec) -> Endpoint {
+    Endpoint { name: place.name.clone(), datacenter: place.datacenter.clone(), peer: place.peer() }
 }
 
 /// Waits for any node's process to exit, and returns its index and exit status.

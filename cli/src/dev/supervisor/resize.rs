@@ -3,7 +3,7 @@
 //! They start or remove the node processes with their links and files, and print a line for each phase of the
 //! rebalancing.
 
-use super::{POLL, START_TIMEOUT, Supervisor};
+use super::{POLL, START_TIMEOUT, Supervisor, endpoint};
 use crate::cluster::progress;
 use crate::dev::directory::CLUSTER;
 use crate::dev::process::{Process, ProcessState};
@@ -11,14 +11,23 @@ use crate::dev::report::Event;
 use anyhow::{Context as _, ensure};
 use merganser_client::Admin;
 use merganser_client::proto::{Edit, InviteRequest, edit::Change, edit::Plain};
+use merganser_core::base::ring::Datacenter;
 use tokio::time::Instant;
 
 impl Supervisor {
-    pub(super) async fn grow(&mut self, count: usize) -> anyhow::Result<String> {
+    pub(super) async fn grow(
+        &mut self,
+        count: usize,
+        datacenter: Option<Datacenter>,
+    ) -> anyhow::Result<String> {
         let admin = self.admin_if_healthy().await?;
+        let datacenter = match datacenter {
+            Some(given) => given.to_string(),
+            None => self.nodes.last().context("the cluster has no node")?.0.datacenter.clone(),
+        };
         let mut names = Vec::new();
         while self.nodes.len() < count {
-            let place = self.directory.next_spec()?;
+            let place = self.directory.next_spec(&datacenter)?;
             let link = self.links.invite(&place.name, place.peer()).await.context("failed to open a link")?;
             let (client_address, peer_address) = (place.client().to_string(), link.to_string());
             let request = InviteRequest {
@@ -30,6 +39,7 @@ impl Supervisor {
                 ttl_ms: 1,
                 certificates: None,
                 again: false,
+                datacenter: datacenter.clone(),
             };
             let place = self.directory.add(place, admin.invite(request).await?.invited_at)?;
             names.push(place.name.clone());
@@ -89,7 +99,7 @@ impl Supervisor {
     }
 
     async fn update_links(&mut self) -> anyhow::Result<()> {
-        let peers: Vec<_> = self.nodes.iter().map(|(place, _)| (place.name.clone(), place.peer())).collect();
+        let peers: Vec<_> = self.nodes.iter().map(|(place, _)| endpoint(place)).collect();
         self.links.set_nodes(&peers).await.context("failed to open the links between the nodes")
     }
 

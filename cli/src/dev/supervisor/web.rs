@@ -10,6 +10,7 @@ impl Supervisor {
     pub(super) fn publish(&self) {
         let nodes = self.nodes.iter().map(|(place, process)| Target {
             name: place.name.clone(),
+            datacenter: place.datacenter.clone(),
             client: place.client(),
             condition: process.state().name(),
         });
@@ -23,7 +24,7 @@ impl Supervisor {
     }
 
     pub(super) async fn handle_web_command(&mut self, (line, outcome): WebCommand) {
-        let done = match console::parse(&line, &self.names()) {
+        let done = match console::parse(&line, &self.placed()) {
             Ok(Some(command)) => self.perform(command).await.map_err(|error| format!("{error:#}")),
             Ok(None) => Err("the command is empty".into()),
             Err(error) => Err(error),
