@@ -18,6 +18,9 @@ const (
 // KeyspaceSettings are the replication settings and the conflict policy of a keyspace.
 type KeyspaceSettings = pb.KeyspaceSettings
 
+// Copies is the number of replicas in one datacenter, for the field Copies of [KeyspaceSettings].
+type Copies = pb.Copies
+
 // CreateKeyspace creates a keyspace, or fails with [ErrAlreadyExists]. Settings with their zero value get
 // their defaults.
 func (c *Client) CreateKeyspace(ctx context.Context, name string, settings *KeyspaceSettings) (*pb.Keyspace, error) {

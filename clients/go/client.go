@@ -37,13 +37,15 @@ const maxReplyBytes = 64 << 20
 type Client struct {
 	settings
 	links    []*link
+	located  bool // whether Connect has found a node of the client's datacenter
 	idPrefix [8]byte
 	sequence atomic.Uint64
 	closed   atomic.Bool
 }
 
 // Connect connects to the nodes at addresses, which are HOST:PORT separated by commas, and waits until one of
-// them responds. The client spreads keys over these nodes and fails over among them; it discovers no others.
+// them responds. The client spreads keys over these nodes and fails over among them. It uses only those in
+// the datacenter of the first one that responds, and discovers no others, unless [LocalDatacenter] is given.
 // Without a TLS option, it uses plaintext.
 func Connect(ctx context.Context, addresses string, options ...Option) (*Client, error) {
 	c := &Client{settings: settings{
@@ -71,6 +73,10 @@ func Connect(ctx context.Context, addresses string, options ...Option) (*Client,
 	}
 	err := c.addLinks(addresses)
 	if err == nil {
+		err = c.locate(ctx)
+	}
+	if err == nil {
+		c.located = true
 		err = c.newRequest(ctx, reading, "").run(ctx, func(a attempt) *Error {
 			_, err := a.readClock()
 			return err
@@ -85,18 +91,24 @@ func Connect(ctx context.Context, addresses string, options ...Option) (*Client,
 
 func (c *Client) addLinks(addresses string) *Error {
 	for address := range strings.SplitSeq(addresses, ",") {
-		address = strings.TrimSpace(address)
-		host, port, _ := net.SplitHostPort(address)
-		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" || strings.ContainsAny(host, " /") {
-			return errorf(ErrInvalidArgument, "the address %q is not HOST:PORT", address)
+		if err := c.addLink(strings.TrimSpace(address)); err != nil {
+			return err
 		}
-		// With passthrough, each reconnection resolves the host name again.
-		link, err := newLink(address, func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+address, c.dial...) })
-		if err != nil {
-			return wrap(ErrInvalidArgument, err)
-		}
-		c.links = append(c.links, link)
 	}
+	return nil
+}
+
+func (c *Client) addLink(address string) *Error {
+	host, port, _ := net.SplitHostPort(address)
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" || strings.ContainsAny(host, " /") {
+		return errorf(ErrInvalidArgument, "the address %q is not HOST:PORT", address)
+	}
+	// With passthrough, each reconnection resolves the host name again.
+	link, err := newLink(address, func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+address, c.dial...) })
+	if err != nil {
+		return wrap(ErrInvalidArgument, err)
+	}
+	c.links = append(c.links, link)
 	return nil
 }
 
@@ -118,18 +130,32 @@ func (c *Client) nodesFor(key string) []*link {
 	if len(c.links) == 1 {
 		return c.links
 	}
-	first := crc32.ChecksumIEEE([]byte(key)) % uint32(len(c.links))
-	nodes := slices.Concat(c.links[first:], c.links[:first])
-	var failing []*link
+	return c.nodesFrom(crc32.ChecksumIEEE([]byte(key)))
+}
+
+// nodesFrom returns the nodes that may be in the client's datacenter, beginning with the one at index start. Those
+// that may be elsewhere follow the local ones, and those that have failed come last.
+func (c *Client) nodesFrom(start uint32) []*link {
+	nodes := slices.DeleteFunc(slices.Clone(c.links), func(l *link) bool { return l.location.Load() == locationRemote })
+	if len(nodes) == 0 {
+		return nil
+	}
+	first := start % uint32(len(nodes))
+	nodes = slices.Concat(nodes[first:], nodes[:first])
+	var unknown, failing []*link
 	healthy := nodes[:0]
 	for _, node := range nodes {
-		if node.isFailing() {
+		switch {
+		case node.isFailing():
 			failing = append(failing, node)
-		} else {
+		case node.location.Load() == locationUnknown:
+			c.confirmSoon(node)
+			unknown = append(unknown, node)
+		default:
 			healthy = append(healthy, node)
 		}
 	}
-	return append(healthy, failing...)
+	return append(append(healthy, unknown...), failing...)
 }
 
 // requestID returns a new id. Replicated types store runs of consecutive ids compactly.

@@ -41,8 +41,9 @@ const (
 	ErrSiblingLimit      Code = "sibling_limit"
 	ErrStale             Code = "stale" // No reachable replica has what the session has seen.
 	ErrTooLarge          Code = "too_large"
-	ErrUnavailable       Code = "unavailable" // No node responded, or the context ended.
-	ErrUncertain         Code = "uncertain"   // See [UncertainError].
+	ErrUnavailable       Code = "unavailable"        // No node responded, or the context ended.
+	ErrUncertain         Code = "uncertain"          // See [UncertainError].
+	ErrUnknownDatacenter Code = "unknown_datacenter" // See [LocalDatacenter].
 	ErrUnknownKeyspace   Code = "unknown_keyspace"
 	ErrUnknownSeal       Code = "unknown_seal" // The nodes do not know the key that signed a context.
 	ErrUnresolved        Code = "unresolved"   // One value was required, but the key has siblings.

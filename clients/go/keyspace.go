@@ -9,12 +9,15 @@ import (
 // Quorum is how many of a key's N replicas must respond: a number from 1 to N, or one of the constants.
 type Quorum int
 
-// The named quorums.
+// The named quorums. One, Majority, All and numbers count the replicas of all datacenters together.
 const (
-	DefaultQuorum Quorum = 0 // the keyspace's R or W
+	DefaultQuorum Quorum = 0 // the keyspace's R or W, within the client's datacenter
 	One           Quorum = 1
 	Majority      Quorum = -1
 	All           Quorum = -2
+	LocalOne      Quorum = -3 // one replica in the client's datacenter
+	LocalQuorum   Quorum = -4 // a majority of the replicas in the client's datacenter
+	EachQuorum    Quorum = -5 // a majority of the replicas in each datacenter
 )
 
 // Keyspace is a handle for reading and writing one keyspace. Its With methods return a changed copy.
@@ -100,6 +103,12 @@ func (k *Keyspace) quorum(quorum Quorum) *pb.Quorum {
 		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_QUORUM}
 	case All:
 		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_ALL}
+	case LocalOne:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_LOCAL_ONE}
+	case LocalQuorum:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_LOCAL_QUORUM}
+	case EachQuorum:
+		wire.Kind = &pb.Quorum_Level_{Level: pb.Quorum_LEVEL_EACH_QUORUM}
 	default:
 		wire.Kind = &pb.Quorum_Replicas{Replicas: uint32(quorum)}
 	}

@@ -20,13 +20,15 @@ const (
 
 // link is the connection to one node, with its recent health and its clock.
 type link struct {
-	address  string
-	conn     *grpc.ClientConn
-	kv       pb.KvClient
-	polls    *pollConns
-	failedAt atomic.Pointer[time.Time]
-	clock    atomic.Pointer[clockReading]
-	asking   chan struct{} // full during a call of Now, so that concurrent writes share it
+	address    string
+	conn       *grpc.ClientConn
+	kv         pb.KvClient
+	polls      *pollConns
+	failedAt   atomic.Pointer[time.Time]
+	location   atomic.Int32 // locationUnknown, locationLocal or locationRemote
+	confirming atomic.Bool  // whether the node is being asked for its datacenter in the background
+	clock      atomic.Pointer[clockReading]
+	asking     chan struct{} // full during a call of Now, so that concurrent writes share it
 }
 
 // clockReading is a reading of a node's monotonic clock, and the local time at which it arrived.

@@ -26,6 +26,7 @@ const (
 type settings struct {
 	timeout, attemptTimeout time.Duration
 	maxAttempts             int
+	datacenter              string
 	headers                 []string
 	dial                    []grpc.DialOption
 }
@@ -54,6 +55,19 @@ func setPositive[T int | time.Duration](setting *T, value T, name string) error 
 	}
 	*setting = value
 	return nil
+}
+
+// LocalDatacenter names the datacenter to which all requests go. The client adds the addresses that its nodes
+// advertise, so those given to [Connect] may lie in any datacenter. If the cluster has none of this name, Connect
+// fails with [ErrUnknownDatacenter]. The client never fails over to another datacenter.
+func LocalDatacenter(name string) Option {
+	return func(s *settings) error {
+		if name == "" {
+			return errors.New("the name of the local datacenter is empty")
+		}
+		s.datacenter = name
+		return nil
+	}
 }
 
 // DialOptions adds options to each gRPC connection, such as a dialer or a stats handler for tracing.

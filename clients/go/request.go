@@ -62,7 +62,11 @@ func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 	attemptCtx, cancel := context.WithDeadline(ctx, now.Add(limit))
 	defer cancel()
 	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
-	err := send(attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond))})
+	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond))}
+	err := r.client.confirm(a)
+	if err == nil {
+		err = send(a)
+	}
 	if err != nil {
 		err.Node = node.address
 	}

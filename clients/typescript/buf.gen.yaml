@@ -9,12 +9,14 @@ inputs:
       - ../../proto/merganser/v1/plugins.proto
       - ../../proto/merganser/v1/cluster.proto
       - ../../proto/merganser/v1/conflicts.proto
+      - ../../proto/merganser/v1/members.proto
     types:
       - merganser.v1.Kv
       - merganser.v1.Keyspaces
       - merganser.v1.Plugins
       - merganser.v1.Conflicts
       - merganser.v1.Cluster.GetChange
+      - merganser.v1.Cluster.Topology
 plugins:
   - local: protoc-gen-ts_proto
     out: src/generated

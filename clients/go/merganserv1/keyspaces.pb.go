@@ -285,10 +285,11 @@ func (Quorums) EnumDescriptor() ([]byte, []int) {
 
 type KeyspaceSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of replicas of each key. 0 = default (3). A cluster with fewer nodes keeps one copy on each
-	// node until it grows.
+	// The number of replicas of each key in each datacenter. 0 = default (3). A cluster with fewer nodes keeps
+	// one copy on each node until it grows. With `copies`, it is the largest number in any one datacenter.
 	N uint32 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// The default read quorum (`r`) and write quorum (`w`). 0 = default (a majority).
+	// The default read quorum (`r`) and write quorum (`w`), out of `n`. 0 = default (a majority). They apply
+	// within one datacenter, and are scaled to the number of copies there.
 	R uint32 `protobuf:"varint,2,opt,name=r,proto3" json:"r,omitempty"`
 	W uint32 `protobuf:"varint,3,opt,name=w,proto3" json:"w,omitempty"`
 	// The conflict resolution policy: `siblings` (the default), `lww`, `resolver:<plugin>` or
@@ -332,7 +333,11 @@ type KeyspaceSettings struct {
 	// their key. Only for `siblings` and `resolver` policies.
 	ConflictLogMs *uint64 `protobuf:"varint,23,opt,name=conflict_log_ms,json=conflictLogMs,proto3,oneof" json:"conflict_log_ms,omitempty"`
 	// How nodes compact the keyspace's tables. It can be changed at any time.
-	Compaction    Compaction `protobuf:"varint,24,opt,name=compaction,proto3,enum=merganser.v1.Compaction" json:"compaction,omitempty"`
+	Compaction Compaction `protobuf:"varint,24,opt,name=compaction,proto3,enum=merganser.v1.Compaction" json:"compaction,omitempty"`
+	// The number of replicas in each of at most three datacenters. On create, empty = `n` in every datacenter.
+	// In replies it is empty if all replicas are in the datacenter `default`. It cannot be updated; use
+	// `Edit.copies` with `Cluster.Preview` and `Cluster.Commit`.
+	Copies        []*Copies `protobuf:"bytes,25,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +496,13 @@ func (x *KeyspaceSettings) GetCompaction() Compaction {
 		return x.Compaction
 	}
 	return Compaction_COMPACTION_UNSPECIFIED
+}
+
+func (x *KeyspaceSettings) GetCopies() []*Copies {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
 }
 
 type Keyspace struct {
@@ -1242,7 +1254,7 @@ var File_merganser_v1_keyspaces_proto protoreflect.FileDescriptor
 
 const file_merganser_v1_keyspaces_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmerganser/v1/keyspaces.proto\x12\fmerganser.v1\"\xa5\x06\n" +
+	"\x1cmerganser/v1/keyspaces.proto\x12\fmerganser.v1\x1a\x1amerganser/v1/members.proto\"\xd3\x06\n" +
 	"\x10KeyspaceSettings\x12\f\n" +
 	"\x01n\x18\x01 \x01(\rR\x01n\x12\f\n" +
 	"\x01r\x18\x02 \x01(\rR\x01r\x12\f\n" +
@@ -1267,7 +1279,8 @@ const file_merganser_v1_keyspaces_proto_rawDesc = "" +
 	"\x0fconflict_log_ms\x18\x17 \x01(\x04H\x03R\rconflictLogMs\x88\x01\x01\x128\n" +
 	"\n" +
 	"compaction\x18\x18 \x01(\x0e2\x18.merganser.v1.CompactionR\n" +
-	"compactionB\x16\n" +
+	"compaction\x12,\n" +
+	"\x06copies\x18\x19 \x03(\v2\x14.merganser.v1.CopiesR\x06copiesB\x16\n" +
 	"\x14_write_back_delay_msB\t\n" +
 	"\a_ttl_msB\f\n" +
 	"\n" +
@@ -1389,6 +1402,7 @@ var file_merganser_v1_keyspaces_proto_goTypes = []any{
 	(*TruncateKeyspaceRequest)(nil), // 15: merganser.v1.TruncateKeyspaceRequest
 	(*KeyspaceReply)(nil),           // 16: merganser.v1.KeyspaceReply
 	(*ListKeyspacesReply)(nil),      // 17: merganser.v1.ListKeyspacesReply
+	(*Copies)(nil),                  // 18: merganser.v1.Copies
 }
 var file_merganser_v1_keyspaces_proto_depIdxs = []int32{
 	0,  // 0: merganser.v1.KeyspaceSettings.delete_semantics:type_name -> merganser.v1.DeleteSemantics
@@ -1396,32 +1410,33 @@ var file_merganser_v1_keyspaces_proto_depIdxs = []int32{
 	4,  // 2: merganser.v1.KeyspaceSettings.quorums:type_name -> merganser.v1.Quorums
 	3,  // 3: merganser.v1.KeyspaceSettings.on_unvalidated:type_name -> merganser.v1.OnUnvalidated
 	2,  // 4: merganser.v1.KeyspaceSettings.compaction:type_name -> merganser.v1.Compaction
-	5,  // 5: merganser.v1.Keyspace.settings:type_name -> merganser.v1.KeyspaceSettings
-	8,  // 6: merganser.v1.Keyspace.prepared:type_name -> merganser.v1.Prepared
-	7,  // 7: merganser.v1.Keyspace.former_plugins:type_name -> merganser.v1.FormerPlugin
-	5,  // 8: merganser.v1.CreateKeyspaceRequest.settings:type_name -> merganser.v1.KeyspaceSettings
-	5,  // 9: merganser.v1.UpdateKeyspaceRequest.settings:type_name -> merganser.v1.KeyspaceSettings
-	6,  // 10: merganser.v1.KeyspaceReply.keyspace:type_name -> merganser.v1.Keyspace
-	6,  // 11: merganser.v1.ListKeyspacesReply.keyspaces:type_name -> merganser.v1.Keyspace
-	9,  // 12: merganser.v1.Keyspaces.Create:input_type -> merganser.v1.CreateKeyspaceRequest
-	10, // 13: merganser.v1.Keyspaces.Update:input_type -> merganser.v1.UpdateKeyspaceRequest
-	11, // 14: merganser.v1.Keyspaces.Get:input_type -> merganser.v1.GetKeyspaceRequest
-	12, // 15: merganser.v1.Keyspaces.List:input_type -> merganser.v1.ListKeyspacesRequest
-	13, // 16: merganser.v1.Keyspaces.Drop:input_type -> merganser.v1.DropKeyspaceRequest
-	14, // 17: merganser.v1.Keyspaces.Restore:input_type -> merganser.v1.RestoreKeyspaceRequest
-	15, // 18: merganser.v1.Keyspaces.Truncate:input_type -> merganser.v1.TruncateKeyspaceRequest
-	16, // 19: merganser.v1.Keyspaces.Create:output_type -> merganser.v1.KeyspaceReply
-	16, // 20: merganser.v1.Keyspaces.Update:output_type -> merganser.v1.KeyspaceReply
-	16, // 21: merganser.v1.Keyspaces.Get:output_type -> merganser.v1.KeyspaceReply
-	17, // 22: merganser.v1.Keyspaces.List:output_type -> merganser.v1.ListKeyspacesReply
-	16, // 23: merganser.v1.Keyspaces.Drop:output_type -> merganser.v1.KeyspaceReply
-	16, // 24: merganser.v1.Keyspaces.Restore:output_type -> merganser.v1.KeyspaceReply
-	16, // 25: merganser.v1.Keyspaces.Truncate:output_type -> merganser.v1.KeyspaceReply
-	19, // [19:26] is the sub-list for method output_type
-	12, // [12:19] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	18, // 5: merganser.v1.KeyspaceSettings.copies:type_name -> merganser.v1.Copies
+	5,  // 6: merganser.v1.Keyspace.settings:type_name -> merganser.v1.KeyspaceSettings
+	8,  // 7: merganser.v1.Keyspace.prepared:type_name -> merganser.v1.Prepared
+	7,  // 8: merganser.v1.Keyspace.former_plugins:type_name -> merganser.v1.FormerPlugin
+	5,  // 9: merganser.v1.CreateKeyspaceRequest.settings:type_name -> merganser.v1.KeyspaceSettings
+	5,  // 10: merganser.v1.UpdateKeyspaceRequest.settings:type_name -> merganser.v1.KeyspaceSettings
+	6,  // 11: merganser.v1.KeyspaceReply.keyspace:type_name -> merganser.v1.Keyspace
+	6,  // 12: merganser.v1.ListKeyspacesReply.keyspaces:type_name -> merganser.v1.Keyspace
+	9,  // 13: merganser.v1.Keyspaces.Create:input_type -> merganser.v1.CreateKeyspaceRequest
+	10, // 14: merganser.v1.Keyspaces.Update:input_type -> merganser.v1.UpdateKeyspaceRequest
+	11, // 15: merganser.v1.Keyspaces.Get:input_type -> merganser.v1.GetKeyspaceRequest
+	12, // 16: merganser.v1.Keyspaces.List:input_type -> merganser.v1.ListKeyspacesRequest
+	13, // 17: merganser.v1.Keyspaces.Drop:input_type -> merganser.v1.DropKeyspaceRequest
+	14, // 18: merganser.v1.Keyspaces.Restore:input_type -> merganser.v1.RestoreKeyspaceRequest
+	15, // 19: merganser.v1.Keyspaces.Truncate:input_type -> merganser.v1.TruncateKeyspaceRequest
+	16, // 20: merganser.v1.Keyspaces.Create:output_type -> merganser.v1.KeyspaceReply
+	16, // 21: merganser.v1.Keyspaces.Update:output_type -> merganser.v1.KeyspaceReply
+	16, // 22: merganser.v1.Keyspaces.Get:output_type -> merganser.v1.KeyspaceReply
+	17, // 23: merganser.v1.Keyspaces.List:output_type -> merganser.v1.ListKeyspacesReply
+	16, // 24: merganser.v1.Keyspaces.Drop:output_type -> merganser.v1.KeyspaceReply
+	16, // 25: merganser.v1.Keyspaces.Restore:output_type -> merganser.v1.KeyspaceReply
+	16, // 26: merganser.v1.Keyspaces.Truncate:output_type -> merganser.v1.KeyspaceReply
+	20, // [20:27] is the sub-list for method output_type
+	13, // [13:20] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_keyspaces_proto_init() }
@@ -1429,6 +1444,7 @@ func file_merganser_v1_keyspaces_proto_init() {
 	if File_merganser_v1_keyspaces_proto != nil {
 		return
 	}
+	file_merganser_v1_members_proto_init()
 	file_merganser_v1_keyspaces_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -132,12 +132,20 @@ func (State) EnumDescriptor() ([]byte, []int) {
 type Quorum_Level int32
 
 const (
-	// The keyspace's configured R or W.
+	// The keyspace's configured R or W, within the datacenter of the node that receives the request. If that
+	// holds no copy, the keyspace's first datacenter serves the request.
 	Quorum_LEVEL_KEYSPACE Quorum_Level = 0
 	Quorum_LEVEL_ONE      Quorum_Level = 1
-	// A majority of N.
+	// A majority of all replicas, in all datacenters together.
 	Quorum_LEVEL_QUORUM Quorum_Level = 2
 	Quorum_LEVEL_ALL    Quorum_Level = 3
+	// One replica in the datacenter of the node that receives the request. The local levels never wait for
+	// another datacenter, and are rejected in a datacenter that holds no copy of the keyspace.
+	Quorum_LEVEL_LOCAL_ONE Quorum_Level = 4
+	// A majority of the replicas in that datacenter.
+	Quorum_LEVEL_LOCAL_QUORUM Quorum_Level = 5
+	// A majority of the replicas in each datacenter.
+	Quorum_LEVEL_EACH_QUORUM Quorum_Level = 6
 )
 
 // Enum value maps for Quorum_Level.
@@ -147,12 +155,18 @@ var (
 		1: "LEVEL_ONE",
 		2: "LEVEL_QUORUM",
 		3: "LEVEL_ALL",
+		4: "LEVEL_LOCAL_ONE",
+		5: "LEVEL_LOCAL_QUORUM",
+		6: "LEVEL_EACH_QUORUM",
 	}
 	Quorum_Level_value = map[string]int32{
-		"LEVEL_KEYSPACE": 0,
-		"LEVEL_ONE":      1,
-		"LEVEL_QUORUM":   2,
-		"LEVEL_ALL":      3,
+		"LEVEL_KEYSPACE":     0,
+		"LEVEL_ONE":          1,
+		"LEVEL_QUORUM":       2,
+		"LEVEL_ALL":          3,
+		"LEVEL_LOCAL_ONE":    4,
+		"LEVEL_LOCAL_QUORUM": 5,
+		"LEVEL_EACH_QUORUM":  6,
 	}
 )
 
@@ -5741,18 +5755,21 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"NowRequest\"8\n" +
 	"\bNowReply\x12,\n" +
-	"\x06moment\x18\x01 \x01(\v2\x14.merganser.v1.MomentR\x06moment\"\xc5\x02\n" +
+	"\x06moment\x18\x01 \x01(\v2\x14.merganser.v1.MomentR\x06moment\"\x8a\x03\n" +
 	"\x06Quorum\x122\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.merganser.v1.Quorum.LevelH\x00R\x05level\x12\x1c\n" +
 	"\breplicas\x18\x02 \x01(\rH\x00R\breplicas\x12?\n" +
 	"\n" +
 	"strictness\x18\x03 \x01(\x0e2\x1f.merganser.v1.Quorum.StrictnessR\n" +
-	"strictness\"K\n" +
+	"strictness\"\x8f\x01\n" +
 	"\x05Level\x12\x12\n" +
 	"\x0eLEVEL_KEYSPACE\x10\x00\x12\r\n" +
 	"\tLEVEL_ONE\x10\x01\x12\x10\n" +
 	"\fLEVEL_QUORUM\x10\x02\x12\r\n" +
-	"\tLEVEL_ALL\x10\x03\"S\n" +
+	"\tLEVEL_ALL\x10\x03\x12\x13\n" +
+	"\x0fLEVEL_LOCAL_ONE\x10\x04\x12\x16\n" +
+	"\x12LEVEL_LOCAL_QUORUM\x10\x05\x12\x15\n" +
+	"\x11LEVEL_EACH_QUORUM\x10\x06\"S\n" +
 	"\n" +
 	"Strictness\x12\x17\n" +
 	"\x13STRICTNESS_KEYSPACE\x10\x00\x12\x15\n" +

@@ -111,7 +111,12 @@ class Driver:
             case "outcome", _:
                 return {"applied": await done(self.db.outcome(self.uncertain)) != "unknown"}
             case "create_keyspace", _:
-                await done(self.db.admin.create_keyspace(command["name"], policy=command["policy"]))
+                copies = {entry["datacenter"]: entry["n"] for entry in command.get("copies", [])}
+                create = self.db.admin.create_keyspace(
+                    command["name"], policy=command["policy"], copies=copies
+                )
+                created = (await done(create)).settings.copies
+                return {"copies": [{"datacenter": entry.datacenter, "n": entry.n} for entry in created]}
             case "attach", _:
                 settings = {name: command[name] for name in ("policy", "compaction")}
                 settings["conflict_log"] = command["conflict_log_ms"] / 1000
@@ -138,7 +143,8 @@ class Driver:
 
     async def connect(self, command: Json) -> None:
         await self.close()
-        options: Json = {name: command[name] for name in ("tls", "token", "attempts_max") if name in command}
+        names = "tls", "token", "attempts_max", "local_datacenter"
+        options: Json = {name: command[name] for name in names if name in command}
         for name in ("timeout", "attempt_timeout"):
             if f"{name}_ms" in command:
                 options[name] = command[f"{name}_ms"] / 1000

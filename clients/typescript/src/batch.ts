@@ -105,15 +105,16 @@ async function run<Request, Reply, Value>(
   }
 
   await forEach(parts, PARTS_IN_FLIGHT, async (part) => {
+    const located = await settled(cluster.locate(limits));
+    if (!located.ok) {
+      for (const { index } of part) results[index] = located;
+      return;
+    }
     const link = cluster.preferred;
     const sentAt = performance.now();
-    const sent = await settled(
-      batch.send(
-        link,
-        part.map(({ request }) => request),
-        cluster.attempt(limits),
-      ),
-    );
+    const attempt = cluster.attempt(limits);
+    const messages = part.map(({ request }) => request);
+    const sent = await settled(cluster.ifLocal(link, attempt, () => batch.send(link, messages, attempt)));
     const at = performance.now();
     if (!sent.ok) cluster.report(link, sent.error, limits);
     const failures: { index: number; request: Request; failed: FailedAttempt }[] = [];

@@ -2,6 +2,7 @@
 
 import { Cluster } from "./cluster.js";
 import { readTls, readToken } from "./credentials.js";
+import { Nodes } from "./datacenter.js";
 import { AlreadyExists, InvalidArgument } from "./errors.js";
 import { ClusterService } from "./generated/merganser/v1/cluster.js";
 import { KeyspacesService, UpdateKeyspaceRequest } from "./generated/merganser/v1/keyspaces.js";
@@ -53,14 +54,13 @@ export async function connect(addresses: string | readonly string[], options: Co
     attemptTimeoutMs: timeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 3000),
     attemptsMax: wholeNumber("attemptsMax", options.attemptsMax ?? 10, 1, UINT32_MAX),
   };
+  const datacenter: unknown = options.localDatacenter;
+  if (datacenter !== undefined && (typeof datacenter !== "string" || datacenter === "")) {
+    throw new InvalidArgument("localDatacenter must be the name of a datacenter");
+  }
   const tls = options.tls === undefined ? undefined : await readTls(options.tls);
   const settings = { tls, token: await readToken(options), attemptTimeoutMs: limits.attemptTimeoutMs };
-  return new Client(
-    new Cluster(
-      [...seeds].map((address) => new Link(address, settings)),
-      limits,
-    ),
-  );
+  return new Client(new Cluster(new Nodes(seeds, datacenter, (address) => new Link(address, settings)), limits));
 }
 
 /** A client for one cluster, from `connect`. Share one in a program. An idle client does not keep the process alive. */

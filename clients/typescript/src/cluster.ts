@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { abortError, wait } from "./abort.js";
+import type { Nodes } from "./datacenter.js";
 import { Closed, type MerganserError, NotEnoughReplicas, NotServing, Unavailable, UncertainChange } from "./errors.js";
 import { typed } from "./failures.js";
 import { timeout } from "./input.js";
@@ -44,20 +45,19 @@ export interface Request<T> {
 
 export class Cluster {
   readonly limits: Limits;
-  /** The nodes in the order in which they are tried. One that fails moves to the end. */
-  #links: readonly Link[];
+  readonly #nodes: Nodes;
   #isClosed = false;
   readonly #clientId = randomBytes(8);
   #sequence = 0n;
 
-  constructor(links: readonly Link[], limits: Limits) {
-    this.#links = links;
+  constructor(nodes: Nodes, limits: Limits) {
+    this.#nodes = nodes;
     this.limits = limits;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const link of this.#links) link.close();
+    for (const link of this.#nodes.all) link.close();
   }
 
   /** Returns the client's random id and a counter. Replicated types store runs of consecutive ids compactly. */
@@ -73,8 +73,40 @@ export class Cluster {
     return { deadline: performance.now() + timeout("timeoutMs", timeoutMs), signal, traceparent };
   }
 
+  /** The node to try first, once `locate` has succeeded. */
   get preferred(): Link {
-    return this.#links[0];
+    return this.#nodes.usable[0];
+  }
+
+  /** Waits until a node is known to be in the client's datacenter. */
+  async locate(limits: Attempt): Promise<void> {
+    const nodes = this.#nodes;
+    try {
+      // Each round ends the search or rules out one node.
+      while (!nodes.hasLocal) {
+        if (nodes.usable.length === 0) {
+          throw new Unavailable(`none of the known addresses leads to datacenter \`${nodes.datacenter ?? ""}\``, false);
+        }
+        await this.#tryInTurn({ kind: "read", limits, send: (link, attempt) => this.#ask(link, attempt) });
+      }
+    } catch (error) {
+      nodes.startOver();
+      throw error;
+    }
+  }
+
+  /** Calls `send` if the node is in the client's datacenter, and fails otherwise. */
+  async ifLocal<T>(link: Link, attempt: Attempt, send: () => Promise<T>): Promise<T> {
+    if (!this.#nodes.isLocal(link)) await this.#ask(link, attempt);
+    if (this.#nodes.isLocal(link)) return send();
+    throw new Unavailable(`${link.address}: it is not in datacenter \`${this.#nodes.datacenter ?? ""}\``, false);
+  }
+
+  async #ask(link: Link, attempt: Attempt): Promise<void> {
+    const reply = await link.topology(attempt);
+    // Recording it may open connections.
+    if (this.#isClosed) throw new Closed("the client is closed");
+    this.#nodes.record(link, reply);
   }
 
   /** Returns the limits of an attempt that begins now. */
@@ -84,11 +116,7 @@ export class Cluster {
 
   /** Notes that an attempt at `link` failed, unless the caller's signal caused that. */
   report(link: Link, error: MerganserError, { signal }: Attempt): void {
-    if (!signal?.aborted && (error instanceof Unavailable || error instanceof NotServing)) this.#demote(link);
-  }
-
-  #demote(link: Link): void {
-    this.#links = [...this.#links.filter((other) => other !== link), link];
+    if (!signal?.aborted && (error instanceof Unavailable || error instanceof NotServing)) this.#nodes.demote(link);
   }
 
   /** Sends a request that is repeated only if it certainly had no effect. */
@@ -107,8 +135,17 @@ export class Cluster {
   }
 
   async run<T>(request: Request<T>): Promise<T> {
+    if (!this.#nodes.hasLocal) await this.locate(request.limits);
+    return this.#tryInTurn({
+      ...request,
+      send: (link, attempt, isRetry) => this.ifLocal(link, attempt, () => request.send(link, attempt, isRetry)),
+    });
+  }
+
+  async #tryInTurn<T>(request: Request<T>): Promise<T> {
     const { kind, limits, failed, earlier } = request;
-    const links = this.#links;
+    const { usable } = this.#nodes;
+    const links = failed && !usable.includes(failed.link) ? [failed.link, ...usable] : usable;
     const writes = new WriteAttempts();
     if (earlier) writes.record(earlier);
     let node = failed ? links.indexOf(failed.link) : 0;
@@ -123,7 +160,7 @@ export class Cluster {
       if (!failure) {
         try {
           const reply = await request.send(link, request.isSlow ? limits : this.attempt(limits), attempts > 1);
-          if (tooFew && tooFew.link !== link) this.#demote(tooFew.link);
+          if (tooFew && tooFew.link !== link) this.#nodes.demote(tooFew.link);
           return reply;
         } catch (error) {
           failure = { link, error: typed(error), at: performance.now() };

@@ -164,6 +164,19 @@ export class UnknownKeyspace extends MerganserError {
   readonly code = "unknown_keyspace";
 }
 
+/** The cluster has no datacenter of the name given as `localDatacenter`. */
+export class UnknownDatacenter extends MerganserError {
+  readonly code = "unknown_datacenter";
+
+  constructor(
+    readonly datacenter: string,
+    /** The names of the cluster's datacenters. */
+    readonly known: readonly string[],
+  ) {
+    super(`datacenter \`${datacenter}\` does not exist; the cluster has: ${known.join(", ")}`);
+  }
+}
+
 /** The nodes have too much work in flight. */
 export class Overloaded extends MerganserError {
   readonly code = "overloaded";

@@ -7,6 +7,7 @@ import { onAbort, wait } from "./abort.js";
 import { channelCredentials } from "./credentials.js";
 import { InvalidArgument, Late, ServerError, TooLarge, Unavailable } from "./errors.js";
 import { fromStatus, isReplyTooLarge } from "./failures.js";
+import { ClusterService, type TopologyReply } from "./generated/merganser/v1/cluster.js";
 import {
   type GetFrame,
   type GetReply,
@@ -74,7 +75,7 @@ export function nodeTimeoutMs({ deadline }: Attempt): number {
 }
 
 export class Link {
-  readonly #address: string;
+  readonly address: string;
   readonly #settings: LinkSettings;
   readonly #connect: () => Client;
   readonly #client: Client;
@@ -84,13 +85,15 @@ export class Link {
   #clock: Clock | undefined;
   /** The `Now` call in flight, which concurrent writes share. */
   #reading: Promise<Clock> | undefined;
+  /** The `Topology` call in flight, which concurrent requests share. */
+  #topology: Promise<TopologyReply> | undefined;
 
   constructor(address: string, settings: LinkSettings) {
     const host = hostOf(address);
     // TLS forbids an IP address as the server name. The certificate is still verified against the address.
     const names = settings.tls && isIP(host) ? { "grpc.ssl_target_name_override": "merganser.invalid" } : {};
     const options = { ...CHANNEL_OPTIONS, ...names, "grpc.default_authority": address };
-    this.#address = address;
+    this.address = address;
     this.#settings = settings;
     this.#connect = () => new Client(`dns:${address}`, channelCredentials(settings.tls, host), options);
     this.#client = this.#connect();
@@ -230,7 +233,7 @@ export class Link {
   async readClock({ deadline, signal }: Attempt): Promise<Clock> {
     const reading = (this.#reading ??= this.#askClock().finally(() => (this.#reading = undefined)));
     const clock = await Promise.race([reading, wait(deadline - performance.now(), signal, reading)]);
-    if (!clock) throw new Unavailable(`${this.#address}: no response in time`, false);
+    if (!clock) throw new Unavailable(`${this.address}: no response in time`, false);
     return clock;
   }
 
@@ -238,13 +241,40 @@ export class Link {
     try {
       const deadline = performance.now() + this.#settings.attemptTimeoutMs;
       const { moment } = await this.call(KvService.now, {}, { deadline });
-      if (!moment) throw new ServerError(`${this.#address}: the reply to \`Now\` has no time`);
+      if (!moment) throw new ServerError(`${this.address}: the reply to \`Now\` has no time`);
       return (this.#clock = { moment, at: performance.now() });
     } catch (error) {
       this.forgetClock();
-      throw error instanceof Unavailable || error instanceof ServerError
-        ? new Unavailable(error.message, false)
-        : error;
+      throw notSent(error);
+    }
+  }
+
+  /** Asks the node for its topology. A failure says that the request which waits for it was not sent. */
+  async topology({ deadline, signal }: Attempt): Promise<TopologyReply> {
+    const asking = (this.#topology ??= this.#askTopology().finally(() => (this.#topology = undefined)));
+    const reply = await Promise.race([asking, wait(deadline - performance.now(), signal, asking)]);
+    if (!reply) throw new Unavailable(`${this.address}: no response in time`, false);
+    return reply;
+  }
+
+  async #askTopology(): Promise<TopologyReply> {
+    const { path, requestSerialize: encode, responseDeserialize: decode } = ClusterService.topology;
+    const attempt = { deadline: performance.now() + this.#settings.attemptTimeoutMs };
+    try {
+      const reply = await this.#start<TopologyReply | undefined>({ path }, attempt, (headers, options, done) => {
+        const call = this.#client.makeServerStreamRequest(path, encode, decode, {}, headers, options);
+        call.once("data", (first: TopologyReply) => {
+          done(null, first);
+          call.cancel();
+        });
+        return call.on("error", done).on("end", () => {
+          done(null);
+        });
+      });
+      if (!reply) throw new ServerError(`${this.address}: it sent no topology`);
+      return reply;
+    } catch (error) {
+      throw notSent(error);
     }
   }
 
@@ -261,11 +291,11 @@ export class Link {
       const remaining = Math.ceil(deadline - performance.now());
       const isClosed = this.#client.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN;
       if (remaining <= 0 || signal?.aborted || isClosed) {
-        throw new Unavailable(`${this.#address}: the request ended before it was sent`, false);
+        throw new Unavailable(`${this.address}: the request ended before it was sent`, false);
       }
       const call = begin(this.#headersFor(path, traceparent), { deadline: Date.now() + remaining }, (error, reply) => {
         stopListening?.();
-        if (error) reject(this.#explain(fromStatus(this.#address, error)));
+        if (error) reject(this.#explain(fromStatus(this.address, error)));
         else resolve(reply as Reply);
       });
       const stopListening = onAbort(signal, () => {
@@ -294,6 +324,11 @@ export class Link {
       : "if the node uses TLS, set the `tls` option";
     return new Unavailable(`${error.message.trim()}; ${advice}`, error.sent);
   }
+}
+
+/** Converts the failure of a call that precedes a request. */
+function notSent(error: unknown): unknown {
+  return error instanceof Unavailable || error instanceof ServerError ? new Unavailable(error.message, false) : error;
 }
 
 function hostOf(address: string): string {

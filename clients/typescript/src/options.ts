@@ -27,6 +27,11 @@ export interface ConnectOptions {
   attemptTimeoutMs?: number;
   /** The most attempts for one request; 1 disables retries. Default: 10. */
   attemptsMax?: number;
+  /**
+   * The datacenter to which all requests go, wherever the given addresses lie. The client never fails over to another
+   * one. Default: that of the first node that responds.
+   */
+  localDatacenter?: string;
 }
 
 export interface CallOptions {
@@ -38,8 +43,8 @@ export interface CallOptions {
   traceparent?: string;
 }
 
-/** How many of a key's replicas must respond. */
-export type Quorum = "one" | "quorum" | "all" | number;
+/** How many of a key's replicas must respond: in all datacenters together, in the client's, or in each. */
+export type Quorum = "one" | "quorum" | "all" | "local-one" | "local-quorum" | "each-quorum" | number;
 
 export interface ReadOptions extends CallOptions {
   /** Default: the keyspace's R. */

@@ -37,6 +37,9 @@ const LEVELS = {
   one: wire.Quorum_Level.LEVEL_ONE,
   quorum: wire.Quorum_Level.LEVEL_QUORUM,
   all: wire.Quorum_Level.LEVEL_ALL,
+  "local-one": wire.Quorum_Level.LEVEL_LOCAL_ONE,
+  "local-quorum": wire.Quorum_Level.LEVEL_LOCAL_QUORUM,
+  "each-quorum": wire.Quorum_Level.LEVEL_EACH_QUORUM,
 };
 
 export function quorum(size: Quorum | undefined, strict: boolean | undefined): wire.Quorum | undefined {

@@ -29,6 +29,8 @@ export interface KeyspaceSettings {
   /** `siblings` (the default), `lww`, or a plugin such as `pn-counter`, `json-merge` or `resolver:NAME`. */
   policy?: string;
   n?: number;
+  /** The number of replicas in each datacenter, for a new keyspace. Default: `n` in every datacenter. */
+  copies?: Readonly<Record<string, number>>;
   r?: number;
   w?: number;
   pluginConfig?: Bytes;
@@ -49,7 +51,8 @@ export interface KeyspaceSettings {
 
 /** The settings to change. Null restores a setting's default, and `writeBackNever: false` the default delay. */
 export type KeyspaceChanges = {
-  [Name in keyof KeyspaceSettings]?: KeyspaceSettings[Name] | (Name extends "policy" | "n" | "r" | "w" ? never : null);
+  [Name in keyof KeyspaceSettings]?:
+    KeyspaceSettings[Name] | (Name extends "policy" | "n" | "copies" | "r" | "w" ? never : null);
 };
 
 /** A keyspace as the cluster describes it. */
@@ -63,9 +66,17 @@ type Encoders = {
 
 const count = (name: string, value: number): number => wholeNumber(name, value, 0, UINT32_MAX);
 
+function encodeCopies(name: string, value: unknown): wire.KeyspaceSettings["copies"] {
+  if (Object.prototype.toString.call(value) !== "[object Object]") {
+    throw new InvalidArgument(`${name} must be an object such as { eu: 3, us: 3 }`);
+  }
+  return Object.entries(value as Record<string, number>).map(([datacenter, n]) => ({ datacenter, n: count(name, n) }));
+}
+
 const ENCODERS: Encoders = {
   policy: (_, value) => value,
   n: count,
+  copies: encodeCopies,
   r: count,
   w: count,
   pluginConfig: toBuffer,
@@ -105,10 +116,12 @@ export function encodeSettings(changes: KeyspaceChanges): { settings: wire.Keysp
 export function decodeKeyspace(keyspace: wire.Keyspace | undefined): KeyspaceInfo {
   if (!keyspace) throw new ServerError("the reply has no keyspace");
   const settings = keyspace.settings ?? wire.KeyspaceSettings.create();
+  const copies = settings.copies.map(({ datacenter, n }) => [datacenter, n] as const);
   return {
     ...keyspace,
     settings: {
       ...settings,
+      copies: copies.length > 0 ? Object.fromEntries(copies) : undefined,
       deleteSemantics: nameOf(settings.deleteSemantics, DELETE_SEMANTICS),
       durability: nameOf(settings.durability, DURABILITY),
       quorums: nameOf(settings.quorums, QUORUMS),

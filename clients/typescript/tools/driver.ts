@@ -21,8 +21,10 @@ interface Command {
   keyspace: string;
   key: Data;
   sort_key?: Data;
-  read?: Quorum;
-  write?: Quorum;
+  local_datacenter?: string;
+  copies?: { datacenter: string; n: number }[];
+  read?: string;
+  write?: string;
   session?: boolean;
   mode: "blind" | "if_absent" | "entry" | "if_unchanged";
   value: Data;
@@ -81,7 +83,8 @@ function keyOf({ key, sort_key }: Command): Key {
 function keyspaceOf({ keyspace: name, session, read, write }: Command): Keyspace {
   const keyspace = kept(db).keyspace(name);
   if (session && !sessions.has(name)) sessions.set(name, keyspace.session());
-  return (session ? kept(sessions.get(name)) : keyspace).with({ read, write });
+  const level = (given?: string) => given?.replace("_", "-") as Quorum | undefined;
+  return (session ? kept(sessions.get(name)) : keyspace).with({ read: level(read), write: level(write) });
 }
 
 function itemsOf<T>(results: Result<T>[], show: (value: T) => object): object {
@@ -96,7 +99,7 @@ async function perform(command: Command): Promise<object> {
       await Promise.all(idle.splice(0));
       sessions.clear();
       const limits = { timeoutMs: timeout_ms, attemptTimeoutMs: attempt_timeout_ms, attemptsMax: attempts_max };
-      db = await connect(command.addresses, { tls, token, ...limits });
+      db = await connect(command.addresses, { tls, token, localDatacenter: command.local_datacenter, ...limits });
       return {};
     }
     case "value": {
@@ -107,8 +110,11 @@ async function perform(command: Command): Promise<object> {
       return kept(uncertain).retry().then(nothing);
     case "outcome":
       return { applied: (await kept(uncertain).outcome()) !== "unknown" };
-    case "create_keyspace":
-      return kept(db).createKeyspace(command.name, { policy: command.policy }).then(nothing);
+    case "create_keyspace": {
+      const copies = command.copies && Object.fromEntries(command.copies.map(({ datacenter, n }) => [datacenter, n]));
+      const { settings } = await kept(db).createKeyspace(command.name, { policy: command.policy, copies });
+      return { copies: Object.entries(settings.copies ?? {}).map(([datacenter, n]) => ({ datacenter, n })) };
+    }
     case "configure_keyspace": {
       const { settings } = await kept(db).configureKeyspace(command.name, { siblingsMax: command.siblings_max });
       return { siblings_max: settings.siblingsMax };

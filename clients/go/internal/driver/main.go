@@ -50,12 +50,14 @@ type command struct {
 	Keys                      []blob
 	Items                     []command
 	Session, Backwards, Force bool
+	Copies                    []*merganser.Copies
 	Pick                      *int
 	Count, Concurrency        int
 	Amount                    int64
 	JSON                      json.RawMessage
 
 	SortKey          blob    `json:"sort_key"`
+	LocalDatacenter  *string `json:"local_datacenter"`
 	ContentType      string  `json:"content_type"`
 	TTLMs            *int64  `json:"ttl_ms"`
 	TimeoutMs        int64   `json:"timeout_ms"`

@@ -27,8 +27,11 @@ type driver struct {
 }
 
 var (
-	quorums = map[string]merganser.Quorum{"one": merganser.One, "quorum": merganser.Majority, "all": merganser.All}
-	bases   = map[string]merganser.Basis{"blind": merganser.Blind(), "if_absent": merganser.IfAbsent()}
+	quorums = map[string]merganser.Quorum{
+		"one": merganser.One, "quorum": merganser.Majority, "all": merganser.All,
+		"local_one": merganser.LocalOne, "local_quorum": merganser.LocalQuorum, "each_quorum": merganser.EachQuorum,
+	}
+	bases = map[string]merganser.Basis{"blind": merganser.Blind(), "if_absent": merganser.IfAbsent()}
 )
 
 // perform runs a command and adds its results to out.
@@ -91,7 +94,9 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 	case "increments":
 		out["acknowledged"], out["errors"] = increments(ctx, keys.Counter(key), c)
 	case "create_keyspace":
-		_, err = d.client.CreateKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{Policy: c.Policy})
+		keyspace, err := d.client.CreateKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{Policy: c.Policy, Copies: c.Copies})
+		out["copies"] = append([]*merganser.Copies{}, keyspace.GetSettings().GetCopies()...)
+		return err
 	case "configure_keyspace":
 		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{SiblingsMax: c.SiblingsMax})
 		out["siblings_max"] = keyspace.GetSettings().GetSiblingsMax()
@@ -182,6 +187,9 @@ func (d *driver) connect(ctx context.Context, c *command) (err error) {
 		}
 	}
 	addIf(c.TLS != "", merganser.TLSDir(c.TLS))
+	if c.LocalDatacenter != nil {
+		options = append(options, merganser.LocalDatacenter(*c.LocalDatacenter))
+	}
 	addIf(c.Token != "", merganser.Token(c.Token))
 	addIf(c.TimeoutMs != 0, merganser.Timeout(time.Duration(c.TimeoutMs)*time.Millisecond))
 	addIf(c.AttemptTimeoutMs != 0, merganser.AttemptTimeout(time.Duration(c.AttemptTimeoutMs)*time.Millisecond))

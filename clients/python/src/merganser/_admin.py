@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from google.protobuf.message import Message
@@ -49,6 +49,8 @@ class KeyspaceSettings(TypedDict, total=False):
     policy: str
     """`siblings`, `lww`, or a plugin's name such as `pn-counter` or `json-merge`."""
     n: int
+    copies: Mapping[str, int]
+    """The number of replicas in each datacenter, for a new keyspace. Default: `n` in every datacenter."""
     r: int
     w: int
     quorums: Literal["sloppy", "strict"]
@@ -221,6 +223,8 @@ def _to_wire(settings: KeyspaceSettings) -> ks.KeyspaceSettings:
             field = {name: f"{name}_{value}".upper().replace("-", "_")}
         elif name == "plugin_config":
             field = {name: to_bytes(name, value)}
+        elif name == "copies" and isinstance(value, Mapping):
+            field = {name: [{"datacenter": datacenter, "n": n} for datacenter, n in value.items()]}
         try:
             wire.MergeFrom(ks.KeyspaceSettings(**field))
         except (TypeError, ValueError):

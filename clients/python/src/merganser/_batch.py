@@ -156,15 +156,26 @@ async def _send_all(
 ) -> None:
     """Gives each valid item a reply or failures. The timeout applies to each part."""
     cluster = scope.cluster
-    all_nodes = cluster.nodes()
+    # This fails the whole call if the client is closed.
+    cluster.nodes()
+
+    async def send_if_local(node: Node, part: list[_Item[Request]], limit: float) -> Outcomes:
+        return await send(node, part, await cluster.confirm(node, limit))
+
     for part in _split(item for item in items if isinstance(item, _Item)):
         now = monotonic()
         deadline, index = now + scope.timeout, 0
-        nodes = cluster.failing_last(all_nodes, now)
         for item in part:
             item.first_sent = now
+        try:
+            nodes = cluster.failing_last(await cluster.locate(deadline), now)
+        except errors.Error as error:
+            for item in part:
+                item.failures.append(error)
+            continue
         while part and now < deadline:
-            await _attempt(nodes[index], part, min(deadline - now, cluster.settings.attempt_timeout), send)
+            limit = min(deadline - monotonic(), cluster.settings.attempt_timeout)
+            await _attempt(nodes[index], part, limit, send_if_local)
             failed = [item for item in part if item.reply is None]
             steps = [cluster.after_failure(nodes, index, item.failures, deadline) for item in failed]
             part = [item for item, step in zip(failed, steps, strict=True) if step is not None]

@@ -12,6 +12,7 @@ from time import monotonic
 from typing import TypeVar
 
 from merganser import errors
+from merganser._datacenter import Nodes
 from merganser._node import Node, WriteRequest
 from merganser._retry import Step, may_have_had_effect, most_informative, next_step, write_outcome
 from merganser._settings import Settings
@@ -33,7 +34,11 @@ class _Process:
         self.loop = None if blocking else asyncio.get_running_loop()
         self.id_prefix = os.urandom(8)
         self.id_counter = itertools.count(1)
-        self.nodes = [Node(Transport(address, settings, blocking=blocking)) for address in settings.addresses]
+        self.nodes: Nodes = Nodes(
+            settings,
+            settings.local_datacenter if parent is None else parent.nodes.datacenter,
+            lambda address: Node(Transport(address, settings, blocking=blocking)),
+        )
         # Finalizing the inherited channels would close the parent's connections.
         self._parent = parent
 
@@ -54,12 +59,45 @@ class Cluster:
         process = self._process()
         return process.id_prefix + next(process.id_counter).to_bytes(8, "big")
 
-    def nodes(self) -> list[Node]:
-        """Returns the nodes in the order of their addresses."""
+    def nodes(self) -> Nodes:
+        """Returns the nodes of this process."""
         process = self._process()
         if process.loop is not None and process.loop is not asyncio.get_running_loop():
             raise errors.Refused("the client belongs to another event loop; create one client for each loop")
         return process.nodes
+
+    async def locate(self, deadline: float) -> list[Node]:
+        """Returns the nodes to try, once one of them is known to be in the client's datacenter."""
+        nodes = self.nodes()
+
+        async def ask(node: Node, limit: float) -> None:
+            nodes.record(node, await node.topology(limit))
+
+        try:
+            # Each round ends the search or rules out one node.
+            while not nodes.local:
+                if not (usable := nodes.usable):
+                    reason = f"none of the known addresses leads to datacenter `{nodes.datacenter}`"
+                    raise errors.Unavailable(reason, sent=False)
+                await self._try_in_turn(
+                    usable, ask, deadline, self.settings.attempt_timeout, most_informative
+                )
+        except errors.Error:
+            nodes.start_over()
+            raise
+        return nodes.usable
+
+    async def confirm(self, node: Node, limit: float) -> float:
+        """Fails unless `node` is in the client's datacenter. Returns what remains of `limit`."""
+        nodes = self._process().nodes
+        if node in nodes.local:
+            return limit
+        deadline = monotonic() + limit
+        nodes.record(node, await node.topology(min(limit, self.settings.attempt_timeout)))
+        if node not in nodes.local:
+            reason = f"{node.transport.address}: it is not in datacenter `{nodes.datacenter}`"
+            raise errors.Unavailable(reason, sent=False)
+        return deadline - monotonic()
 
     def failing_last(self, nodes: list[Node], now: float) -> list[Node]:
         """Returns the order in which to try `nodes`."""
@@ -120,7 +158,7 @@ class Cluster:
             if process is None or process.pid != os.getpid():
                 return
             self._state = None
-        for node in process.nodes:
+        for node in list(process.nodes.all.values()):
             await node.transport.close()
 
     async def _retry(
@@ -130,8 +168,24 @@ class Cluster:
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
     ) -> T:
+        async def if_local(node: Node, limit: float) -> T:
+            return await attempt(node, await self.confirm(node, limit))
+
+        deadline = monotonic() + timeout
+        return await self._try_in_turn(
+            await self.locate(deadline), if_local, deadline, attempt_timeout, outcome
+        )
+
+    async def _try_in_turn(
+        self,
+        nodes: list[Node],
+        attempt: Callable[[Node, float], Awaitable[T]],
+        deadline: float,
+        attempt_timeout: float,
+        outcome: Callable[[list[errors.Error]], errors.Error],
+    ) -> T:
         now = monotonic()
-        deadline, nodes, index = now + timeout, self.failing_last(self.nodes(), now), 0
+        nodes, index = self.failing_last(nodes, now), 0
         failures: list[errors.Error] = []
         while True:
             try:

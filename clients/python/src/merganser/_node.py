@@ -10,6 +10,7 @@ from merganser import errors
 from merganser._decode import protocol_error, too_large
 from merganser._transport import Method, Reply, Transport
 from merganser.v1 import kv_pb2 as kv
+from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
 
 WriteRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
 ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
@@ -17,6 +18,7 @@ ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.O
 _NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
 _GET = Method("Kv/Get", kv.GetRequest, kv.GetReply)
 _GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
+_TOPOLOGY = Method("Cluster/Topology", TopologyRequest, TopologyReply, "unary_stream")
 _WRITES: dict[type, Method[kv.WriteReply]] = {
     kv.PutRequest: Method("Kv/Put", kv.PutRequest, kv.WriteReply),
     kv.DeleteRequest: Method("Kv/Delete", kv.DeleteRequest, kv.WriteReply),
@@ -90,6 +92,17 @@ class Node:
                 request.retry_of_ms_ago = max(int((now - first_sent) * 1000), 1)
         return deadline - now
 
+    async def topology(self, limit: float) -> TopologyReply:
+        """Returns the node's topology. A failure says that the request which waits for it was not sent."""
+        replies: list[TopologyReply] = []
+        try:
+            await self.transport.stream(_TOPOLOGY, TopologyRequest(), limit, replies.append, first_only=True)
+        except (errors.Unavailable, errors.ServerError) as error:
+            raise errors.Unavailable(str(error), sent=False) from None
+        if not replies:
+            raise errors.Unavailable(f"{self.transport.address}: it sent no topology", sent=False)
+        return replies[0]
+
     def forget_clock(self) -> None:
         self._clock = None
 
@@ -106,7 +119,7 @@ class Node:
 
 def timeout_ms(limit: float) -> int:
     """Returns how long a node may wait for replicas, so that its typed error arrives within `limit`."""
-    return int((limit * 0.9 if limit < 2.5 else limit - 0.25) * 1000) or 1
+    return max(int((limit * 0.9 if limit < 2.5 else limit - 0.25) * 1000), 1)
 
 
 class _Assembly:

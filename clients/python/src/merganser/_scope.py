@@ -18,14 +18,21 @@ from merganser._settings import Duration, check_names, milliseconds, timeout_sec
 from merganser._transport import Method, Reply
 from merganser.v1 import kv_pb2 as kv
 
-Quorum: TypeAlias = Literal["one", "quorum", "all"] | int
-"""How many of a key's replicas must respond."""
+Quorum: TypeAlias = Literal["one", "quorum", "all", "local_one", "local_quorum", "each_quorum"] | int
+"""How many of a key's replicas must respond: in all datacenters together, in the client's, or in each."""
 Outcome: TypeAlias = Literal["live", "replaced", "unknown"]
 """What became of a write. `unknown` is not final, because an unreachable replica may have it."""
 
 _QUERY = Method("Kv/Query", kv.QueryRequest, kv.QueryReply)
 _GET_OUTCOME = Method("Kv/GetOutcome", kv.OutcomeRequest, kv.OutcomeReply)
-_LEVELS = {"one": kv.Quorum.LEVEL_ONE, "quorum": kv.Quorum.LEVEL_QUORUM, "all": kv.Quorum.LEVEL_ALL}
+_LEVELS = {
+    "one": kv.Quorum.LEVEL_ONE,
+    "quorum": kv.Quorum.LEVEL_QUORUM,
+    "all": kv.Quorum.LEVEL_ALL,
+    "local_one": kv.Quorum.LEVEL_LOCAL_ONE,
+    "local_quorum": kv.Quorum.LEVEL_LOCAL_QUORUM,
+    "each_quorum": kv.Quorum.LEVEL_EACH_QUORUM,
+}
 _OUTCOMES: dict[int, Outcome] = {
     kv.OutcomeReply.EFFECT_LIVE: "live",
     kv.OutcomeReply.EFFECT_REPLACED: "replaced",
@@ -269,7 +276,8 @@ def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum
     elif quorum is None:
         wire.level = kv.Quorum.LEVEL_KEYSPACE
     else:
-        raise invalid(field, f"{quorum!r} is not a quorum; use 'one', 'quorum', 'all' or a positive number")
+        names = ", ".join(map(repr, _LEVELS))
+        raise invalid(field, f"{quorum!r} is not a quorum; use {names} or a positive number")
     if strict is not None:
         wire.strictness = kv.Quorum.STRICTNESS_STRICT if strict else kv.Quorum.STRICTNESS_SLOPPY
     return wire

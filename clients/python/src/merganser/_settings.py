@@ -65,6 +65,9 @@ class ConnectOptions(TypedDict, total=False):
     """For one attempt, after which the next node is tried. Default: 3 s."""
     attempts_max: int
     """For one request; 1 disables retries. Default: 10."""
+    local_datacenter: str | None
+    """The datacenter to which all requests go, wherever the given addresses lie. The client never fails over
+    to another one. Default: that of the first node that responds."""
     channel_options: Mapping[str, int | str]
     """Further gRPC channel arguments, such as `grpc.ssl_target_name_override`."""
 
@@ -75,7 +78,7 @@ class Settings:
     def __init__(self, addresses: str | Iterable[str], options: ConnectOptions) -> None:
         check_names(options, ConnectOptions.__annotations__)
         tls, token = options.get("tls"), options.get("token")
-        self.addresses = _addresses(addresses, has_tls=tls is not None)
+        self.addresses = parse_addresses(addresses, has_tls=tls is not None)
         self.credentials = None if tls is None else _credentials(tls)
         # The first header makes a drained node refuse requests instead of forwarding them.
         self.headers: tuple[tuple[str, str], ...] = (("merganser-failover", "1"),)
@@ -86,6 +89,9 @@ class Settings:
         self.attempts_max = options.get("attempts_max", 10)
         if not isinstance(self.attempts_max, int) or self.attempts_max < 1:
             raise invalid("attempts_max", "it must be a whole number, at least 1")
+        name = self.local_datacenter = options.get("local_datacenter")
+        if name is not None and not (isinstance(name, str) and name):
+            raise invalid("local_datacenter", "it must be the name of a datacenter, or None")
         self.channel_options = list({**_CHANNEL_OPTIONS, **options.get("channel_options", {})}.items())
 
 
@@ -132,7 +138,8 @@ def _read_text(field: str, path: FilePath) -> str:
     return "\n".join(line.strip() for line in data.decode(encoding, errors="replace").splitlines())
 
 
-def _addresses(given: str | Iterable[str], *, has_tls: bool) -> list[str]:
+def parse_addresses(given: str | Iterable[str], *, has_tls: bool) -> list[str]:
+    """Returns the distinct addresses as `HOST:PORT`."""
     addresses = []
     for text in given.split(",") if isinstance(given, str) else given:
         match = _ADDRESS.fullmatch(text.strip()) if isinstance(text, str) else None

@@ -66,7 +66,13 @@ class Transport:
         return reply
 
     async def stream(
-        self, method: Method[Reply], request: Message, timeout: float, receive: Callable[[Reply], None]
+        self,
+        method: Method[Reply],
+        request: Message,
+        timeout: float,
+        receive: Callable[[Reply], None],
+        *,
+        first_only: bool = False,
     ) -> None:
         """Makes a call that has many replies, and passes each to `receive`."""
         stub, headers = self._stubs.get(method) or self._add_stub(method)
@@ -79,9 +85,14 @@ class Transport:
             if self._blocking:
                 for reply in call:
                     receive(reply)
+                    if first_only:
+                        break
             else:
-                async for reply in call:
+                # An iterator that is left early would remain suspended until it is collected.
+                while (reply := await call.read()) is not grpc.aio.EOF:
                     receive(reply)
+                    if first_only:
+                        break
         except grpc.RpcError as error:
             raise from_call(self.address, cast("FailedCall", error)) from None
         finally:

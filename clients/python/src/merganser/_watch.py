@@ -105,7 +105,7 @@ class Watch(Handle[Mode]):
     async def _poll(self) -> kv.WatchReply:
         cluster, node = self._scope.cluster, self._node
         # A forked child has its own nodes.
-        if node is not None and node in cluster.nodes():
+        if node is not None and node in cluster.nodes().local:
             try:
                 return await self._poll_node(node, cluster.settings.attempt_timeout, _WAIT)
             except errors.Error as error:

@@ -158,6 +158,15 @@ class UnknownKeyspace(Error):
     keyspace: str
 
 
+class UnknownDatacenter(Error):
+    """The cluster has no datacenter of the name given as `local_datacenter`."""
+
+    code = "unknown_datacenter"
+    datacenter: str
+    known: list[str]
+    """The names of the cluster's datacenters."""
+
+
 class Overloaded(Error):
     """The nodes have too much work in flight."""
 

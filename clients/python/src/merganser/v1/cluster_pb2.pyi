@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("cluster", "node", "version", "uptime_ms", "incarnation", "nodes", "metrics", "insecure", "drained", "protocol", "protocol_newest", "chain", "members", "transfer", "expected_by")
+    __slots__ = ("cluster", "node", "version", "uptime_ms", "incarnation", "nodes", "metrics", "insecure", "drained", "protocol", "protocol_newest", "chain", "members", "transfer", "expected_by", "datacenter", "datacenters")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +28,8 @@ class StatusReply(_message.Message):
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     TRANSFER_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_BY_FIELD_NUMBER: _ClassVar[int]
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
+    DATACENTERS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     node: str
     version: str
@@ -43,7 +45,29 @@ class StatusReply(_message.Message):
     members: _members_pb2.Members
     transfer: _members_pb2.Transfer
     expected_by: str
-    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., incarnation: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., metrics: _Optional[_Iterable[_Union[Metric, _Mapping]]] = ..., insecure: bool = ..., drained: bool = ..., protocol: _Optional[int] = ..., protocol_newest: _Optional[int] = ..., chain: _Optional[_Union[Chain, _Mapping]] = ..., members: _Optional[_Union[_members_pb2.Members, _Mapping]] = ..., transfer: _Optional[_Union[_members_pb2.Transfer, _Mapping]] = ..., expected_by: _Optional[str] = ...) -> None: ...
+    datacenter: str
+    datacenters: _containers.RepeatedCompositeFieldContainer[DatacenterStatus]
+    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., incarnation: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., metrics: _Optional[_Iterable[_Union[Metric, _Mapping]]] = ..., insecure: bool = ..., drained: bool = ..., protocol: _Optional[int] = ..., protocol_newest: _Optional[int] = ..., chain: _Optional[_Union[Chain, _Mapping]] = ..., members: _Optional[_Union[_members_pb2.Members, _Mapping]] = ..., transfer: _Optional[_Union[_members_pb2.Transfer, _Mapping]] = ..., expected_by: _Optional[str] = ..., datacenter: _Optional[str] = ..., datacenters: _Optional[_Iterable[_Union[DatacenterStatus, _Mapping]]] = ...) -> None: ...
+
+class DatacenterStatus(_message.Message):
+    __slots__ = ("name", "members", "reachable", "round_trip_ms", "replicates", "lag_ms", "hints", "oldest_hint_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    REACHABLE_FIELD_NUMBER: _ClassVar[int]
+    ROUND_TRIP_MS_FIELD_NUMBER: _ClassVar[int]
+    REPLICATES_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    HINTS_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_HINT_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    members: int
+    reachable: int
+    round_trip_ms: int
+    replicates: bool
+    lag_ms: int
+    hints: int
+    oldest_hint_ms: int
+    def __init__(self, name: _Optional[str] = ..., members: _Optional[int] = ..., reachable: _Optional[int] = ..., round_trip_ms: _Optional[int] = ..., replicates: bool = ..., lag_ms: _Optional[int] = ..., hints: _Optional[int] = ..., oldest_hint_ms: _Optional[int] = ...) -> None: ...
 
 class Chain(_message.Message):
     __slots__ = ("generation", "version", "voters", "unlisted", "forked")
@@ -110,7 +134,7 @@ class RenewContextKeyReply(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., waiting: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("name", "client_address", "peer_address", "zone", "weight", "share", "link", "health", "phi", "last_heard_ms", "disk", "boots", "incarnation", "announced_address", "forgotten", "joining", "link_refused", "clock_ahead_ms", "clock_error_ms")
+    __slots__ = ("name", "client_address", "peer_address", "zone", "weight", "share", "link", "health", "phi", "last_heard_ms", "disk", "boots", "incarnation", "announced_address", "forgotten", "joining", "link_refused", "clock_ahead_ms", "clock_error_ms", "datacenter")
     class Link(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         LINK_UNSPECIFIED: _ClassVar[NodeStatus.Link]
@@ -152,6 +176,7 @@ class NodeStatus(_message.Message):
     LINK_REFUSED_FIELD_NUMBER: _ClassVar[int]
     CLOCK_AHEAD_MS_FIELD_NUMBER: _ClassVar[int]
     CLOCK_ERROR_MS_FIELD_NUMBER: _ClassVar[int]
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
     name: str
     client_address: str
     peer_address: str
@@ -171,7 +196,8 @@ class NodeStatus(_message.Message):
     link_refused: str
     clock_ahead_ms: int
     clock_error_ms: int
-    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: bool = ..., joining: bool = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ...) -> None: ...
+    datacenter: str
+    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: bool = ..., joining: bool = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ..., datacenter: _Optional[str] = ...) -> None: ...
 
 class Metric(_message.Message):
     __slots__ = ("name", "help", "value")
@@ -188,18 +214,30 @@ class TopologyRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class TopologyReply(_message.Message):
-    __slots__ = ("layout_version", "nodes", "keyspaces", "next_nodes", "next_sectors")
+    __slots__ = ("layout_version", "nodes", "keyspaces", "next_nodes", "next_sectors", "datacenter", "others")
     LAYOUT_VERSION_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     NEXT_NODES_FIELD_NUMBER: _ClassVar[int]
     NEXT_SECTORS_FIELD_NUMBER: _ClassVar[int]
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
+    OTHERS_FIELD_NUMBER: _ClassVar[int]
     layout_version: int
     nodes: _containers.RepeatedCompositeFieldContainer[TopologyNode]
     keyspaces: _containers.RepeatedCompositeFieldContainer[TopologyKeyspace]
     next_nodes: _containers.RepeatedCompositeFieldContainer[TopologyNode]
     next_sectors: bytes
-    def __init__(self, layout_version: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[TopologyNode, _Mapping]]] = ..., keyspaces: _Optional[_Iterable[_Union[TopologyKeyspace, _Mapping]]] = ..., next_nodes: _Optional[_Iterable[_Union[TopologyNode, _Mapping]]] = ..., next_sectors: _Optional[bytes] = ...) -> None: ...
+    datacenter: str
+    others: _containers.RepeatedCompositeFieldContainer[TopologyDatacenter]
+    def __init__(self, layout_version: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[TopologyNode, _Mapping]]] = ..., keyspaces: _Optional[_Iterable[_Union[TopologyKeyspace, _Mapping]]] = ..., next_nodes: _Optional[_Iterable[_Union[TopologyNode, _Mapping]]] = ..., next_sectors: _Optional[bytes] = ..., datacenter: _Optional[str] = ..., others: _Optional[_Iterable[_Union[TopologyDatacenter, _Mapping]]] = ...) -> None: ...
+
+class TopologyDatacenter(_message.Message):
+    __slots__ = ("name", "client_addresses")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    client_addresses: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., client_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopologyNode(_message.Message):
     __slots__ = ("name", "client_address", "zone", "weight", "vnodes", "up", "seed")

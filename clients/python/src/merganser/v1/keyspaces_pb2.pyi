@@ -1,3 +1,4 @@
+from merganser.v1 import members_pb2 as _members_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -52,7 +53,7 @@ QUORUMS_SLOPPY: Quorums
 QUORUMS_STRICT: Quorums
 
 class KeyspaceSettings(_message.Message):
-    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors", "conflict_log_ms", "compaction")
+    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors", "conflict_log_ms", "compaction", "copies")
     N_FIELD_NUMBER: _ClassVar[int]
     R_FIELD_NUMBER: _ClassVar[int]
     W_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +72,7 @@ class KeyspaceSettings(_message.Message):
     ANCESTORS_FIELD_NUMBER: _ClassVar[int]
     CONFLICT_LOG_MS_FIELD_NUMBER: _ClassVar[int]
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
     n: int
     r: int
     w: int
@@ -89,7 +91,8 @@ class KeyspaceSettings(_message.Message):
     ancestors: int
     conflict_log_ms: int
     compaction: Compaction
-    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ...) -> None: ...
+    copies: _containers.RepeatedCompositeFieldContainer[_members_pb2.Copies]
+    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ..., copies: _Optional[_Iterable[_Union[_members_pb2.Copies, _Mapping]]] = ...) -> None: ...
 
 class Keyspace(_message.Message):
     __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms", "former_plugins", "restoring", "previous_policy")

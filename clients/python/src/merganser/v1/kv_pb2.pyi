@@ -49,10 +49,16 @@ class Quorum(_message.Message):
         LEVEL_ONE: _ClassVar[Quorum.Level]
         LEVEL_QUORUM: _ClassVar[Quorum.Level]
         LEVEL_ALL: _ClassVar[Quorum.Level]
+        LEVEL_LOCAL_ONE: _ClassVar[Quorum.Level]
+        LEVEL_LOCAL_QUORUM: _ClassVar[Quorum.Level]
+        LEVEL_EACH_QUORUM: _ClassVar[Quorum.Level]
     LEVEL_KEYSPACE: Quorum.Level
     LEVEL_ONE: Quorum.Level
     LEVEL_QUORUM: Quorum.Level
     LEVEL_ALL: Quorum.Level
+    LEVEL_LOCAL_ONE: Quorum.Level
+    LEVEL_LOCAL_QUORUM: Quorum.Level
+    LEVEL_EACH_QUORUM: Quorum.Level
     class Strictness(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STRICTNESS_KEYSPACE: _ClassVar[Quorum.Strictness]

@@ -26,7 +26,7 @@ PHASE_ENDED: Phase
 PHASE_QUEUED: Phase
 
 class InviteRequest(_message.Message):
-    __slots__ = ("name", "zone", "client_address", "peer_address", "ttl_ms", "certificates", "again")
+    __slots__ = ("name", "zone", "client_address", "peer_address", "ttl_ms", "certificates", "again", "datacenter")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +34,7 @@ class InviteRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     AGAIN_FIELD_NUMBER: _ClassVar[int]
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
     name: str
     zone: str
     client_address: str
@@ -41,7 +42,8 @@ class InviteRequest(_message.Message):
     ttl_ms: int
     certificates: Certificates
     again: bool
-    def __init__(self, name: _Optional[str] = ..., zone: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., certificates: _Optional[_Union[Certificates, _Mapping]] = ..., again: bool = ...) -> None: ...
+    datacenter: str
+    def __init__(self, name: _Optional[str] = ..., zone: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., certificates: _Optional[_Union[Certificates, _Mapping]] = ..., again: bool = ..., datacenter: _Optional[str] = ...) -> None: ...
 
 class InviteReply(_message.Message):
     __slots__ = ("invited_at", "token")
@@ -78,21 +80,39 @@ class Certificates(_message.Message):
     def __init__(self, authority: _Optional[str] = ..., certificate: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
 
 class InvitedTo(_message.Message):
-    __slots__ = ("name", "client_address", "peer_address", "zone", "weight")
+    __slots__ = ("name", "client_address", "peer_address", "zone", "weight", "datacenter")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
     name: str
     client_address: str
     peer_address: str
     zone: str
     weight: float
-    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ...) -> None: ...
+    datacenter: str
+    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., datacenter: _Optional[str] = ...) -> None: ...
+
+class Copies(_message.Message):
+    __slots__ = ("datacenter", "n")
+    DATACENTER_FIELD_NUMBER: _ClassVar[int]
+    N_FIELD_NUMBER: _ClassVar[int]
+    datacenter: str
+    n: int
+    def __init__(self, datacenter: _Optional[str] = ..., n: _Optional[int] = ...) -> None: ...
+
+class KeyspaceCopies(_message.Message):
+    __slots__ = ("keyspace", "copies")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    copies: _containers.RepeatedCompositeFieldContainer[Copies]
+    def __init__(self, keyspace: _Optional[str] = ..., copies: _Optional[_Iterable[_Union[Copies, _Mapping]]] = ...) -> None: ...
 
 class Edit(_message.Message):
-    __slots__ = ("node", "add", "leave", "lose", "weight", "zone", "replace_by")
+    __slots__ = ("node", "add", "leave", "lose", "weight", "zone", "replace_by", "copies", "lose_datacenter")
     class Plain(_message.Message):
         __slots__ = ()
         def __init__(self) -> None: ...
@@ -103,6 +123,8 @@ class Edit(_message.Message):
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     REPLACE_BY_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
+    LOSE_DATACENTER_FIELD_NUMBER: _ClassVar[int]
     node: str
     add: Edit.Plain
     leave: Edit.Plain
@@ -110,7 +132,9 @@ class Edit(_message.Message):
     weight: float
     zone: str
     replace_by: str
-    def __init__(self, node: _Optional[str] = ..., add: _Optional[_Union[Edit.Plain, _Mapping]] = ..., leave: _Optional[_Union[Edit.Plain, _Mapping]] = ..., lose: _Optional[_Union[Edit.Plain, _Mapping]] = ..., weight: _Optional[float] = ..., zone: _Optional[str] = ..., replace_by: _Optional[str] = ...) -> None: ...
+    copies: KeyspaceCopies
+    lose_datacenter: str
+    def __init__(self, node: _Optional[str] = ..., add: _Optional[_Union[Edit.Plain, _Mapping]] = ..., leave: _Optional[_Union[Edit.Plain, _Mapping]] = ..., lose: _Optional[_Union[Edit.Plain, _Mapping]] = ..., weight: _Optional[float] = ..., zone: _Optional[str] = ..., replace_by: _Optional[str] = ..., copies: _Optional[_Union[KeyspaceCopies, _Mapping]] = ..., lose_datacenter: _Optional[str] = ...) -> None: ...
 
 class PreviewRequest(_message.Message):
     __slots__ = ("edits", "queue")
@@ -121,7 +145,7 @@ class PreviewRequest(_message.Message):
     def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: bool = ...) -> None: ...
 
 class PreviewReply(_message.Message):
-    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind")
+    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces")
     class ThinEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -141,6 +165,7 @@ class PreviewReply(_message.Message):
     COPIES_IN_ONE_ZONE_FIELD_NUMBER: _ClassVar[int]
     LOST_SHARE_FIELD_NUMBER: _ClassVar[int]
     BEHIND_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     plan: str
     edits: _containers.RepeatedScalarFieldContainer[str]
     copies: int
@@ -153,7 +178,22 @@ class PreviewReply(_message.Message):
     copies_in_one_zone: int
     lost_share: float
     behind: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ...) -> None: ...
+    keyspaces: _containers.RepeatedCompositeFieldContainer[CopiesChange]
+    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ..., keyspaces: _Optional[_Iterable[_Union[CopiesChange, _Mapping]]] = ...) -> None: ...
+
+class CopiesChange(_message.Message):
+    __slots__ = ("keyspace", "before", "after", "r", "w")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    R_FIELD_NUMBER: _ClassVar[int]
+    W_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    before: _containers.RepeatedCompositeFieldContainer[Copies]
+    after: _containers.RepeatedCompositeFieldContainer[Copies]
+    r: int
+    w: int
+    def __init__(self, keyspace: _Optional[str] = ..., before: _Optional[_Iterable[_Union[Copies, _Mapping]]] = ..., after: _Optional[_Iterable[_Union[Copies, _Mapping]]] = ..., r: _Optional[int] = ..., w: _Optional[int] = ...) -> None: ...
 
 class Share(_message.Message):
     __slots__ = ("node", "before", "after")

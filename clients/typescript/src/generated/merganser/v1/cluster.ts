@@ -8,7 +8,9 @@ import {
   type ChannelCredentials,
   Client,
   type ClientOptions,
+  type ClientReadableStream,
   type ClientUnaryCall,
+  type handleServerStreamingCall,
   type handleUnaryCall,
   makeGenericClientConstructor,
   type Metadata,
@@ -22,6 +24,40 @@ export interface GetChangeRequest {
 
 export interface GetChangeReply {
   holds: boolean;
+}
+
+export interface TopologyRequest {
+}
+
+export interface TopologyReply {
+  layoutVersion: bigint;
+  nodes: TopologyNode[];
+  keyspaces: TopologyKeyspace[];
+  nextNodes: TopologyNode[];
+  nextSectors: Buffer;
+  datacenter: string;
+  others: TopologyDatacenter[];
+}
+
+export interface TopologyDatacenter {
+  name: string;
+  clientAddresses: string[];
+}
+
+export interface TopologyNode {
+  name: string;
+  clientAddress: string;
+  zone: string;
+  weight: number;
+  vnodes: number;
+  up: boolean;
+  seed?: bigint | undefined;
+}
+
+export interface TopologyKeyspace {
+  name: string;
+  n: number;
+  id: number;
 }
 
 function createBaseGetChangeRequest(): GetChangeRequest {
@@ -134,8 +170,476 @@ export const GetChangeReply: MessageFns<GetChangeReply> = {
   },
 };
 
+function createBaseTopologyRequest(): TopologyRequest {
+  return {};
+}
+
+export const TopologyRequest: MessageFns<TopologyRequest> = {
+  encode(_: TopologyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopologyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopologyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopologyRequest>): TopologyRequest {
+    return TopologyRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<TopologyRequest>): TopologyRequest {
+    const message = createBaseTopologyRequest();
+    return message;
+  },
+};
+
+function createBaseTopologyReply(): TopologyReply {
+  return {
+    layoutVersion: 0n,
+    nodes: [],
+    keyspaces: [],
+    nextNodes: [],
+    nextSectors: Buffer.alloc(0),
+    datacenter: "",
+    others: [],
+  };
+}
+
+export const TopologyReply: MessageFns<TopologyReply> = {
+  encode(message: TopologyReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.layoutVersion !== 0n) {
+      if (BigInt.asUintN(64, message.layoutVersion) !== message.layoutVersion) {
+        throw new globalThis.Error("value provided for field message.layoutVersion of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.layoutVersion);
+    }
+    for (const v of message.nodes) {
+      TopologyNode.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.keyspaces) {
+      TopologyKeyspace.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.nextNodes) {
+      TopologyNode.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.nextSectors.length !== 0) {
+      writer.uint32(42).bytes(message.nextSectors);
+    }
+    if (message.datacenter !== "") {
+      writer.uint32(50).string(message.datacenter);
+    }
+    for (const v of message.others) {
+      TopologyDatacenter.encode(v!, writer.uint32(58).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopologyReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopologyReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.layoutVersion = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodes.push(TopologyNode.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keyspaces.push(TopologyKeyspace.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.nextNodes.push(TopologyNode.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.nextSectors = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.datacenter = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.others.push(TopologyDatacenter.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopologyReply>): TopologyReply {
+    return TopologyReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopologyReply>): TopologyReply {
+    const message = createBaseTopologyReply();
+    message.layoutVersion = (object.layoutVersion !== undefined && object.layoutVersion !== null)
+      ? BigInt(object.layoutVersion)
+      : 0n;
+    message.nodes = object.nodes?.map((e) => TopologyNode.fromPartial(e)) || [];
+    message.keyspaces = object.keyspaces?.map((e) => TopologyKeyspace.fromPartial(e)) || [];
+    message.nextNodes = object.nextNodes?.map((e) => TopologyNode.fromPartial(e)) || [];
+    message.nextSectors = object.nextSectors ?? Buffer.alloc(0);
+    message.datacenter = object.datacenter ?? "";
+    message.others = object.others?.map((e) => TopologyDatacenter.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTopologyDatacenter(): TopologyDatacenter {
+  return { name: "", clientAddresses: [] };
+}
+
+export const TopologyDatacenter: MessageFns<TopologyDatacenter> = {
+  encode(message: TopologyDatacenter, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    for (const v of message.clientAddresses) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopologyDatacenter {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopologyDatacenter();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.clientAddresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopologyDatacenter>): TopologyDatacenter {
+    return TopologyDatacenter.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopologyDatacenter>): TopologyDatacenter {
+    const message = createBaseTopologyDatacenter();
+    message.name = object.name ?? "";
+    message.clientAddresses = object.clientAddresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseTopologyNode(): TopologyNode {
+  return { name: "", clientAddress: "", zone: "", weight: 0, vnodes: 0, up: false, seed: undefined };
+}
+
+export const TopologyNode: MessageFns<TopologyNode> = {
+  encode(message: TopologyNode, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.clientAddress !== "") {
+      writer.uint32(18).string(message.clientAddress);
+    }
+    if (message.zone !== "") {
+      writer.uint32(26).string(message.zone);
+    }
+    if (message.weight !== 0) {
+      writer.uint32(33).double(message.weight);
+    }
+    if (message.vnodes !== 0) {
+      writer.uint32(40).uint32(message.vnodes);
+    }
+    if (message.up !== false) {
+      writer.uint32(48).bool(message.up);
+    }
+    if (message.seed !== undefined) {
+      if (BigInt.asUintN(64, message.seed) !== message.seed) {
+        throw new globalThis.Error("value provided for field message.seed of type fixed64 too large");
+      }
+      writer.uint32(57).fixed64(message.seed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopologyNode {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopologyNode();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.clientAddress = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.zone = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.weight = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.vnodes = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.up = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.seed = reader.fixed64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopologyNode>): TopologyNode {
+    return TopologyNode.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopologyNode>): TopologyNode {
+    const message = createBaseTopologyNode();
+    message.name = object.name ?? "";
+    message.clientAddress = object.clientAddress ?? "";
+    message.zone = object.zone ?? "";
+    message.weight = object.weight ?? 0;
+    message.vnodes = object.vnodes ?? 0;
+    message.up = object.up ?? false;
+    message.seed = (object.seed !== undefined && object.seed !== null) ? BigInt(object.seed) : undefined;
+    return message;
+  },
+};
+
+function createBaseTopologyKeyspace(): TopologyKeyspace {
+  return { name: "", n: 0, id: 0 };
+}
+
+export const TopologyKeyspace: MessageFns<TopologyKeyspace> = {
+  encode(message: TopologyKeyspace, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.n !== 0) {
+      writer.uint32(16).uint32(message.n);
+    }
+    if (message.id !== 0) {
+      writer.uint32(24).uint32(message.id);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopologyKeyspace {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopologyKeyspace();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.n = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.id = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopologyKeyspace>): TopologyKeyspace {
+    return TopologyKeyspace.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopologyKeyspace>): TopologyKeyspace {
+    const message = createBaseTopologyKeyspace();
+    message.name = object.name ?? "";
+    message.n = object.n ?? 0;
+    message.id = object.id ?? 0;
+    return message;
+  },
+};
+
 export type ClusterService = typeof ClusterService;
 export const ClusterService = {
+  topology: {
+    path: "/merganser.v1.Cluster/Topology" as const,
+    requestStream: false as const,
+    responseStream: true as const,
+    requestSerialize: (value: TopologyRequest): Buffer => Buffer.from(TopologyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): TopologyRequest => TopologyRequest.decode(value),
+    responseSerialize: (value: TopologyReply): Buffer => Buffer.from(TopologyReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): TopologyReply => TopologyReply.decode(value),
+  },
   getChange: {
     path: "/merganser.v1.Cluster/GetChange" as const,
     requestStream: false as const,
@@ -148,10 +652,17 @@ export const ClusterService = {
 } as const;
 
 export interface ClusterServer extends UntypedServiceImplementation {
+  topology: handleServerStreamingCall<TopologyRequest, TopologyReply>;
   getChange: handleUnaryCall<GetChangeRequest, GetChangeReply>;
 }
 
 export interface ClusterClient extends Client {
+  topology(request: TopologyRequest, options?: Partial<CallOptions>): ClientReadableStream<TopologyReply>;
+  topology(
+    request: TopologyRequest,
+    metadata?: Metadata,
+    options?: Partial<CallOptions>,
+  ): ClientReadableStream<TopologyReply>;
   getChange(
     request: GetChangeRequest,
     callback: (error: ServiceError | null, response: GetChangeReply) => void,

@@ -15,6 +15,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
+import { Copies } from "./members.js";
 
 export enum DeleteSemantics {
   DELETE_SEMANTICS_UPDATE_WINS = 0,
@@ -70,6 +71,7 @@ export interface KeyspaceSettings {
   ancestors?: number | undefined;
   conflictLogMs?: bigint | undefined;
   compaction: Compaction;
+  copies: Copies[];
 }
 
 export interface Keyspace {
@@ -164,6 +166,7 @@ function createBaseKeyspaceSettings(): KeyspaceSettings {
     ancestors: undefined,
     conflictLogMs: undefined,
     compaction: 0,
+    copies: [],
   };
 }
 
@@ -228,6 +231,9 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     }
     if (message.compaction !== 0) {
       writer.uint32(192).int32(message.compaction);
+    }
+    for (const v of message.copies) {
+      Copies.encode(v!, writer.uint32(202).fork()).join();
     }
     return writer;
   },
@@ -389,6 +395,14 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
             message.compaction = reader.int32() as any;
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.copies.push(Copies.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -426,6 +440,7 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
       ? BigInt(object.conflictLogMs)
       : undefined;
     message.compaction = object.compaction ?? 0;
+    message.copies = object.copies?.map((e) => Copies.fromPartial(e)) || [];
     return message;
   },
 };

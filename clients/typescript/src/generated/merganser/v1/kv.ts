@@ -57,6 +57,9 @@ export enum Quorum_Level {
   LEVEL_ONE = 1,
   LEVEL_QUORUM = 2,
   LEVEL_ALL = 3,
+  LEVEL_LOCAL_ONE = 4,
+  LEVEL_LOCAL_QUORUM = 5,
+  LEVEL_EACH_QUORUM = 6,
   UNRECOGNIZED = -1,
 }
 
