@@ -8,6 +8,18 @@ nodes: 3
 # The pods after the founders join by invitation.
 founders: 0
 
+# For a cluster of several releases, such as one for each datacenter: the releases that found it, each with the number of nodes
+# that it was installed with. It replaces `founders`, and never changes. A release that is not listed joins by invitation.
+#   - {release: shop-eu, datacenter: eu, nodes: 3, domain: shop-eu.default.svc.eu.example}
+foundingReleases: []
+
+# The datacenter of this release's nodes, which never changes. If empty, that of its entry in `foundingReleases`, or `default`.
+datacenter: ""
+
+# Other nodes and clients reach node N at RELEASE-N.DOMAIN. If empty, the domain of the release's entry in `foundingReleases`,
+# or RELEASE.NAMESPACE.svc. Before you change it, make the certificates valid for the new names.
+domain: ""
+
 # The name of a Secret whose key `cluster.secret` holds the cluster's secret. If empty, each node's certificate Secret must
 # have that key. The Secrets that cert-manager writes do not.
 clusterSecret: ""

@@ -6,7 +6,7 @@
 {{- $location := empty .claim | ternary .location (print "/var/lib/merganser/backups/" .location) }}
 {{- $nodes := list }}
 {{- range until (int $.Values.nodes) }}
-{{- $nodes = append $nodes (print (include "merganser.host" (dict "release" $.Release "node" .)) ":7401") }}
+{{- $nodes = append $nodes (print (include "merganser.host" (dict "root" $ "node" .)) ":7401") }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob

@@ -11,11 +11,18 @@ data:
   node.toml: |
     [cluster]
     name = {{ .Values.cluster | toJson }}
-    {{- range $node := until (include "merganser.founders" . | int) }}
-    {{- $host := include "merganser.host" (dict "release" $.Release "node" $node) }}
+    {{- /* `domain` may change later, so it has no part in this file. */}}
+    {{- $alone := dict "release" .Release.Name "nodes" (include "merganser.founders" .) "datacenter" .Values.datacenter "domain" (include "merganser.serviceDomain" .) }}
+    {{- range $founder := .Values.foundingReleases | default (list $alone) }}
+    {{- range $node := until (int $founder.nodes) }}
+    {{- $name := printf "%s-%d" $founder.release $node }}
 
     [[cluster.members]]
-    name = "{{ $.Release.Name }}-{{ $node }}"
-    client_address = "{{ $host }}:7401"
-    peer_address = "{{ $host }}:7501"
+    name = "{{ $name }}"
+    client_address = "{{ $name }}.{{ $founder.domain }}:7401"
+    peer_address = "{{ $name }}.{{ $founder.domain }}:7501"
+    {{- if ne ($founder.datacenter | default "default") "default" }}
+    datacenter = "{{ $founder.datacenter }}"
+    {{- end }}
+    {{- end }}
     {{- end }}

@@ -2,6 +2,12 @@
 {{- $founded := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-founders") | dig "data" "count" "" }}
 {{- $founded = $founded | default (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "spec" "replicas" "") }}
 {{- if and $founded (ne (int $founded) (include "merganser.founders" . | int)) }}
+{{- if .Values.foundingReleases }}
+{{- fail (printf "this release was installed with %d founders: keep `foundingReleases` as it was, and change only `nodes`" (int $founded)) }}
+{{- end }}
+{{- if eq (int $founded) 0 }}
+{{- fail "this release joined a cluster: keep `foundingReleases` as it was" }}
+{{- end }}
 {{- fail (printf "the cluster was installed with %[1]d nodes: set `founders: %[1]d`, and change only `nodes`" (int $founded)) }}
 {{- end }}
 apiVersion: apps/v1
@@ -61,10 +67,15 @@ spec:
           args:
             - serve
             - --config=/etc/merganser/node.toml
-            {{- if .Values.founders }}
+            {{- if or .Values.founders .Values.foundingReleases }}
             # A pod that is not a founder waits for `merganser cluster invite`.
             - --join
-            - --address=$(MERGANSER_NODE__NAME).{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7401
+            {{- end }}
+            {{- if or .Values.founders .Values.foundingReleases .Values.domain }}
+            - --address=$(MERGANSER_NODE__NAME).{{ include "merganser.domain" . }}:7401
+            {{- end }}
+            {{- with include "merganser.datacenter" . }}
+            - --datacenter={{ . }}
             {{- end }}
             {{- range $key, $value := .Values.settings }}
             {{- /* Helm reads numbers as floats, and only JSON prints large ones without an exponent. */}}
