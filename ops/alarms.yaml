@@ -10,7 +10,7 @@ groups:
           summary: "{{ $labels.node }} is running but not ready. See `/readyz` and its log."
           advice: "ready: The node is starting, stopping, drained or waiting for other nodes. /readyz and the log give the reason."
       - alert: MerganserNodeDown
-        expr: "min by (cluster, member) (merganser_member_up) == 0"
+        expr: "min by (cluster, member) (merganser_member_up unless on (cluster, node, member) (merganser_member_datacenter and on (cluster, node, remote_datacenter) merganser_datacenter_reachable_members == 0)) == 0"
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -23,6 +23,20 @@ groups:
         annotations:
           summary: "Prometheus cannot reach any node{{ with $labels.cluster }} of the cluster {{ . }}{{ end }}."
           advice: "uptime_seconds: Prometheus cannot reach any node: all are down, or the network is. Start them, and check that the scrape targets are their listen.admin addresses."
+      - alert: MerganserDatacenterUnreachable
+        expr: "count by (cluster, remote_datacenter) (merganser_datacenter_reachable_members == 0)"
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The datacenter {{ $labels.remote_datacenter }} is unreachable from {{ $value }} of the other nodes."
+          advice: "datacenter_reachable_members: At 0, the datacenter is down or there is a network partition. Local consistency levels still work, and the writes are replicated later. Check the network between the datacenters."
+      - alert: MerganserDatacenterLags
+        expr: "max by (cluster, remote_datacenter) (merganser_datacenter_lag_seconds > 600 and merganser_datacenter_reachable_members > 0) unless on (cluster) merganser_move_phase > 0"
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replication to the datacenter {{ $labels.remote_datacenter }} is up to {{ $value | humanizeDuration }} behind."
+          advice: "datacenter_lag_seconds, datacenter_hint_age_seconds: Writes may not have reached the other datacenter. Look for a member there that is down or slow, check the bandwidth between the datacenters, or raise repair.mb_per_s."
       - alert: MerganserDiskFull
         expr: "merganser_storage_full == 1"
         for: 0m
@@ -78,7 +92,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} is refusing peer connections. `merganser cluster status` shows from which nodes and why."
-          advice: "links_refused_*: A peer has a different secret, cluster name or release, or is not a member. For links_refused_layout, its members, zones, weights or cluster.vnodes differ. cluster status shows the nodes and the difference."
+          advice: "links_refused_*: A peer has a different secret, cluster name or release, or is not a member. For links_refused_layout, its members, datacenters, zones, weights or cluster.vnodes differ. cluster status shows the nodes and the difference."
       - alert: MerganserChainNeedsOperator
         expr: "merganser_chain_voters_unlisted + merganser_chain_forked > 0"
         for: 10m

@@ -523,6 +523,43 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MerganserClusterDown",alertstate="firing",severity="critical"}', value: 1}
       - {expr: 'count(ALERTS)', eval_time: 1515m}
+  # After ten minutes, a network partition separates the datacenters eu and us, and eu2 dies. The partition heals
+  # after an hour, but replication from eu to us does not catch up.
+  - name: datacenters_partitioned
+    interval: 1m
+    input_series:
+      - {series: 'merganser_member_up{cluster="shop",node="eu1",member="eu2"}', values: '1x9 0x60 1x60'}
+      - {series: 'merganser_member_up{cluster="shop",node="eu1",member="us1"}', values: '1x9 0x60 1x60'}
+      - {series: 'merganser_member_up{cluster="shop",node="us1",member="eu1"}', values: '1x9 0x60 1x60'}
+      - {series: 'merganser_member_datacenter{cluster="shop",node="eu1",member="us1",remote_datacenter="us"}', values: '1x131'}
+      - {series: 'merganser_member_datacenter{cluster="shop",node="us1",member="eu1",remote_datacenter="eu"}', values: '1x131'}
+      - {series: 'merganser_datacenter_reachable_members{cluster="shop",node="eu1",remote_datacenter="us"}', values: '1x9 0x60 1x60'}
+      - {series: 'merganser_datacenter_reachable_members{cluster="shop",node="us1",remote_datacenter="eu"}', values: '2x9 0x60 2x60'}
+      - {series: 'merganser_datacenter_lag_seconds{cluster="shop",node="eu1",remote_datacenter="us"}', values: '40x9 100+60x121'}
+      - {series: 'merganser_datacenter_lag_seconds{cluster="shop",node="us1",remote_datacenter="eu"}', values: '40x9 100+60x65 40x55'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 9m}
+      - expr: &firing 'group by (alertname, member, remote_datacenter) (ALERTS{alertstate="firing"})'
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="MerganserDatacenterUnreachable",remote_datacenter="eu"}', value: 1}
+          - {labels: '{alertname="MerganserDatacenterUnreachable",remote_datacenter="us"}', value: 1}
+          - {labels: '{alertname="MerganserNodeDown",member="eu2"}', value: 1}
+      - {expr: *firing, eval_time: 75m}
+      - expr: *firing
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="MerganserDatacenterLags",remote_datacenter="us"}', value: 1}]
+  # One of two members of us is down, while a membership change leaves the lag unknown.
+  - name: remote_node_down_during_a_change
+    interval: 1m
+    input_series:
+      - {series: 'merganser_member_up{cluster="shop",node="eu1",member="us1"}', values: '0x30'}
+      - {series: 'merganser_member_datacenter{cluster="shop",node="eu1",member="us1",remote_datacenter="us"}', values: '1x30'}
+      - {series: 'merganser_datacenter_reachable_members{cluster="shop",node="eu1",remote_datacenter="us"}', values: '1x30'}
+      - {series: 'merganser_datacenter_lag_seconds{cluster="shop",node="eu1",remote_datacenter="us"}', values: '86400+60x30'}
+      - {series: 'merganser_move_phase{cluster="shop",node="eu1"}', values: '1x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="MerganserNodeDown",member="us1"}', value: 1}]}
   # The last backup of shop finishes after 10 hours, and the node that heard of it restarts. mall never has one.
   - name: backups_stop
     interval: 1h
