@@ -38,6 +38,7 @@ pub(crate) mod sizes;
 mod statuses;
 mod throttle;
 mod timing;
+mod unary;
 mod views;
 
 pub(crate) use directory::Directory;
@@ -81,6 +82,7 @@ use tonic::transport::server::{Router, Server};
 use tonic::{Code, Status};
 use tonic_health::server::HealthReporter;
 use tower::layer::util::{Identity, Stack};
+use unary::UnaryLayer;
 
 /// The HTTP/2 stream window. It fits one or two values, so that a 1 MiB value needs no extra round trips.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
@@ -152,7 +154,7 @@ impl Services {
     }
 }
 
-type Layers<L> = Stack<Guards, Stack<Statuses, Stack<L, Identity>>>;
+type Layers<L> = Stack<UnaryLayer, Stack<Guards, Stack<Statuses, Stack<L, Identity>>>>;
 
 /// Builds the client port's HTTP/2 server with all services, and its health reporter. The `outermost` layer
 /// must answer the requests that are not gRPC.
@@ -165,14 +167,10 @@ pub(crate) fn server<L: Clone>(
     let (health, health_service) = tonic_health::server::health_reporter();
     // Replies are not compressed: most clients accept gzip by default, and compressing for all of them would
     // cost too much CPU.
-    let kv = KvServer::from_arc(services.kv).accept_compressed(Gzip);
+    let kv = KvServer::from_arc(Arc::clone(&services.kv)).accept_compressed(Gzip);
     let clock = Arc::clone(&shared.clock);
-    // The deadline counts from the headers of a call, not from the end of its message.
     let kv = InterceptedService::new(SizedKv::new(kv), move |mut call: tonic::Request<()>| {
-        let timeout = call.metadata().get("grpc-timeout").and_then(|timeout| timeout.to_str().ok());
-        if let Some(deadline) = timeout.and_then(|timeout| clock.deadline(timeout)) {
-            call.extensions_mut().insert(deadline);
-        }
+        clock.attach_deadline(&mut call);
         Ok(call)
     });
     let keyspaces = KeyspacesServer::from_arc(services.keyspaces).accept_compressed(Gzip);
@@ -190,6 +188,7 @@ pub(crate) fn server<L: Clone>(
         .layer(outermost)
         .layer(Statuses)
         .layer(Guards(Arc::clone(&shared.access)))
+        .layer(UnaryLayer(services.kv))
         .http2_keepalive_interval(Some(Duration::from_millis(config.listen.keepalive_interval_ms)))
         .http2_keepalive_timeout(Some(Duration::from_millis(config.listen.keepalive_timeout_ms)))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -64,6 +64,14 @@ impl RequestClock {
         Arrival { at: Uptime { boot_id: self.boot_id, running_ms }, waited_ms }
     }
 
+    /// Adds a call's [`Deadline`] to its extensions. It counts from the headers, not from the end of the message.
+    pub(super) fn attach_deadline(&self, call: &mut tonic::Request<()>) {
+        let timeout = call.metadata().get("grpc-timeout").and_then(|timeout| timeout.to_str().ok());
+        if let Some(deadline) = timeout.and_then(|timeout| self.deadline(timeout)) {
+            call.extensions_mut().insert(deadline);
+        }
+    }
+
     /// The deadline of a call that begins now with this `grpc-timeout` header. A malformed header is ignored, as tonic does.
     pub(super) fn deadline(&self, grpc_timeout: &str) -> Option<Deadline> {
         let (count, unit) = grpc_timeout.split_at_checked(grpc_timeout.len().checked_sub(1)?)?;
