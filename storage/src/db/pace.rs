@@ -19,6 +19,9 @@ const COMPACTED_PER_LOGGED_BYTE: u64 = 4;
 const DEBT_DIVISOR: u64 = 60;
 /// Files are deleted this many times as fast as compactions write. Freeing many blocks at once delays syncs.
 const DELETION_SPEEDUP: u64 = 16;
+/// A deleted file is freed in steps of this size. On a file system that discards freed blocks, a whole file
+/// can occupy the device for 100 ms.
+const DELETION_STEP_BYTES: u64 = 1 << 20;
 /// How often a paced thread checks whether it may continue.
 const PAUSE: Duration = Duration::from_millis(4);
 /// Bytes that are written without a pause.
@@ -113,8 +116,17 @@ impl Inner {
     /// Deletes the obsolete tables and value files that no reader needs.
     pub(super) fn delete_obsolete_files(&self) {
         let mut pacer = None;
-        while let Some(bytes) = self.files.delete_one_obsolete() {
-            pacer.get_or_insert_with(|| Pacer::for_compaction(self)).pace(bytes / DELETION_SPEEDUP);
+        while let Some(file) = self.files.take_obsolete() {
+            let pacer = pacer.get_or_insert_with(|| Pacer::for_compaction(self));
+            // The descriptor keeps the blocks allocated. Closing it frees those that are left, also after an error.
+            let held = self.is_paced().then(|| self.fs.open(&file.path).ok()).flatten();
+            self.files.discard(&file.path);
+            while self.is_paced()
+                && let Some(Ok(freed @ 1..)) =
+                    held.as_ref().map(|held| held.shrink_deleted(DELETION_STEP_BYTES))
+            {
+                pacer.pace(freed / DELETION_SPEEDUP);
+            }
         }
     }
 

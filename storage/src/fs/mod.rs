@@ -63,6 +63,11 @@ pub trait File: Send + Sync {
     fn occupied_bytes(&self) -> io::Result<u64> {
         self.len()
     }
+    /// Frees up to `bytes` at the end of a deleted file, and returns how many it freed. A file that still has a
+    /// name, such as a hard link, is left alone.
+    fn shrink_deleted(&self, _bytes: u64) -> io::Result<u64> {
+        Ok(0)
+    }
     /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

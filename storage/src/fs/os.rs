@@ -205,6 +205,15 @@ impl File for OsFile {
     fn occupied_bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.blocks().saturating_mul(512))
     }
+
+    fn shrink_deleted(&self, bytes: u64) -> io::Result<u64> {
+        let metadata = self.file.metadata()?;
+        if metadata.nlink() > 0 {
+            return Ok(0);
+        }
+        let freed = bytes.min(metadata.len());
+        self.file.set_len(metadata.len() - freed).map(|()| freed)
+    }
 }
 
 #[cfg(test)]
@@ -236,6 +245,21 @@ mod tests {
             None,
             "a short read is left to the blocking path"
         );
+    }
+
+    #[test]
+    fn a_file_shrinks_only_once_it_has_no_name() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (path, link) = (dir.path().join("file"), dir.path().join("link"));
+        fs::write(&path, [7; 10]).expect("written");
+        OsFs.link(&path, &link).expect("linked");
+        let file = OsFs.open(&path).expect("there");
+        for name in [path, link] {
+            assert_eq!(file.shrink_deleted(4).expect("declined"), 0);
+            assert_eq!(fs::read(&name).expect("read"), [7; 10]);
+            OsFs.unlink(&name).expect("deleted");
+        }
+        assert_eq!([4; 4].map(|bytes| file.shrink_deleted(bytes).expect("shrunk")), [4, 4, 2, 0]);
     }
 
     #[test]

@@ -127,15 +127,14 @@ impl Files {
         self.obsolete.lock().extend(obsolete);
     }
 
-    /// Deletes one obsolete file that no reader needs, and returns its size.
-    pub(crate) fn delete_one_obsolete(&self) -> Option<u64> {
+    /// Returns one obsolete file that no reader needs, for the caller to delete.
+    pub(crate) fn take_obsolete(&self) -> Option<Arc<StoredFile>> {
         let mut obsolete = self.obsolete.lock();
         let unused = obsolete.iter().position(|file| Arc::strong_count(file) == 1)?;
         let file = obsolete.remove(unused);
         drop(obsolete);
         self.open.remove(&file.number);
-        self.discard(&file.path);
-        Some(file.bytes)
+        Some(file)
     }
 
     /// Deletes a table that never entered the manifest, and the value files that were written with it.
