@@ -14,7 +14,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-const PODS: usize = 4;
+/// The pods of all releases. Tests refer to them by their index.
+const PODS: [&str; 7] = ["shop-0", "shop-1", "shop-2", "shop-3", "shop-eu-0", "shop-eu-1", "shop-us-0"];
 /// The chart's ports for clients, peers and metrics.
 const PORTS: [u16; 3] = [7401, 7501, 7601];
 const KEYS: usize = 8;
@@ -52,7 +53,7 @@ impl Drop for Pod {
     }
 }
 
-/// The release `shop` in the namespace `default`. A Secret is a directory in `certs/nodes`.
+/// The release that was rendered last, in the namespace `default`. A Secret is a directory in `certs/nodes`.
 struct Release {
     dir: tempfile::TempDir,
     /// For each pod, the local addresses that replace [`PORTS`].
@@ -69,18 +70,15 @@ impl Release {
             (start..).map(|client| PORTS.map(|port| format!("127.0.0.1:{}", client + (port - PORTS[0]))));
         let free =
             addresses.filter(|addresses| addresses.iter().all(|address| TcpListener::bind(address).is_ok()));
-        let addresses = free.take(PODS).collect();
+        let addresses = free.take(PODS.len()).collect();
         let release = Release { dir: tempfile::tempdir().unwrap(), addresses, objects: Value::Null };
         succeeds(
             Command::new("cp").arg("-R").arg(file("packaging/helm/merganser")).arg(release.path("chart")),
         );
         succeeds(Command::new("helm").args(["lint", "--strict"]).arg(release.path("chart")));
         fs::write(release.path("chart/templates/json.yaml"), AS_JSON).unwrap();
-        for words in [
-            "cert ca shop",
-            "cert node shop-0 shop-1 shop-2 shop-3 --address 127.0.0.1",
-            "cert client operator",
-        ] {
+        let nodes = format!("cert node {} --address 127.0.0.1", PODS.join(" "));
+        for words in ["cert ca shop", &nodes, "cert client operator"] {
             succeeds(merganser(release.dir.path()).args(words.split(' ')));
         }
         release
@@ -90,11 +88,20 @@ impl Release {
         self.dir.path().join(path)
     }
 
-    fn render(&mut self, values: &str) {
+    fn helm(&self, name: &str, values: &str) -> Command {
         fs::write(self.path("values.yaml"), values).unwrap();
-        let words =
-            "template shop chart --namespace default --values values.yaml --show-only templates/json.yaml";
-        let rendered = succeeds(Command::new("helm").args(words.split(' ')).current_dir(&self.dir));
+        let words = "chart --namespace default --values values.yaml --show-only templates/json.yaml";
+        let mut helm = Command::new("helm");
+        helm.args(["template", name]).args(words.split(' ')).current_dir(&self.dir);
+        helm
+    }
+
+    fn render(&mut self, values: &str) {
+        self.render_as("shop", values);
+    }
+
+    fn render_as(&mut self, name: &str, values: &str) {
+        let rendered = succeeds(&mut self.helm(name, values));
         self.objects =
             serde_json::from_str(rendered.lines().find(|line| line.starts_with('{')).unwrap()).unwrap();
     }
@@ -103,7 +110,7 @@ impl Release {
         &self.objects["nodes"]["spec"]["template"]["spec"]
     }
 
-    /// Replaces Kubernetes paths and addresses with local ones.
+    /// Replaces Kubernetes paths and addresses with local ones. Names in the domain `example` become `localhost`.
     fn localize(&self, pod: usize, text: &str) -> String {
         let mut text = text.to_owned();
         for dir in ["/etc/merganser", "/var/lib/merganser"] {
@@ -111,8 +118,11 @@ impl Release {
         }
         for (place, port) in PORTS.iter().enumerate() {
             text = text.replace(&format!("0.0.0.0:{port}"), &self.addresses[pod][place]);
-            for (other, addresses) in self.addresses.iter().enumerate() {
-                text = text.replace(&format!("shop-{other}.shop.default.svc:{port}"), &addresses[place]);
+            for (name, addresses) in PODS.iter().zip(&self.addresses) {
+                let (release, address) = (name.rsplit_once('-').unwrap().0, &addresses[place]);
+                text = text.replace(&format!("{name}.{release}.default.svc:{port}"), address);
+                let outside = address.replace("127.0.0.1", "localhost");
+                text = text.replace(&format!("{name}.{release}.example:{port}"), &outside);
             }
         }
         text
@@ -150,19 +160,21 @@ impl Release {
 
     /// Starts a pod with fresh configuration mounts and its existing data volume.
     fn start(&self, pod: usize) -> Pod {
-        assert!(pod < self.objects["nodes"]["spec"]["replicas"].as_u64().unwrap() as usize);
+        let (name, set) = (PODS[pod], &self.objects["nodes"]);
+        let (release, ordinal) = name.rsplit_once('-').unwrap();
+        assert_eq!(set["metadata"]["name"], release);
+        assert!(ordinal.parse::<u64>().unwrap() < set["spec"]["replicas"].as_u64().unwrap());
         let _ = fs::remove_dir_all(self.path(&format!("pod-{pod}/etc")));
         self.mount(pod);
         let container = &self.spec()["containers"][0];
-        let name = format!("shop-{pod}");
-        let expand = |word: &Value| self.localize(pod, &text(word).replace("$(MERGANSER_NODE__NAME)", &name));
+        let expand = |word: &Value| self.localize(pod, &text(word).replace("$(MERGANSER_NODE__NAME)", name));
         let mut command = merganser(self.dir.path());
         command.args(list(&container["args"]).iter().map(expand)).env_clear();
         for variable in list(&container["env"]) {
             let is_pod_name = variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name";
             command.env(
                 text(&variable["name"]),
-                if is_pod_name { name.clone() } else { expand(&variable["value"]) },
+                if is_pod_name { name.into() } else { expand(&variable["value"]) },
             );
         }
         let log = fs::File::create(self.path(&format!("pod-{pod}/log"))).unwrap();
@@ -172,7 +184,7 @@ impl Release {
     /// Runs the containers of the CronJob in order, and returns their output. Its Secret is in `certs/clients`.
     fn run_backup_job(&self) -> String {
         let spec = &self.objects["backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-        let local = |word: &Value| self.localize(PODS - 1, text(word));
+        let local = |word: &Value| self.localize(PODS.len() - 1, text(word));
         let mount = PathBuf::from(local(&spec["initContainers"][0]["volumeMounts"][0]["mountPath"]));
         fs::create_dir_all(mount.parent().unwrap()).unwrap();
         let secret = self.path("certs/clients").join(text(&spec["volumes"][0]["secret"]["secretName"]));
@@ -207,10 +219,23 @@ impl Release {
 
     /// Previews a membership change, commits it with the command that the preview prints, and waits for it to
     /// finish.
-    fn change(&self, edit: &str) {
-        let preview = self.run(0, &format!("cluster preview {edit}"), edit);
+    fn change(&self, pod: usize, edit: &str) {
+        let preview = self.run(pod, &format!("cluster preview {edit}"), "next: ");
         let commit = preview.rsplit_once("next: merganser ").unwrap().1.trim();
-        self.run(0, &format!("{commit} --wait"), "");
+        self.run(pod, &format!("{commit} --wait"), "");
+    }
+
+    fn put_keys(&self, pod: usize, flags: &str) {
+        for key in 0..KEYS {
+            self.run(pod, format!("put carts key-{key} value-{key} --blind {flags}").trim_end(), "");
+        }
+    }
+
+    /// Checks that the datacenter of a pod has its own copy of each key.
+    fn check_local_keys(&self, pod: usize) {
+        for key in 0..KEYS {
+            self.run(pod, &format!("get carts key-{key} --read LOCAL_QUORUM"), &format!("value-{key}"));
+        }
     }
 
     fn check_keys(&self, pod: usize) {
@@ -234,9 +259,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     let mut pods: Vec<Pod> = (0..3).map(|pod| release.start(pod)).collect();
     (0..3).for_each(|pod| release.wait_for_log(pod, "ready: "));
     release.run(0, "keyspace create carts --policy lww", "");
-    for key in 0..KEYS {
-        release.run(0, &format!("put carts key-{key} value-{key} --blind"), "");
-    }
+    release.put_keys(0, "");
 
     assert!(release.objects["backup"]["kind"].is_null());
     release.render(&format!("{values}nodes: 3\nbackup: {{claim: backups, tlsSecret: operator}}"));
@@ -245,7 +268,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
 
     // From here on the nodes' Secrets have only the keys that cert-manager writes.
     fs::create_dir(release.path("certs/nodes/shared")).unwrap();
-    for pod in 0..PODS {
+    for pod in 0..4 {
         let secret = release.path(&format!("certs/nodes/shop-{pod}/cluster.secret"));
         fs::rename(secret, release.path("certs/nodes/shared/cluster.secret")).unwrap();
     }
@@ -255,7 +278,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     pods.push(release.start(3));
     release.wait_for_log(3, "cluster invite");
     release.run(0, &format!("cluster invite shop-3 --address {} --configured", release.addresses[3][0]), "");
-    release.change("--add shop-3");
+    release.change(0, "--add shop-3");
 
     // Replace a founder's pod and the new member's, as a rolling update would.
     for pod in [3, 2] {
@@ -271,11 +294,113 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     pods.push(release.start(3));
     release.check_keys(3);
 
-    release.change("--leave shop-3");
+    release.change(0, "--leave shop-3");
     assert!(eventually("the node that left ends", || pods[3].0.try_wait()?.context("it runs")).success());
     release.render(&format!("{values}nodes: 3"));
     assert_eq!(release.objects["config"], founders);
     drop(pods.remove(1));
     pods.insert(1, release.start(1));
     release.check_keys(1);
+}
+
+const FOUNDING: &str = "cluster: shop
+settings: {storage.ballast_mb: 1, storage.log_file_mb: 4}
+foundingReleases:
+  - {release: shop-eu, datacenter: eu, nodes: 2, domain: shop-eu.example}
+  - {release: shop-us, datacenter: us, nodes: 1, domain: shop-us.example}
+";
+
+#[test]
+fn two_releases_found_a_cluster_across_datacenters() {
+    if !has_helm() {
+        return;
+    }
+    let mut release = Release::new();
+    release.render_as("shop-eu", &format!("{FOUNDING}nodes: 2"));
+    let _eu = [4, 5].map(|pod| release.start(pod));
+    release.render_as("shop-us", &format!("{FOUNDING}nodes: 1"));
+    let _us = release.start(6);
+    release.run(4, "keyspace create carts --policy lww --copies eu=2,us=1", "");
+    release.put_keys(4, "--write EACH_QUORUM");
+    release.check_local_keys(6);
+}
+
+#[test]
+fn a_release_adds_a_datacenter_to_a_running_cluster() {
+    if !has_helm() {
+        return;
+    }
+    let mut release = Release::new();
+    let values = "cluster: shop\nsettings: {storage.ballast_mb: 1, storage.log_file_mb: 4}\n";
+    release.render(&format!("{values}nodes: 2"));
+    let founders = release.objects["config"].clone();
+    let mut pods = vec![release.start(0), release.start(1)];
+    release.run(0, "keyspace create carts --policy lww --n 2", "");
+    release.put_keys(0, "");
+
+    // The founders move to names that the new datacenter can resolve.
+    release.render(&format!("{values}nodes: 2\ndomain: shop.example"));
+    assert_eq!(release.objects["config"], founders);
+    for pod in [1, 0] {
+        drop(pods.remove(pod));
+        pods.insert(pod, release.start(pod));
+        release.wait_for_log(pod, "ready: ");
+    }
+    release.run(1, "cluster topology", &release.localize(0, "shop-0.shop.example:7401"));
+
+    let joining = "nodes: 1\ndatacenter: us\ndomain: shop-us.example
+foundingReleases: [{release: shop, datacenter: default, nodes: 2, domain: shop.example}]";
+    release.render_as("shop-us", &format!("{values}{joining}"));
+    pods.push(release.start(6));
+    release.wait_for_log(6, "cluster invite");
+    let address = release.localize(6, "shop-us-0.shop-us.example:7401");
+    release.run(0, &format!("cluster invite shop-us-0 --address {address} --datacenter us --configured"), "");
+    release.change(0, "--add shop-us-0 --copies carts:default=2,us=1");
+    release.check_local_keys(6);
+}
+
+#[test]
+fn the_founders_of_an_installed_release_render_as_they_did() {
+    if !has_helm() {
+        return;
+    }
+    let installed = "[cluster]
+name = \"merganser\"
+
+[[cluster.members]]
+name = \"shop-0\"
+client_address = \"shop-0.shop.default.svc:7401\"
+peer_address = \"shop-0.shop.default.svc:7501\"
+";
+    let mut release = Release::new();
+    for values in [
+        "nodes: 1",
+        "{nodes: 2, founders: 1, datacenter: default, domain: shop.example}",
+        "foundingReleases: [{release: shop, datacenter: default, nodes: 1, domain: shop.default.svc}]",
+    ] {
+        release.render(values);
+        let expected = serde_json::json!({"count": "1", "node.toml": installed});
+        assert_eq!(release.objects["config"]["data"], expected, "{values}");
+    }
+}
+
+#[test]
+fn contradictory_datacenters_are_refused() {
+    if !has_helm() {
+        return;
+    }
+    let release = Release::new();
+    for (name, values, advice) in [
+        ("shop-ap", "", "set `datacenter` to join"),
+        ("shop-eu", "datacenter: ap", "choose another release name"),
+        ("shop-eu", "founders: 3", "leave `founders` out"),
+        ("shop-eu", "  - {release: shop-us, datacenter: ap, nodes: 1, domain: a}", "lists shop-us twice"),
+        ("shop-ap", "datacenter: AP", "pattern"),
+    ] {
+        let output = release.helm(name, &format!("{FOUNDING}{values}")).output().unwrap();
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(advice),
+            "{output:?}"
+        );
+    }
 }
