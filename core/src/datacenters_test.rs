@@ -6,7 +6,12 @@ use crate::model::layout::Edit;
 use crate::model::request::{Basis, Level, Outcome, Problem};
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
+use crate::protocol::event::Effect;
+use crate::protocol::message::Message;
+use crate::protocol::message::pages::Pages;
 use crate::scenario::{Cluster, named, values};
+use std::cell::Cell;
+use std::rc::Rc;
 
 const EU: [usize; 3] = [0, 1, 2];
 const US: [usize; 3] = [3, 4, 5];
@@ -154,6 +159,21 @@ fn a_datacenter_without_copies_forwards_the_default_level_and_refuses_local_ones
         reason.contains("connect to a node in us") && reason.contains("--copies k:us=3,eu=N"),
         "{reason}"
     );
+}
+
+#[test]
+fn a_local_scan_takes_one_round_however_another_datacenter_divides_the_ring() {
+    let mut cluster =
+        two_datacenters(Settings::new(Policy::Siblings).with_copies(factor(&[("eu", 3), ("us", 2)])));
+    cluster.wrote(0, Level::Keyspace, "v", Basis::Blind);
+    let requests = Rc::new(Cell::new(0));
+    let counted = requests.clone();
+    cluster.watcher = Box::new(move |_, effect| {
+        let is_request =
+            matches!(effect, Effect::Send { message: Message::Pages(_, Pages::Request { .. }), .. });
+        counted.set(counted.get() + u32::from(is_request));
+    });
+    assert_eq!((cluster.list(0, Level::LocalQuorum, 10).unwrap(), requests.get()), (vec!["key".into()], 1));
 }
 
 #[test]

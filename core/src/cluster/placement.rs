@@ -45,6 +45,8 @@ pub(crate) struct Members {
     pub(crate) is_rebuilding: bool,
     /// Whether this node is about to stop, and is handing off its hints.
     pub(crate) is_draining: bool,
+    /// This node's uptime, which no change of its clock affects.
+    pub(crate) running_ms: u64,
 }
 
 impl<'a> Placement<'a> {

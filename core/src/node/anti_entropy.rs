@@ -24,6 +24,7 @@ impl Node {
             is_serving: self.membership.is_serving(),
             is_rebuilding: self.membership.is_rebuilding(),
             is_draining: self.membership.drain.is_on(),
+            running_ms: self.membership.running_ms(),
         }
     }
 

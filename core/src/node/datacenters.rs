@@ -34,7 +34,7 @@ impl Node {
         let (own, hints) = (self.node_services.config.node, self.hints(now));
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own, ring, keyspaces, copies, members: Members::default() };
-        let mut views = Vec::new();
+        let (mut views, running_ms) = (Vec::new(), self.membership.running_ms());
         for datacenter in ring.datacenters().filter(|other| *other != self.membership.datacenter()) {
             let roles = ring.nodes().iter().filter(|role| role.datacenter == datacenter);
             let members: Vec<NodeId> =
@@ -48,7 +48,8 @@ impl Node {
                 reachable: reachable().count(),
                 round_trip_ms: reachable().filter_map(|node| self.membership.round_trip_ms(*node)).min(),
                 replicates: !compared.is_empty(),
-                lag_ms: compared.into_iter().min().flatten().map(|since| now.since(since)),
+                lag_ms:
+                    compared.into_iter().min().flatten().map(|since_ms| running_ms.saturating_sub(since_ms)),
                 hints: hints().map(|hints| hints.count).sum(),
                 oldest_hint_ms: hints().filter_map(|hints| hints.oldest_ms).max(),
             }));

@@ -20,6 +20,8 @@ const REPLAY_PERIODS_MAX: u64 = 60;
 /// What a round with another datacenter proves once it is complete.
 pub(super) struct Comparison {
     pub(super) began: Millis,
+    /// The same moment in this node's uptime, so that a clock that is set back does not hide lag.
+    pub(super) began_running_ms: u64,
     /// The keyspaces that it covers, in order.
     pub(super) keyspaces: Vec<KeyspaceId>,
 }
@@ -67,9 +69,9 @@ impl AntiEntropy {
             && self.is_proven(place, Millis(0), |peer| place.is_remote(peer) || place.is_forgotten(peer))
     }
 
-    /// Returns, for each replication factor under which this node shares slots with a datacenter, the time before
+    /// Returns, for each replication factor under which this node shares slots with a datacenter, the uptime before
     /// which all its writes of those slots are known to be there.
-    pub(crate) fn compared_with(&mut self, place: &Placement, datacenter: Datacenter) -> Vec<Option<Millis>> {
+    pub(crate) fn compared_with(&mut self, place: &Placement, datacenter: Datacenter) -> Vec<Option<u64>> {
         let mut times = Vec::new();
         for replica_map in place.keyspaces.replica_maps() {
             let sets = self.shared.sets(replica_map, place.own).iter();

@@ -98,9 +98,19 @@ pub(super) enum RequestKind {
 }
 
 impl RepairRound {
-    pub(super) fn new(now: Millis, is_remote: bool, keyspaces: Vec<KeyspaceId>) -> RepairRound {
+    pub(super) fn new(
+        now: Millis,
+        place: &Placement,
+        peer: NodeId,
+        keyspaces: Vec<KeyspaceId>,
+    ) -> RepairRound {
+        let (is_remote, began_running_ms) = (place.is_remote(peer), place.members.running_ms);
         RepairRound {
-            comparison: is_remote.then(|| Comparison { began: now, keyspaces: keyspaces.clone() }),
+            comparison: is_remote.then(|| Comparison {
+                began: now,
+                began_running_ms,
+                keyspaces: keyspaces.clone(),
+            }),
             window: if is_remote { WAN_WINDOW_FACTOR } else { 1 },
             unasked: keyspaces.into(),
             todo: VecDeque::new(),
@@ -429,7 +439,7 @@ impl AntiEntropy {
             ctx.counters.exchanges_idle += u64::from(round.idle);
             if let Some(mut comparison) = round.comparison {
                 if mutant!(ctx, LagFromRoundEnd) {
-                    comparison.began = ctx.now;
+                    comparison.began_running_ms = place.members.running_ms;
                 }
                 self.compared.insert(peer, comparison);
             }

@@ -259,14 +259,13 @@ impl AntiEntropy {
             let longest_ago =
                 peers.iter().min_by_key(|peer| (self.last_round_with.get(peer).copied(), **peer < place.own));
             let Some(&peer) = longest_ago else { continue };
-            let is_remote = place.is_remote(peer);
             if self.rounds.keys().any(|busy| place.ring.datacenter_of(*busy) == datacenter)
-                || (is_remote && !self.is_remote_round_due(ctx, place, &peers, replaying))
+                || (place.is_remote(peer) && !self.is_remote_round_due(ctx, place, &peers, replaying))
             {
                 continue;
             }
             self.last_round_with.insert(peer, ctx.now);
-            let round = RepairRound::new(ctx.now, is_remote, self.keyspaces_with(place, peer));
+            let round = RepairRound::new(ctx.now, place, peer, self.keyspaces_with(place, peer));
             self.rounds.insert(peer, round);
             self.ask_all(ctx, place, peer);
             self.check_round(ctx, place, peer);

@@ -21,10 +21,10 @@ pub use crate::protocol::message::pages::{Pages, Range};
 
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
-use crate::base::ring::{Primaries, Slot};
+use crate::base::ring::{Overlap, Primaries, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
-use crate::model::quorum::{Need, Requirement};
+use crate::model::quorum::{Need, Requirement, Scope};
 use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, SCAN_BYTES_MAX, Show};
 use crate::model::storage_key;
 use crate::model::version::KeyState;
@@ -470,20 +470,21 @@ impl<W> Leg<W> {
     }
 }
 
-/// Returns the end of the scan's next slots that have the same primaries, and what it needs of those.
+/// Returns the end of the scan's next slots in which the same primaries count, and what it needs of those.
 fn ahead(place: &Placement, ScanRequest { entry, range, need, .. }: &ScanRequest) -> (Bytes, Requirement) {
     let (slot, replica_map) = (storage_key::slot_at(&range.from), place.replica_map(entry));
-    let replicas = replica_map.read_set(slot.first_token());
-    let (primaries, own) = (replicas.primaries(), place.ring.datacenter_of(place.own).unwrap_or_default());
-    let are_same = |others: &Primaries| {
-        others.len() == primaries.len() && others.iter().all(|node| primaries.contains(node))
+    let own = place.ring.datacenter_of(place.own).unwrap_or_default();
+    let required = need.among(replica_map.read_set(slot.first_token()), own);
+    let has_same_primaries = |overlap: &Overlap| {
+        let others = match need.scope {
+            Scope::Local => replica_map.read_set(overlap.first.first_token()).serving(own).primaries,
+            Scope::Global | Scope::Each => overlap.read,
+        };
+        others.len() == required.primaries.len()
+            && others.iter().all(|node| required.primaries.contains(node))
     };
-    let last = replica_map
-        .overlaps_between(slot, Slot(u16::MAX))
-        .take_while(|overlap| are_same(overlap.read))
-        .last();
-    let last = last.map_or(slot, |overlap| overlap.last);
-    (storage_key::object_range(entry.id, last).1, need.among(replicas, own))
+    let last = replica_map.overlaps_between(slot, Slot(u16::MAX)).take_while(has_same_primaries).last();
+    (storage_key::object_range(entry.id, last.map_or(slot, |overlap| overlap.last)).1, required)
 }
 
 #[cfg(test)]
