@@ -76,8 +76,9 @@ impl AntiEntropy {
         for replica_map in place.keyspaces.replica_maps() {
             let sets = self.shared.sets(replica_map, place.own).iter();
             let there = sets.filter(|(peer, _)| place.ring.datacenter_of(**peer) == Some(datacenter));
-            let mut there: Vec<_> =
-                there.map(|(peer, set)| (self.compared.get(peer).map(|it| it.began), &**set)).collect();
+            let mut there: Vec<_> = there
+                .map(|(peer, set)| (self.compared.get(peer).map(|it| it.began_running_ms), &**set))
+                .collect();
             there.sort_by_key(|(at, _)| Reverse(*at));
             let (all, mut covered) = (SlotSet::union(there.iter().map(|(_, set)| *set)), SlotSet::new());
             let completes = |(_, set): &(_, &SlotSet)| {
