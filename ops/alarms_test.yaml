@@ -528,6 +528,7 @@ tests:
   - name: datacenters_partitioned
     interval: 1m
     input_series:
+      - {series: 'merganser_ready{cluster="shop",node="eu1"}', values: '1x131'}
       - {series: 'merganser_member_up{cluster="shop",node="eu1",member="eu2"}', values: '1x9 0x60 1x60'}
       - {series: 'merganser_member_up{cluster="shop",node="eu1",member="us1"}', values: '1x9 0x60 1x60'}
       - {series: 'merganser_member_up{cluster="shop",node="us1",member="eu1"}', values: '1x9 0x60 1x60'}
@@ -553,6 +554,7 @@ tests:
   - name: remote_node_down_during_a_change
     interval: 1m
     input_series:
+      - {series: 'merganser_ready{cluster="shop",node="eu1"}', values: '1x30'}
       - {series: 'merganser_member_up{cluster="shop",node="eu1",member="us1"}', values: '0x30'}
       - {series: 'merganser_member_datacenter{cluster="shop",node="eu1",member="us1",remote_datacenter="us"}', values: '1x30'}
       - {series: 'merganser_datacenter_reachable_members{cluster="shop",node="eu1",remote_datacenter="us"}', values: '1x30'}

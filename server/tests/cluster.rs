@@ -34,6 +34,22 @@ impl Cluster {
         cluster
     }
 
+    /// Starts one node in each of these datacenters, and waits until all are connected.
+    pub(crate) async fn in_datacenters(datacenters: &[&str]) -> Cluster {
+        let mut cluster = Cluster::addresses(datacenters.len());
+        for (member, datacenter) in cluster.members.iter_mut().zip(datacenters) {
+            member.datacenter = (*datacenter).into();
+        }
+        (0..datacenters.len()).for_each(|node| cluster.start_node(node));
+        cluster.formed().await;
+        for node in 0..datacenters.len() {
+            cluster
+                .until(node, |status| status.datacenters.iter().all(|it| it.reachable == it.members))
+                .await;
+        }
+        cluster
+    }
+
     /// Allocates addresses for `count` nodes without starting them.
     pub(crate) fn addresses(count: usize) -> Cluster {
         let members = (0..count)
@@ -41,6 +57,7 @@ impl Cluster {
                 name: format!("node-{number}"),
                 client_address: free_address(),
                 peer_address: free_address(),
+                datacenter: String::new(),
                 zone: String::new(),
                 weight: 1.0,
             })
@@ -83,6 +100,14 @@ impl Cluster {
         let mut cluster = ClusterClient::new(self.channel(node).await);
         let mut replies = cluster.topology(TopologyRequest {}).await.unwrap().into_inner();
         while !predicate(&replies.message().await.unwrap().expect("the stream goes on")) {}
+    }
+
+    /// Asks for the node's status until it satisfies the predicate.
+    pub(crate) async fn until(&self, node: usize, predicate: impl Fn(&StatusReply) -> bool) {
+        let mut cluster = ClusterClient::new(self.channel(node).await);
+        while !predicate(cluster.status(StatusRequest {}).await.unwrap().get_ref()) {
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Waits until all nodes are connected to each other and serving.

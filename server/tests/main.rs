@@ -5,6 +5,7 @@ mod admin;
 mod chunks;
 mod cluster;
 mod conflicts;
+mod datacenters;
 mod http;
 mod kv;
 mod lifecycle;

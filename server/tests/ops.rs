@@ -129,7 +129,8 @@ async fn the_dashboard_shows_every_metric_of_the_table() {
             let exported = matching(&kinds, name);
             assert!(!exported.is_empty(), "no node exports {name}");
             for (name, kind) in exported {
-                let legend = format!("{{{{node}}}} {{{{member}}}} {name}");
+                let other = if name.starts_with("datacenter_") { "remote_datacenter" } else { "member" };
+                let legend = format!("{{{{node}}}} {{{{{other}}}}} {name}");
                 match kind.as_str() {
                     "counter" => {
                         let rate = format!("rate(merganser_{name}_total{{{of}}}[$__rate_interval])");

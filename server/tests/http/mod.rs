@@ -5,6 +5,7 @@ mod admin;
 mod browser;
 mod client;
 mod conflicts;
+mod datacenters;
 mod keys;
 mod limits;
 mod openapi;

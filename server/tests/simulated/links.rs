@@ -145,3 +145,24 @@ fn a_node_that_hangs_is_known_to_be_back_soon_after() {
         },
     );
 }
+
+/// Both sides may dial, and with a long round trip their links could close each other.
+#[test]
+fn a_distant_node_that_restarts_is_linked_once() {
+    run_scenario(
+        15,
+        |_| {},
+        async |world| {
+            world.set_round_trip("a", "b", Duration::from_millis(300));
+            for (restarted, other) in [("a", "b"), ("b", "a")].repeat(3) {
+                world.stop(restarted);
+                pass(Duration::from_secs(5)).await;
+                let before = world.metric(other, "links_up").await?;
+                world.start(restarted);
+                pass(Duration::from_secs(6)).await;
+                assert_eq!(world.metric(other, "links_up").await?, before + 1.0, "{restarted}");
+            }
+            Ok(())
+        },
+    );
+}

@@ -52,6 +52,8 @@ enum Command {
     LosePower(&'static str),
     /// Restarts the machine with its existing disk.
     Start(&'static str),
+    /// Sets the round-trip time between two machines.
+    SetRoundTrip(&'static str, &'static str, Duration),
 }
 
 struct Machine {
@@ -145,6 +147,7 @@ fn config(node: usize) -> Config {
         name: name.into(),
         client_address: format!("{name}:{CLIENT_PORT}"),
         peer_address: format!("{name}:{PEER_PORT}"),
+        datacenter: String::new(),
         zone: String::new(),
         weight: 1.0,
     };
@@ -184,6 +187,7 @@ impl World {
                     machine.files.crash(self.seed + u64::from(*machine.boots.lock()));
                 }
                 Command::Start(name) => sim.bounce(name),
+                Command::SetRoundTrip(one, other, time) => sim.set_link_latency(one, other, time / 2),
             }
         }
         for machine in self.machines.iter() {
@@ -213,6 +217,10 @@ impl World {
 
     pub(crate) fn start(&self, name: &'static str) {
         self.enqueue(Command::Start(name));
+    }
+
+    pub(crate) fn set_round_trip(&self, one: &'static str, other: &'static str, time: Duration) {
+        self.enqueue(Command::SetRoundTrip(one, other, time));
     }
 
     /// Sets the capacity of a machine's disk. `None` means unlimited.
