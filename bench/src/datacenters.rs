@@ -84,7 +84,7 @@ struct Traffic {
     policy: Policy,
     seconds: f64,
     puts: u64,
-    /// The mean size of a state: a value and its causal metadata.
+    /// The mean size of a state: a key, its value and their causal metadata.
     state_bytes: f64,
     states_sent_per_put: f64,
     /// TCP payload in both directions, without TLS.

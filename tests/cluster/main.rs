@@ -13,6 +13,7 @@ mod certificates;
 mod conflicts;
 mod crash;
 mod curl;
+mod datacenters;
 mod export;
 mod hostile;
 mod languages;

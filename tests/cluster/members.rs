@@ -55,7 +55,7 @@ impl Operator<'_> {
         command
     }
 
-    fn serve(&self, words: &str) -> Child {
+    pub(crate) fn serve(&self, words: &str) -> Child {
         self.command(&format!("serve {words}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
@@ -63,14 +63,14 @@ impl Operator<'_> {
         text(&self.command(words).output().await.unwrap())
     }
 
-    async fn join(&self, name: &str) -> Child {
-        let token = self
-            .run(&format!(
-                "cluster invite {name} --address {} --peer-address {}",
-                free_address(),
-                free_address()
-            ))
-            .await;
+    pub(crate) async fn join(&self, name: &str) -> Child {
+        self.join_with(name, "").await
+    }
+
+    /// Invites a node with more flags, starts it, and waits until it is a candidate.
+    pub(crate) async fn join_with(&self, name: &str, flags: &str) -> Child {
+        let addresses = format!("--address {} --peer-address {}", free_address(), free_address());
+        let token = self.run(format!("cluster invite {name} {addresses} {flags}").trim()).await;
         let node = self.serve(&format!("--join {}", token.trim()));
         eventually("the node joins", async || {
             let status: Value =

@@ -3,7 +3,7 @@
 //! A line that starts with `$ ` is a shell command, and the lines after it are its expected output, standard error
 //! included. `…` matches any text, and runs of white space count as one space.
 
-use crate::{eventually, executable};
+use crate::{datacenters::create_ready, direct, eventually, executable};
 use anyhow::ensure;
 use merganser_examples::local::LocalCluster;
 use std::path::Path;
@@ -121,6 +121,23 @@ async fn the_commands_of_the_readme_and_the_tutorials_print_what_the_pages_show(
         }
         follow(name, &steps(&page), directory, &addresses[0]).await;
     }
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_commands_of_the_datacenter_guide_print_what_it_shows() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let page = include_str!("../../docs/how-to/use-several-datacenters.md");
+    let (directory, options) =
+        (tempfile::tempdir().unwrap(), ["--datacenters", "eu=3,us=3", "--wan-delay", "80ms"]);
+    assert!(page.contains(&format!("merganser dev {}", options.join(" "))));
+    let data = directory.path().join("merganser-data");
+    let cluster = LocalCluster::start_with(executable(), &data, &options).await.unwrap();
+    let node = &cluster.addresses()[0];
+    create_ready(&direct(&cluster, node).await.admin(), "warm-up", "pn-counter").await;
+    follow("the datacenter guide", &steps(page), directory.path(), node).await;
     cluster.stop().await.unwrap();
 }
 
