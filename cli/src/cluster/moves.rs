@@ -191,12 +191,18 @@ impl Estimate {
                 "shares are of all keys with {} replicas; sizes are as stored, after compression",
                 reply.copies
             ));
-            lines.push(format!(
-                "about {} to move, which takes at least {}; under client load, the rate drops to an \
-                 eighth",
-                size(self.sum(|_| true)),
-                age(self.least_ms().max(1_000))
-            ));
+            let total = size(self.sum(|_| true));
+            lines.push(match reply.keyspaces.is_empty() {
+                true => format!(
+                    "about {total} to move, which takes at least {}; under client load, the rate drops to an \
+                     eighth",
+                    age(self.least_ms().max(1_000))
+                ),
+                false => format!(
+                    "at most {total} to move: the sizes count all keyspaces, and every replica that could \
+                     send a key"
+                ),
+            });
             lines.push(format!("the change waits for: {}", reply.awaited.join(", ")));
         }
         lines.push(format!("voters afterwards: {}", reply.voters.join(", ")));
