@@ -4,7 +4,7 @@
 //! - A primary and its fallback replicas count once in total.
 //! - A fallback replica counts only for a sloppy request.
 //! - A rebuilding replica counts like a fallback replica, and only while the read has a value (R17).
-//! - A level may count one datacenter, or each separately. A fallback replica then counts only in its own.
+//! - A level may count one datacenter, or each separately. A fallback replica counts only in its own.
 //! - During a membership change, a write may need a quorum in each of two sets of primaries.
 //!
 //! `need` says what a level asks for. [`read`] and [`write`](mod@write) apply the rule as replies arrive, and choose the next node to contact.
@@ -117,7 +117,7 @@ impl QuorumTracker {
         }
     }
 
-    fn counted(&self) -> impl Iterator<Item = &Ack> {
+    fn counted(&self) -> impl Iterator<Item = &Ack> + Clone {
         self.acks.iter().filter(|ack| self.counts(ack.role))
     }
 
@@ -135,7 +135,7 @@ impl QuorumTracker {
             return self.needed.saturating_sub(self.counted().count() as u32);
         }
         let missing_in = |group: &Group| {
-            group.needed.saturating_sub(self.counted().filter(|ack| self.is_in(group, ack)).count() as u32)
+            group.missing(self.counted().filter(|ack| self.is_in(group, ack)).map(|ack| ack.place))
         };
         let missing = |groups: &[Group]| groups.iter().map(missing_in).sum::<u32>();
         missing(&self.groups).max(missing(&self.second_groups))

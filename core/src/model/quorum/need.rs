@@ -56,6 +56,8 @@ pub(super) struct Group {
     /// The members of their datacenter, which may substitute for them. `None` means any node.
     members: Option<Arc<[NodeId]>>,
     pub(super) needed: u32,
+    /// For a group that spans datacenters, its part in each. A datacenter gives no more replies than it has primaries.
+    pub(super) parts: Vec<Group>,
 }
 
 impl Count {
@@ -113,6 +115,7 @@ impl Need {
             primaries: primaries.clone(),
             members: Some(members.clone()),
             needed: self.count.among(primaries),
+            parts: Vec::new(),
         };
         let (primaries, groups): (_, Vec<Group>) = match self.scope {
             Scope::Local if replicas.spans_datacenters => {
@@ -121,6 +124,18 @@ impl Need {
             }
             Scope::Each if replicas.spans_datacenters => {
                 (replicas.primaries(), replicas.by_datacenter().map(group).collect())
+            }
+            Scope::Global if replicas.spans_datacenters => {
+                let (all, parts) = (replicas.primaries(), replicas.by_datacenter().map(group).collect());
+                (
+                    all,
+                    vec![Group {
+                        primaries: all.clone(),
+                        members: None,
+                        needed: self.count.among(all),
+                        parts,
+                    }],
+                )
             }
             _ => {
                 let primaries = replicas.primaries().clone();
@@ -141,6 +156,16 @@ impl Need {
 }
 
 impl Group {
+    /// Returns how many replies are missing once these nodes have replied, all of which the group admits.
+    pub(super) fn missing(&self, replicas: impl Iterator<Item = NodeId> + Clone) -> u32 {
+        let of = |part: &Group| {
+            replicas.clone().filter(|node| part.admits(*node)).count().min(part.primaries.len())
+        };
+        let counted =
+            if self.parts.is_empty() { replicas.clone().count() } else { self.parts.iter().map(of).sum() };
+        self.needed.saturating_sub(counted as u32)
+    }
+
     pub(super) fn admits(&self, node: NodeId) -> bool {
         self.members.as_ref().is_none_or(|members| members.binary_search(&node).is_ok())
     }
@@ -155,7 +180,11 @@ impl Requirement {
     /// Returns the groups, of which there is always at least one.
     pub(super) fn into_groups(self) -> Vec<Group> {
         let Requirement { primaries, needed, groups } = self;
-        if groups.is_empty() { vec![Group { primaries, members: None, needed }] } else { groups }
+        if groups.is_empty() {
+            vec![Group { primaries, members: None, needed, parts: Vec::new() }]
+        } else {
+            groups
+        }
     }
 
     /// Returns how many replies are missing once these distinct primaries or fallback replicas have replied.
@@ -163,8 +192,10 @@ impl Requirement {
         if self.groups.is_empty() {
             return self.needed.saturating_sub(replicas.count() as u32);
         }
-        let of = |group: &Group| replicas.clone().filter(|node| group.admits(*node)).count() as u32;
-        self.groups.iter().map(|group| group.needed.saturating_sub(of(group))).sum()
+        self.groups
+            .iter()
+            .map(|group| group.missing(replicas.clone().filter(|node| group.admits(*node))))
+            .sum()
     }
 
     /// Fails unless these replicas are enough.
