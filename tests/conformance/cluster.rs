@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::{path::PathBuf, time::Instant};
 use tokio::process::Command;
 
-fn executable() -> PathBuf {
+pub(crate) fn executable() -> PathBuf {
     std::env::var_os("MERGANSER_BINARY").unwrap_or(env!("CARGO_BIN_EXE_merganser").into()).into()
 }
 

@@ -30,6 +30,7 @@ macro_rules! scenarios {
 mod cluster;
 mod conflicts;
 mod data;
+mod datacenters;
 mod driver;
 mod examples;
 mod faults;
@@ -37,6 +38,7 @@ mod retries;
 mod rust;
 mod script;
 mod tables;
+mod topology;
 mod watch;
 mod wire;
 
@@ -92,6 +94,14 @@ async fn check_on_scripted_nodes(client: &'static str) {
         watch::a_resumed_caller_is_told_of_a_listing,
         watch::failures_lose_nothing,
         watch::idle_watches_hold_up_no_call,
+        datacenters::levels_reach_the_node,
+        datacenters::copies_make_the_round_trip,
+        datacenters::a_named_datacenter_is_found,
+        datacenters::the_first_datacenter_is_kept,
+        datacenters::seeds_serve_if_advertised_addresses_fail,
+        datacenters::an_unreachable_datacenter_is_not_left,
+        datacenters::an_unknown_datacenter_is_refused,
+        datacenters::an_older_node_is_in_default,
     );
     assert!(failures.is_empty(), "{client}:\n{}", failures.join("\n"));
 }

@@ -52,8 +52,15 @@ impl RustDriver {
             "retry" => done(self.uncertain.as_ref().unwrap().retry().await?),
             "outcome" => json!({"applied": self.uncertain.as_ref().unwrap().is_visible().await?}),
             "create_keyspace" => {
-                let policy = text(&command["policy"]).into();
-                done(admin().create_keyspace(name, KeyspaceSettings { policy, ..Default::default() }).await?)
+                let copies = command["copies"].as_array().into_iter().flatten().map(|it| proto::Copies {
+                    datacenter: text(&it["datacenter"]).into(),
+                    n: it["n"].as_u64().unwrap() as u32,
+                });
+                let (policy, copies) = (text(&command["policy"]).into(), copies.collect());
+                let settings = KeyspaceSettings { policy, copies, ..Default::default() };
+                let copies = admin().create_keyspace(name, settings).await?.settings.unwrap().copies;
+                let copies = copies.iter().map(|it| json!({"datacenter": it.datacenter, "n": it.n}));
+                json!({"copies": Value::from_iter(copies)})
             }
             "configure_keyspace" => {
                 let siblings_max = command["siblings_max"].as_u64().unwrap() as u32;
@@ -161,8 +168,8 @@ impl RustDriver {
         if let Some(ttl_ms) = command["ttl_ms"].as_u64() {
             keys = keys.with_ttl(Duration::from_millis(ttl_ms));
         }
-        let quorum = |field: &str| text(&command[field]).parse().unwrap_or_default();
-        let keys = keys.with_read(quorum("read")).with_write(quorum("write"));
+        let level = |field: &str| text(&command[field]).parse().unwrap_or_default();
+        let keys = keys.with_read_level(level("read")).with_write_level(level("write"));
         keys.with_content_type(text(&command["content_type"]))
     }
 }
@@ -171,8 +178,13 @@ async fn connect(command: &Value) -> Result<Client, Error> {
     let mut builder = match command["tls"].as_str() {
         Some(directory) => Client::builder().tls(Tls::read(directory)?),
         // Scripted nodes have no ring, and count attempts.
-        None => Client::builder().follow_topology(false).hedge_after(Duration::MAX),
+        None => {
+            Client::builder().follow_topology(command["follow_topology"] == true).hedge_after(Duration::MAX)
+        }
     };
+    if let Some(datacenter) = command["local_datacenter"].as_str() {
+        builder = builder.local_datacenter(datacenter);
+    }
     if let Some(token) = command["token"].as_str() {
         builder = builder.token(Token::new(token)?);
     }

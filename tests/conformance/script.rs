@@ -6,11 +6,12 @@
 use crate::{
     driver::{Driver, with},
     tables,
+    topology::{self, Place},
 };
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::BoxStream};
 use merganser_proto::v1::{
-    self, keyspaces_server, kv_server, pipeline_request::Request as Asked, write_item::Write,
+    self, cluster_server, keyspaces_server, kv_server, pipeline_request::Request as Asked, write_item::Write,
 };
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -106,6 +107,7 @@ impl State {
 pub(crate) struct Script {
     pub(crate) addresses: Vec<String>,
     state: Arc<Mutex<State>>,
+    places: Arc<Mutex<Vec<Place>>>,
     /// Dropping this stops the nodes.
     _servers: JoinSet<Result<(), tonic::transport::Error>>,
 }
@@ -113,23 +115,43 @@ pub(crate) struct Script {
 impl Script {
     pub(crate) async fn start() -> Script {
         let (state, mut addresses, mut servers) = (Arc::default(), Vec::new(), JoinSet::new());
+        let places = Arc::default();
         for index in 0..3 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             addresses.push(listener.local_addr().unwrap().to_string());
             let node = Node { index, state: Arc::clone(&state) };
             let server = tonic::transport::Server::builder()
                 .max_concurrent_streams(CALLS_MAX)
+                .add_service(cluster_server::ClusterServer::new(topology::Node {
+                    index,
+                    places: Arc::clone(&places),
+                }))
                 .add_service(kv_server::KvServer::new(node.clone()))
                 .add_service(keyspaces_server::KeyspacesServer::new(node));
             servers.spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
         }
-        Script { addresses, state, _servers: servers }
+        let script = Script { addresses, state, places, _servers: servers };
+        script.place([""; 3], None);
+        script
     }
 
-    /// Connects a driver to these nodes, with timeouts that a loaded machine does not reach.
+    /// Sets the nodes' datacenters, and the address that they all advertise instead of their own, if any.
+    pub(crate) fn place(&self, datacenters: [&'static str; 3], advertised: Option<&str>) {
+        let place = |(datacenter, own): (&'static str, &String)| Place {
+            datacenter,
+            advertised: advertised.unwrap_or(own).into(),
+        };
+        *self.places.lock().unwrap() = datacenters.into_iter().zip(&self.addresses).map(place).collect();
+    }
+
     pub(crate) async fn connect(&self, driver: &mut Driver, options: Value) -> anyhow::Result<()> {
+        driver.ok(self.connect_command(options)).await.map(drop)
+    }
+
+    /// Returns the command that connects to these nodes, with timeouts that a loaded machine does not reach.
+    pub(crate) fn connect_command(&self, options: Value) -> Value {
         let connect = json!({"op": "connect", "addresses": self.addresses, "timeout_ms": 60_000, "attempt_timeout_ms": 20_000});
-        driver.ok(with(connect, options)).await.map(drop)
+        with(connect, options)
     }
 
     /// Sets the next answers, and forgets the requests so far.
