@@ -4,7 +4,7 @@ use super::keyspaces::{KeyspacesService, audited_settings, may_set};
 use super::sizes::{BATCH_ITEMS_MAX, CALL_BYTES_MAX, too_large};
 use super::throttle::{PAGE_BYTES_MAX, PAGE_KEYS_MAX};
 use super::{Shared, convert, copies, node_stopping, problem};
-use crate::access::{Requester, Who};
+use crate::access::Requester;
 use crate::driver::ReplyTo;
 use crate::roster::Roster;
 use bytes::{Bytes, BytesMut};
@@ -62,10 +62,7 @@ impl Service<http::Request<Body>> for SizedBackups {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let is_admin = |requester: &Requester| {
-            requester.has(Right::Admin, "")
-                || matches!(requester.who(), Who::Principal(it) if it.grants.iter().any(|it| it.right == Right::Admin))
-        };
+        let is_admin = |requester: &Requester| requester.has_anywhere(Right::Admin);
         let is_large = request.uri().path().ends_with("/ImportStates")
             && request.extensions().get().is_some_and(is_admin);
         let bytes_max = if is_large { IMPORT_BYTES_MAX } else { CALL_BYTES_MAX };
