@@ -4,10 +4,7 @@
 //! context in hex. Reading checks that the file is intact and belongs to the requested key. The cluster would
 //! also reject another key's context, but later and with a less helpful error.
 
-use crate::{
-    failure::Failure,
-    hex::{from_hex, hex},
-};
+use crate::failure::Failure;
 use anyhow::{Context as _, Result};
 use merganser_client::Context;
 use std::{io::Write, path::Path};
@@ -40,17 +37,21 @@ pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
     let [MAGIC, VERSION, of_keyspace, of_key, context] = parts[..] else {
         return Err(damaged("it is not a context file of this version").into());
     };
-    if of_keyspace != hex(keyspace.as_bytes()) || of_key != hex(key) {
+    if of_keyspace != hex::encode(keyspace) || of_key != hex::encode(key) {
         return Err(damaged("it holds the context of another key").into());
     }
-    let context = from_hex(context).ok_or_else(|| damaged("its context is not hex"))?;
+    let context = hex::decode(context).map_err(|_| damaged("its context is not hex"))?;
     Ok(Context::from_bytes(context))
 }
 
 /// Replaces the file atomically.
 pub(crate) fn write(path: &Path, keyspace: &str, key: &[u8], context: &Context) -> Result<()> {
-    let body =
-        format!("{MAGIC} {VERSION} {} {} {}", hex(keyspace.as_bytes()), hex(key), hex(context.as_bytes()));
+    let body = format!(
+        "{MAGIC} {VERSION} {} {} {}",
+        hex::encode(keyspace),
+        hex::encode(key),
+        hex::encode(context.as_bytes())
+    );
     let line = format!("{body} {}\n", checksum(&body));
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let write = || {

@@ -7,7 +7,6 @@
 //! |---|---|---|---|---|---|---|
 //! | success | error | invalid arguments | not found | unresolved siblings | write outcome unknown | write condition not met |
 
-use crate::hex::hex;
 use merganser_client::Error;
 use serde_json::{Value, json};
 use std::fmt;
@@ -150,7 +149,7 @@ fn facts(error: &Error) -> Value {
         }
         Error::Uncertain(write) => json!({
             "dot": write.dot.map(|dot| dot.to_string()),
-            "request_id": write.request_id().map(|id| hex(&id.0)),
+            "request_id": write.request_id().map(|id| hex::encode(id.0)),
             "replicas": write.replicas,
             "needed": write.needed,
         }),
@@ -159,14 +158,14 @@ fn facts(error: &Error) -> Value {
             "limit": limit,
             "size_bytes": size_bytes,
             "limit_bytes": limit_bytes,
-            "context": hex(context.as_bytes()),
+            "context": hex::encode(context.as_bytes()),
         }),
         Error::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context } => json!({
             "operands": operands,
             "operands_max": operands_max,
             "size_bytes": size_bytes,
             "size_bytes_max": size_bytes_max,
-            "context": hex(context.as_bytes()),
+            "context": hex::encode(context.as_bytes()),
         }),
         Error::TooLarge { what, size_bytes, limit_bytes } => {
             json!({ "what": what, "size_bytes": size_bytes, "limit_bytes": limit_bytes })

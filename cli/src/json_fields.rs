@@ -1,8 +1,6 @@
 //! The JSON fields that `batch` and export lines share: bytes are either text in `NAME`, or hexadecimal
 //! digits in `NAME_hex`.
 
-use crate::hex::{from_hex, hex};
-
 use bytes::Bytes;
 use merganser_client::Error;
 
@@ -24,7 +22,7 @@ pub(crate) fn decode(field: &str, given: TextOrHex) -> Result<Bytes, Error> {
     match given {
         (Some(text), None) => Ok(text.into()),
         (None, Some(digits)) => {
-            from_hex(&digits).map(Bytes::from).ok_or_else(|| invalid(field, "is not hexadecimal"))
+            hex::decode(digits).map(Bytes::from).map_err(|_| invalid(field, "is not hexadecimal"))
         }
         _ => Err(invalid(field, format!("give exactly one of `{field}` and `{field}_hex`"))),
     }
@@ -43,6 +41,6 @@ pub(crate) fn encode(bytes: &[u8]) -> TextOrHex {
     let is_readable = |text: &&str| !text.contains(|c: char| c.is_control() && !"\n\r\t".contains(c));
     match std::str::from_utf8(bytes).ok().filter(is_readable) {
         Some(text) => (Some(text.to_owned()), None),
-        None => (None, Some(hex(bytes))),
+        None => (None, Some(hex::encode(bytes))),
     }
 }

@@ -4,11 +4,7 @@
 //! is printed as it is if every character is visible, in quotes if a Unix shell needs them, and otherwise as
 //! `--key-hex DIGITS`. The cluster, not the CLI, enforces the limits on keys.
 
-use crate::{
-    failure::Failure,
-    hex::{from_hex, hex},
-    output::clean,
-};
+use crate::{failure::Failure, output::clean};
 use anyhow::Result;
 use clap::Args;
 use std::ffi::{OsStr, OsString};
@@ -44,7 +40,7 @@ pub(crate) fn bytes(argument: &OsStr, is_hex: bool) -> Result<Vec<u8>> {
     if !is_hex {
         return Ok(argument.to_owned().into_vec());
     }
-    let digits = std::str::from_utf8(argument.as_bytes()).ok().and_then(from_hex);
+    let digits = std::str::from_utf8(argument.as_bytes()).ok().and_then(|digits| hex::decode(digits).ok());
     digits.ok_or_else(|| {
         let what = format!("the key {argument:?} is not hexadecimal");
         Failure::usage(what, "give two digits of 0-9 and a-f for each byte, or leave --key-hex out").into()
@@ -60,7 +56,7 @@ pub(crate) fn shown(key: &[u8]) -> String {
             plain(partition).zip(plain(sort)).map(|(key, sort)| format!("{key} --sort {sort}"))
         }
     }
-    .unwrap_or_else(|| format!("--key-hex {}", hex(key)))
+    .unwrap_or_else(|| format!("--key-hex {}", hex::encode(key)))
 }
 
 /// Quotes the text as one argument for a Unix shell. Returns `None` if a character would be invisible, or if

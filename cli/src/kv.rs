@@ -9,7 +9,6 @@ use crate::{
     connect::{reader, writer},
     context_file,
     failure::{Exit, Failure},
-    hex::hex,
     key::KeyArgs,
     output::{Output, bytes_json, size},
 };
@@ -473,7 +472,7 @@ fn preview(value: &[u8]) -> String {
         }
         Err(_) => {
             let start = &value[..value.len().min(24)];
-            format!("{}{}", hex(start), more(start.len()))
+            format!("{}{}", hex::encode(start), more(start.len()))
         }
     }
 }
@@ -483,7 +482,7 @@ pub(crate) fn entry_json(entry: &Entry) -> Value {
         "state": state_name(entry.state()),
         "value": entry.value().ok().flatten().map(|value| bytes_json(value)),
         "siblings": entry.siblings().iter().map(sibling_json).collect::<Vec<_>>(),
-        "context": hex(entry.context().as_bytes()),
+        "context": hex::encode(entry.context().as_bytes()),
         "resolution": resolution_json(entry.resolution()),
         "acks": acks_json(entry.acks()),
     })
@@ -497,7 +496,7 @@ fn sibling_json(sibling: &Sibling) -> Value {
         "stamp": { "millis": sibling.stamp.millis, "logical": sibling.stamp.logical },
         "content_type": sibling.content_type,
         "apart": sibling.apart,
-        "context": hex(sibling.context.as_bytes()),
+        "context": hex::encode(sibling.context.as_bytes()),
         "receipt": sibling.receipt.as_ref().map(receipt_json),
     })
 }
@@ -506,7 +505,7 @@ pub(crate) fn receipt_json(receipt: &proto::Receipt) -> Value {
     json!({
         "merged_from": receipt.merged_from.iter()
             .map(|dot| format!("{:016x}:{}", dot.actor, dot.counter)).collect::<Vec<_>>(),
-        "plugin_hash": hex(&receipt.plugin_hash),
+        "plugin_hash": hex::encode(&receipt.plugin_hash),
         "policy_epoch": receipt.policy_epoch,
     })
 }
@@ -515,7 +514,7 @@ fn resolution_json(resolution: &Resolution) -> Value {
     match resolution {
         Resolution::NoneNeeded => json!({ "kind": "none_needed" }),
         Resolution::Resolved { plugin_hash, policy_epoch } => {
-            json!({ "kind": "resolved", "plugin_hash": hex(plugin_hash), "policy_epoch": policy_epoch })
+            json!({ "kind": "resolved", "plugin_hash": hex::encode(plugin_hash), "policy_epoch": policy_epoch })
         }
         Resolution::Unresolved { reason } => json!({ "kind": "unresolved", "reason": reason }),
         Resolution::Siblings => json!({ "kind": "siblings" }),
@@ -525,7 +524,7 @@ fn resolution_json(resolution: &Resolution) -> Value {
 pub(crate) fn written_json(written: &Written) -> Value {
     json!({
         "dot": written.dot.map(|dot| dot.to_string()),
-        "context": hex(written.context.as_bytes()),
+        "context": hex::encode(written.context.as_bytes()),
         "siblings": written.siblings,
         "durability": written.durability.map(durability_name),
         "unvalidated": written.unvalidated,

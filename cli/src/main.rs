@@ -19,7 +19,6 @@ mod context_file;
 mod dev;
 mod doctor;
 mod failure;
-mod hex;
 mod input;
 mod inspect;
 mod json_fields;

@@ -7,7 +7,6 @@ use crate::{
     args::{Global, Read},
     connect::reader,
     failure::Exit,
-    hex::from_hex,
     key::KeyArgs,
     output::Output,
 };
@@ -33,7 +32,7 @@ fn write_id(text: &str) -> Result<WriteId, &'static str> {
             let actor = ActorId(u64::from_str_radix(actor, 16).ok()?);
             Some(WriteId::Dot(Dot { actor, counter: counter.parse().ok()? }))
         }
-        None => Some(WriteId::Request(RequestId(from_hex(text)?.try_into().ok()?))),
+        None => Some(WriteId::Request(RequestId(hex::decode(text).ok()?.try_into().ok()?))),
     };
     parsed().ok_or("expected 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
 }

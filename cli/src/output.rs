@@ -8,7 +8,6 @@
 //! macros, which would panic.
 
 use crate::failure::{Exit, Failure};
-use crate::hex::hex;
 use merganser_client::proto::Copies;
 use serde_json::Value;
 use std::{
@@ -161,7 +160,7 @@ pub(crate) fn clean(text: &str) -> String {
 pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => serde_json::json!({ "encoding": "utf-8", "data": text }),
-        Err(_) => serde_json::json!({ "encoding": "hex", "data": hex(bytes) }),
+        Err(_) => serde_json::json!({ "encoding": "hex", "data": hex::encode(bytes) }),
     }
 }
 

@@ -6,7 +6,6 @@
 use crate::{
     args::Global,
     failure::{self, Exit},
-    hex::{from_hex, hex},
     key::{self, bytes},
     kv::entry_json,
     output::{Output, bytes_json, clean, size},
@@ -81,7 +80,7 @@ pub(crate) struct CountArgs {
 }
 
 pub(crate) fn page_token(digits: &str) -> Result<Bytes, String> {
-    let bytes = from_hex(digits).filter(|bytes| !bytes.is_empty());
+    let bytes = hex::decode(digits).ok().filter(|bytes| !bytes.is_empty());
     bytes.map(Bytes::from).ok_or_else(|| "expected the page token that an earlier scan ended with".into())
 }
 
@@ -191,7 +190,7 @@ async fn run<T>(
             let page = page(scan.clone().page_limit(left.min(page_max) as u32), from.clone()).await;
             let can_resume = page.is_err() && from != args.page && args.range.parallel.is_none();
             if let Some(from) = from.filter(|_| can_resume) {
-                output.note(format!("to resume the scan: --page {}", hex(&from)));
+                output.note(format!("to resume the scan: --page {}", hex::encode(from)));
             }
             let page = page?;
             left = left.saturating_sub(page.items.len() as u64);
@@ -211,7 +210,7 @@ async fn run<T>(
         }
     };
     let segments = try_join_all(args.range.scans(global).await?.into_iter().map(segment)).await?;
-    let next = segments.iter().find_map(|(_, from)| from.as_deref().map(hex));
+    let next = segments.iter().find_map(|(_, from)| from.as_deref().map(hex::encode));
     if output.json {
         let items: Vec<Value> = segments.into_iter().flat_map(|(items, _)| items).collect();
         output.result(String::new, || json!({ "items": items, "next": next }))?;

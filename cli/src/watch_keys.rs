@@ -6,7 +6,6 @@
 use crate::{
     args::Global,
     failure::{Exit, Failure},
-    hex::{from_hex, hex},
     key::{self, KeyArgs},
     output::{Output, bytes_json},
     scan,
@@ -55,9 +54,11 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
         (key, None) => keyspace.watch(key),
     };
     let save = |cursor: &[u8]| match &args.cursor_file {
-        Some(path) => {
-            whole_file::replace(path, format!("{HEADER} {}\n", hex(cursor)).as_bytes(), ReadableBy::All)
-        }
+        Some(path) => whole_file::replace(
+            path,
+            format!("{HEADER} {}\n", hex::encode(cursor)).as_bytes(),
+            ReadableBy::All,
+        ),
         None => Ok(()),
     };
     // Whether the reader may hold keys from before, and whether it has been told that it is up to date.
@@ -133,7 +134,7 @@ fn read_cursor(path: &Path) -> Result<Vec<u8>, Failure> {
         .map_err(|error| refused(error.to_string()))?;
     let digits = text.trim().strip_prefix(HEADER).or(text.trim().is_empty().then_some(""));
     digits
-        .and_then(|digits| from_hex(digits.trim()))
+        .and_then(|digits| hex::decode(digits.trim()).ok())
         .ok_or_else(|| refused("it does not hold a cursor".into()))
 }
 

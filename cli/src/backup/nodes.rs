@@ -1,7 +1,6 @@
 //! Connects the backup crate to a real cluster.
 
 use crate::failure::Failure;
-use crate::hex::{from_hex, hex};
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_client::proto::{self, quorum};
@@ -46,7 +45,7 @@ impl Nodes {
     /// Uploads a module unless the cluster has it. A name that is in use keeps pointing to its present module.
     async fn provide_plugin(&self, name: &str, hash: &str, module: Bytes) -> Result<(), Cause> {
         let plugins = self.admin.plugins().await?;
-        if plugins.iter().all(|plugin| hex(&plugin.hash) != hash) {
+        if plugins.iter().all(|plugin| hex::encode(&plugin.hash) != hash) {
             let is_taken = plugins.iter().any(|plugin| plugin.name == name);
             let name = if is_taken { format!("{name:.55}-{hash:.8}") } else { name.into() };
             self.admin.upload_plugin(&name, module, |_| {}).await?;
@@ -73,7 +72,7 @@ fn settings(keyspace: &Keyspace) -> Result<proto::KeyspaceSettings, Failure> {
     let decode = |bytes: Vec<u8>| {
         proto::KeyspaceSettings::decode(&bytes[..]).ok().filter(|it| it.encoded_len() == bytes.len())
     };
-    from_hex(&keyspace.settings).and_then(decode).ok_or_else(|| {
+    hex::decode(&keyspace.settings).ok().and_then(decode).ok_or_else(|| {
         Failure::new(
             "backup_format",
             "it has settings that this release does not know",
@@ -97,8 +96,8 @@ impl Cluster for Nodes {
                 epoch: keyspace.policy_epoch,
                 n: settings.n,
                 w: settings.w,
-                settings: hex(&settings.encode_to_vec()),
-                plugin: unless_empty(keyspace.plugin_hash).map(|hash| hex(&hash)),
+                settings: hex::encode(settings.encode_to_vec()),
+                plugin: unless_empty(keyspace.plugin_hash).map(hex::encode),
             })
         };
         let described = self.backups.describe(name.unwrap_or_default()).await?;

@@ -1,7 +1,7 @@
 //! Formats conflicts for programs. As in text, versions are numbered from 1.
 
 use super::{is_truncated, text::dot};
-use crate::{hex::hex, output::bytes_json};
+use crate::output::bytes_json;
 use merganser_client::proto;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ pub(super) fn explanation(reply: &proto::ExplainReply) -> Value {
             "parent_indexes": node.parents,
             "version": node.version.map(|index| index + 1),
         })),
-        "context": hex(&reply.context),
+        "context": hex::encode(&reply.context),
         "entries": each(&reply.entries, entry),
         "log_note": unless_default(&reply.log_note),
     })
@@ -71,7 +71,7 @@ fn answer(answer: &proto::PolicyAnswer) -> Value {
         "kind": kind(answer.kind().as_str_name()),
         "content": answer.content.as_ref().map(content),
         "reason": answer.reason,
-        "plugin_hash": unless_default(&hex(&answer.plugin_hash)),
+        "plugin_hash": unless_default(&hex::encode(&answer.plugin_hash)),
         "input_id": unless_default(&answer.input_id),
     })
 }

@@ -11,7 +11,6 @@ use crate::{
     args::Global,
     context_file,
     failure::{Exit, Failure},
-    hex::hex,
     key::{self, KeyArgs},
     output::{Output, bytes_json},
     scan::page_token,
@@ -233,7 +232,7 @@ async fn list<T>(
             break;
         }
     }
-    match page.as_deref().map(hex) {
+    match page.as_deref().map(hex::encode) {
         next if output.json => output.result(String::new, || json!({ name: all, "next": next }))?,
         Some(next) if left == 0 => output.note(format!("there may be more: continue with --page {next}")),
         None if left == limit => output.note(format!("no {name}")),

@@ -1,10 +1,7 @@
 //! Formats conflicts for people.
 
 use super::is_truncated;
-use crate::{
-    hex::hex,
-    output::{size, time},
-};
+use crate::output::{size, time};
 use merganser_client::proto::{self, common_ancestor, policy_answer::Kind};
 use merganser_client::{ActorId, Dot};
 use merganser_plugin_host::laws;
@@ -105,7 +102,9 @@ fn conflict(
         };
         rows.push(row("answer", answer.content.as_ref().map_or(vec![kind.into()], lines)));
         rows.push(row("reason", reason(answer)));
-        rows.extend((!answer.plugin_hash.is_empty()).then(|| row("plugin", [hex(&answer.plugin_hash)])));
+        rows.extend(
+            (!answer.plugin_hash.is_empty()).then(|| row("plugin", [hex::encode(&answer.plugin_hash)])),
+        );
     }
     rows
 }
@@ -135,7 +134,7 @@ fn value(content: &proto::Content) -> String {
         }
         Err(_) => {
             let end = content.value.len().min(SHOWN_MAX / 2);
-            (format!("(hex) {}", hex(&content.value[..end])), end)
+            (format!("(hex) {}", hex::encode(&content.value[..end])), end)
         }
     };
     if (bytes as u64) < content.size_bytes {

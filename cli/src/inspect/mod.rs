@@ -7,7 +7,6 @@ mod state;
 
 use crate::{
     failure::{Exit, Failure},
-    hex::hex,
     key::KeyArgs,
     output::{Output, size, table},
 };
@@ -302,7 +301,7 @@ fn entry_json(entry: &Entry, sequence: Option<u64>) -> Value {
         "sequence": sequence,
         "kind": entry.kind,
         "key": state::name(&key),
-        "storage_key": hex(&key),
+        "storage_key": hex::encode(key),
         "head_bytes": entry.head.len(),
         "body_bytes": entry.body_bytes,
         "stored_bytes": entry.stored_bytes,

@@ -3,7 +3,6 @@
 //! The output has names, dots and contexts, but no values. Decoding therefore needs only the length of a
 //! record's body, not its bytes.
 
-use crate::hex::hex;
 use crate::output::size;
 use bytes::Bytes;
 use merganser_core::base::id::PluginHash;
@@ -56,7 +55,7 @@ pub(super) fn name(stored: &[u8]) -> String {
     let hash = stored.len().checked_sub(32).and_then(|at| <[u8; 32]>::try_from(&stored[at..]).ok());
     match hash.map(PluginHash) {
         Some(hash) if stored == storage_key::module(hash) => format!("(module {hash})"),
-        _ => format!("({})", hex(&stored)),
+        _ => format!("({})", hex::encode(stored)),
     }
 }
 
@@ -172,9 +171,9 @@ fn version_json(dot: &str, version: &Version) -> Value {
         "tombstone": version.content == Content::Tombstone,
         "bytes": version.content.size_bytes(),
         "stamp": { "millis": version.stamp.millis, "logical": version.stamp.logical },
-        "request_mark": version.request.map(|request| hex(&request.0)),
+        "request_mark": version.request.map(|request| hex::encode(request.0)),
         // Deprecated: the earlier name of `request_mark`.
-        "request_id": version.request.map(|request| hex(&request.0)),
+        "request_id": version.request.map(|request| hex::encode(request.0)),
         "expires_at_ms": version.expires_at.map(|at| at.0),
         "receipt": version.receipt.as_ref().map(|receipt| json!({
             "merged_from": receipt.merged_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -182,7 +181,7 @@ fn version_json(dot: &str, version: &Version) -> Value {
             "policy_epoch": receipt.epoch,
         })),
         "ancestry": version.ancestry.as_ref().map(|ancestry| json!({
-            "era": ancestry.lineage.era.map(|era| hex(&era)),
+            "era": ancestry.lineage.era.map(hex::encode),
             "lineage": dots(&ancestry.lineage.dots),
             "past_bytes": ancestry.past.len(),
         })),

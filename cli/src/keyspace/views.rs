@@ -2,7 +2,6 @@
 
 use crate::{
     failure::Exit,
-    hex::hex,
     output::{Output, copies_json, copies_text, table},
 };
 use anyhow::Result;
@@ -81,7 +80,7 @@ fn show(keyspace: &proto::Keyspace) -> String {
         rows.insert(2, ("copies", copies_text(&settings.copies)));
     }
     if !keyspace.plugin_hash.is_empty() {
-        rows.push(("plugin", hex(&keyspace.plugin_hash)));
+        rows.push(("plugin", hex::encode(&keyspace.plugin_hash)));
         rows.push(("unvalidated", unvalidated_name(settings.on_unvalidated()).into()));
         rows.push((
             "plugin budget",
@@ -103,7 +102,9 @@ fn show(keyspace: &proto::Keyspace) -> String {
         rows.push(("rollback to", keyspace.previous_policy.clone()));
     }
     let former = keyspace.former_plugins.iter();
-    rows.extend(former.map(|plugin| ("former plugin", format!("{} {}", hex(&plugin.hash), plugin.name))));
+    rows.extend(
+        former.map(|plugin| ("former plugin", format!("{} {}", hex::encode(&plugin.hash), plugin.name))),
+    );
     if let Some(kept_ms @ 1..) = settings.conflict_log_ms {
         rows.push(("conflict log", format!("kept for {}", duration(kept_ms))));
     }
@@ -183,7 +184,7 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
     let former = keyspace
         .former_plugins
         .iter()
-        .map(|plugin| json!({ "name": plugin.name, "hash": hex(&plugin.hash) }));
+        .map(|plugin| json!({ "name": plugin.name, "hash": hex::encode(&plugin.hash) }));
     json!({
         "name": keyspace.name,
         "n": settings.n,
@@ -209,7 +210,7 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
         "former_plugins": former.collect::<Vec<_>>(),
         "restoring": Some(&keyspace.restoring).filter(|source| !source.is_empty()),
         "policy_epoch": keyspace.policy_epoch,
-        "plugin_hash": hex(&keyspace.plugin_hash),
+        "plugin_hash": hex::encode(&keyspace.plugin_hash),
         "revision": keyspace.revision,
         "thin": keyspace.thin,
         "warnings": keyspace.warnings,

@@ -5,7 +5,6 @@ use crate::{
     args::Global,
     conflicts,
     failure::{Exit, Failure},
-    hex::hex,
     output::{Output, size},
 };
 use anyhow::Result;
@@ -86,7 +85,7 @@ async fn candidate(given: &Path, global: &Global, output: Output) -> Result<Cand
     if let Some(name) = given.to_str().filter(is_name) {
         // The name could move to another module between two pages.
         let plugin = global.admin().await?.plugin(name.strip_prefix("resolver:").unwrap_or(name)).await?;
-        return Ok(Candidate::Plugin(hex(&plugin.hash)));
+        return Ok(Candidate::Plugin(hex::encode(&plugin.hash)));
     }
     let (path, module) = super::module(given, output)?;
     if module.len() as u64 > MODULE_BYTES_MAX {
@@ -99,7 +98,7 @@ async fn candidate(given: &Path, global: &Global, output: Output) -> Result<Cand
 
 impl Report {
     fn add(&mut self, page: proto::DryRunReply, shown_max: usize) {
-        self.plugin_hash = hex(&page.plugin_hash);
+        self.plugin_hash = hex::encode(&page.plugin_hash);
         self.open += u64::from(page.open);
         self.logged += u64::from(page.logged);
         let (total, cost) = (&mut self.cost, page.cost.unwrap_or_default());

@@ -6,7 +6,6 @@
 use crate::{
     args::Global,
     failure::Exit,
-    hex::hex,
     output::{Output, bytes_json, time},
 };
 use anyhow::Result;
@@ -83,7 +82,7 @@ pub(super) async fn run(args: LogsArgs, global: &Global, output: Output) -> Resu
     // Unlike the status, the topology needs no right, and it follows membership changes.
     let (clients, datacenters_away) = global.connect_to_each_datacenter(output).await?;
     let admin = clients[0].admin();
-    let hash = hex(&admin.plugin(&args.plugin).await?.hash);
+    let hash = hex::encode(&admin.plugin(&args.plugin).await?.hash);
     if let Some(keyspace) = &args.keyspace {
         admin.keyspace(keyspace).await?;
     }
@@ -115,7 +114,7 @@ pub(super) async fn run(args: LogsArgs, global: &Global, output: Output) -> Resu
 
 fn entry_text(node: &str, entry: &PluginLogEntry) -> String {
     let PluginLogEntry { at_ms, level, keyspace, key, function, message, backtrace, input_id } = entry;
-    let key = std::str::from_utf8(key).map_or_else(|_| hex(key), |key| format!("{key:?}"));
+    let key = std::str::from_utf8(key).map_or_else(|_| hex::encode(key), |key| format!("{key:?}"));
     let frames: String = backtrace.iter().map(|name| format!("\n    in {name}")).collect();
     let replay = match input_id.as_str() {
         "" => String::new(),

@@ -25,7 +25,6 @@ use crate::{
     args::Global,
     connect,
     failure::{Exit, Failure},
-    hex::hex,
     members,
     output::{Output, size, table},
     watch::Watch,
@@ -183,7 +182,7 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
                 "{} {}  {}\nlaw check: {}\nready on {}",
                 plugin.name,
                 plugin.version,
-                hex(&plugin.hash),
+                hex::encode(&plugin.hash),
                 law_report(&plugin).lines().next().unwrap_or_default(),
                 reply.ready.join(", ")
             );
@@ -213,7 +212,7 @@ async fn list(global: &Global, output: Output) -> Result<Exit> {
                 plugin.name.clone(),
                 if plugin.version.is_empty() { "not used yet".into() } else { plugin.version.clone() },
                 world_name(plugin.world()).into(),
-                hex(&plugin.hash).chars().take(12).collect(),
+                hex::encode(&plugin.hash).chars().take(12).collect(),
                 size(plugin.size_bytes),
                 from.into(),
                 plugin.law_check.as_ref().map_or("-", |check| outcome_name(check.outcome())).into(),
@@ -230,7 +229,8 @@ async fn show(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
     let plugin = global.admin().await?.plugin(plugin).await?;
     let text = || {
         let proto::Plugin { name, version, summary, .. } = &plugin;
-        let (world, hash, size) = (world_name(plugin.world()), hex(&plugin.hash), size(plugin.size_bytes));
+        let (world, hash, size) =
+            (world_name(plugin.world()), hex::encode(&plugin.hash), size(plugin.size_bytes));
         let keyspaces =
             Some(used_by(&plugin)).filter(|used| !used.is_empty()).unwrap_or_else(|| "none".into());
         let report = law_report(&plugin);
@@ -290,7 +290,10 @@ async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> 
 
 async fn remove(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
     let removed = global.admin().await?.remove_plugin(plugin).await?;
-    output.result(|| format!("removed {} {}", removed.name, hex(&removed.hash)), || plugin_json(&removed))?;
+    output.result(
+        || format!("removed {} {}", removed.name, hex::encode(&removed.hash)),
+        || plugin_json(&removed),
+    )?;
     Ok(Exit::Ok)
 }
 
@@ -328,7 +331,7 @@ fn plugin_json(plugin: &proto::Plugin) -> Value {
         "version": plugin.version,
         "summary": plugin.summary,
         "world": world_name(plugin.world()),
-        "hash": hex(&plugin.hash),
+        "hash": hex::encode(&plugin.hash),
         "size_bytes": plugin.size_bytes,
         "built_in": plugin.built_in,
         "keyspaces": plugin.keyspaces,

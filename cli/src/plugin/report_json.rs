@@ -3,7 +3,7 @@
 //!
 //! Actors are hexadecimal strings, because JavaScript and jq round 64-bit numbers.
 
-use crate::{failure::Failure, hex::from_hex, output::bytes_json};
+use crate::{failure::Failure, output::bytes_json};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use merganser_plugin_host::{
@@ -185,7 +185,7 @@ fn read_actor(actor: &Value) -> Option<u64> {
 fn read_bytes(bytes: &Value) -> Option<Bytes> {
     match (bytes["encoding"].as_str()?, bytes["data"].as_str()?) {
         ("utf-8", text) => Some(text.to_owned().into()),
-        ("hex", digits) => from_hex(digits).map(Bytes::from),
+        ("hex", digits) => hex::decode(digits).ok().map(Bytes::from),
         _ => None,
     }
 }
