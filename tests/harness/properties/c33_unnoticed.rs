@@ -9,9 +9,9 @@ use crate::history::{History, OpIndex};
 use merganser_core::base::ring::{ReplicaMap, token};
 use merganser_core::model::request::{Acks, Problem};
 
-/// Checks an error from a member that is not leaving, in a run without faults. `collects` means that
-/// tombstone GC is enabled.
-pub fn on_problem(op: OpIndex, problem: &Problem, collects: bool) -> Check {
+/// Checks an error from a member that is not leaving, in a run without faults. `may_be_stale` means that
+/// the replicas may lack writes that the request's context covers.
+pub fn on_problem(op: OpIndex, problem: &Problem, may_be_stale: bool) -> Check {
     match problem {
         // Caused by the request itself or by the key's contents.
         Problem::SiblingLimit { .. }
@@ -22,8 +22,9 @@ pub fn on_problem(op: OpIndex, problem: &Problem, collects: bool) -> Check {
         | Problem::ContextRequired
         | Problem::TooLarge { .. }
         | Problem::RequestIdReused => Ok(()),
-        // A context may name dots that were collected or retired since, whether or not members change (R14).
-        Problem::Stale { .. } if collects => Ok(()),
+        // A context may name dots that were collected or retired since (R14), or that have not reached this
+        // datacenter yet, whether or not members change.
+        Problem::Stale { .. } if may_be_stale => Ok(()),
         _ => violated("C33", format!("op {op} failed in a run without faults: {problem}")),
     }
 }

@@ -15,16 +15,13 @@ pub fn on_reply(op: OpIndex, own: Datacenter, mut counted: impl Iterator<Item = 
 }
 
 /// Checks an error in a datacenter that has copies, in a run whose only faults are network partitions between
-/// datacenters. `in_session` tells whether the request must cover a context, and `collects` whether tombstone
-/// GC is enabled.
-pub fn on_problem(op: OpIndex, problem: &Problem, in_session: bool, collects: bool) -> Check {
+/// datacenters. `may_be_stale` is as for C33.
+pub fn on_problem(op: OpIndex, problem: &Problem, may_be_stale: bool) -> Check {
     match problem {
         Problem::InvalidArgument { field: "level", .. } => {
             violated("C41", format!("op {op} is refused in a datacenter that has copies: {problem}"))
         }
-        // The context may come from the other side.
-        Problem::Stale { .. } if in_session => Ok(()),
-        _ => c33_unnoticed::on_problem(op, problem, collects).map_err(|_| Violation {
+        _ => c33_unnoticed::on_problem(op, problem, may_be_stale).map_err(|_| Violation {
             property: "C41",
             text: format!("op {op} is local, and failed although its datacenter is healthy: {problem}"),
         }),

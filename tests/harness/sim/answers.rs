@@ -76,7 +76,7 @@ impl World {
             });
             acks.map_or(Ok(()), |acks| c33_unnoticed::on_acks(op, acks))?;
             if let Outcome::Failed(problem) = &outcome {
-                c33_unnoticed::on_problem(op, problem, self.options.collect_period_ms > 0)?;
+                c33_unnoticed::on_problem(op, problem, self.may_be_stale(ticket.0 as usize))?;
             }
         }
         if let Some(acks) = acks {

@@ -28,7 +28,9 @@ pub(super) fn at_first(options: &Options, rng: &mut SeededRng) -> ReplicationFac
         *n = (*n + 1).min(options.replicas as u32);
     }
     let mut fewer = copies.clone();
-    fewer.values_mut().for_each(|n| *n = if rng.chance(300) { rng.below((*n).into()) as u32 } else { *n });
+    fewer.values_mut().for_each(|n| {
+        *n = if rng.chance(options.fewer_copies_permille) { rng.below((*n).into()) as u32 } else { *n }
+    });
     let fewer = factor(fewer).filter(|factor| factor.total() >= 2);
     fewer.or(factor(copies)).expect("there is a founder")
 }
@@ -70,7 +72,7 @@ impl World {
         let holders = holders_after(layout, &edits);
         for (keyspace, present) in factors {
             let mut copies: Counts = present.iter().collect();
-            match rng.below(10) {
+            match rng.below(12) {
                 _ if leaves => {
                     copies.remove(&datacenter);
                     if copies.is_empty() {
@@ -87,6 +89,10 @@ impl World {
                 5 | 6 => copies.clone_from(&holders),
                 7 | 8 => {
                     copies = holders.iter().map(|(it, n)| (*it, rng.between(0, (*n).into()) as u32)).collect()
+                }
+                9 | 10 => {
+                    copies =
+                        holders.iter().map(|(it, n)| (*it, if *it == datacenter { *n } else { 1 })).collect()
                 }
                 _ => {}
             }

@@ -24,7 +24,7 @@ impl Options {
     /// Spreads the machines over datacenters. Some runs have no faults but partitions between the datacenters.
     pub(super) fn tune_for_datacenters(&mut self, rng: &mut SeededRng) {
         let datacenters = [1, 2, 2, 2, 3, 3][rng.below(6) as usize];
-        let (is_calm, changes) = (rng.chance(300), datacenters == 1 || rng.chance(650));
+        let (is_calm, changes) = (rng.chance(350), datacenters == 1 || rng.chance(600));
         self.place_in_datacenters(datacenters, rng);
         if is_calm {
             self.remove_faults();
@@ -33,9 +33,10 @@ impl Options {
         if changes {
             self.tune_for_copies(rng);
         }
-        if rng.chance(if is_calm { 300 } else { 150 }) {
+        if rng.chance(if is_calm { 400 } else { 150 }) {
             self.wan_fault_period_us = 0;
         }
+        self.fewer_copies_permille = 300;
         self.watchers = u64::from(rng.chance(150));
         self.conflict_log = u64::from(rng.chance(150));
     }
@@ -56,12 +57,12 @@ impl Options {
             return;
         };
         let rng = &mut SeededRng::new(self.seed).fork(9);
-        self.place_in_datacenters(2, rng);
+        self.place_in_datacenters(if mutant == Mutant::QuorumNotScaled { 1 } else { 2 }, rng);
         self.remove_faults();
         self.operator_period_us = 0;
         match mutant {
             Mutant::ForgetsAcrossCut => (self.forget_ms, self.gossip_period_ms) = (300, 80),
-            Mutant::RemoteFallbackTimer => self.wan_fault_period_us = 0,
+            Mutant::RemoteFallbackTimer | Mutant::QuorumNotScaled => self.wan_fault_period_us = 0,
             _ => {
                 // Replicas miss writes to many keys, and hint replay is slow.
                 (self.calm, self.wan_fault_period_us, self.loss_permille) = (0, 0, 200);
@@ -71,7 +72,13 @@ impl Options {
         }
         if let Mutant::PairsAcrossDcs | Mutant::PassOnlyLocal | Mutant::QuorumNotScaled = mutant {
             self.tune_for_copies(rng);
-            (self.wan_ms, self.anti_entropy_period_ms) = (WAN_MS_MIN, 2_000);
+            (self.founders, self.copies_permille, self.arcs) = (self.nodes, 1_000, 1);
+        }
+        if let Mutant::PairsAcrossDcs | Mutant::PassOnlyLocal = mutant {
+            // Changes finish soon, and a key is rarely written or repaired during one.
+            (self.wan_ms, self.gossip_period_ms, self.loss_permille) = (WAN_MS_MIN, 40, 100);
+            (self.keys, self.anti_entropy_period_ms, self.collect_period_ms) = (40, 2_000, 0);
+            (self.list_period_us, self.sloppy_permille) = (0, 1);
         }
     }
 
@@ -192,7 +199,7 @@ impl World {
 
     /// Returns whether C44 applies now: in a run without faults, once all nodes have linked.
     fn counts_crossings(&self) -> bool {
-        self.options.is_undisturbed() && self.faults_enabled && self.now_us > 2 * FIRST_PARTITION_US
+        self.options.is_undisturbed() && self.faults_enabled && self.now_us > FIRST_PARTITION_US
     }
 
     /// Checks C44 for a message.

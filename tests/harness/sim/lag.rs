@@ -23,6 +23,9 @@ impl World {
             return Ok(());
         }
         self.schedule(PERIOD_US, Due::Lag);
+        if !self.moves.is_still_since(self.now_us) {
+            return Ok(());
+        }
         let mut reports = Vec::new();
         for node in 0..self.machines.len() {
             let machine = &mut self.machines[node];

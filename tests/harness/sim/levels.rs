@@ -76,6 +76,18 @@ impl World {
         }
     }
 
+    /// Returns whether an attempt may find its context missing although nothing has failed: tombstone GC may have
+    /// removed those writes, or a local read in a session may ask for writes of another datacenter.
+    pub(super) fn may_be_stale(&self, attempt: usize) -> bool {
+        let request = &self.attempts[attempt].request;
+        let in_session = matches!(
+            &request.operation,
+            Operation::Get { at_least, .. } | Operation::Query { at_least, .. } if !at_least.is_empty()
+        );
+        self.options.collect_period_ms > 0
+            || (self.options.wan_ms > 0 && in_session && is_local(request.level))
+    }
+
     /// Checks C41 for the reply to a client's attempt at `node`.
     pub(super) fn check_local_level(
         &mut self,
@@ -99,11 +111,7 @@ impl World {
             return Ok(());
         }
         if let Outcome::Failed(problem) = outcome {
-            let in_session = matches!(
-                &request.operation,
-                Operation::Get { at_least, .. } | Operation::Query { at_least, .. } if !at_least.is_empty()
-            );
-            return c41_local_levels::on_problem(op, problem, in_session, self.options.collect_period_ms > 0);
+            return c41_local_levels::on_problem(op, problem, self.may_be_stale(attempt));
         }
         if self.network.has_blocked_links() {
             self.count("local answer in a partition");

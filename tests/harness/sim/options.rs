@@ -184,6 +184,8 @@ options! {
     wan_fault_period_us,
     /// The share of the operator's changes that alter the copies of keyspaces.
     copies_permille,
+    /// The probability that a keyspace begins with fewer copies, or none, in a datacenter.
+    fewer_copies_permille,
 }
 
 /// A workload profile, for `sim --profile`.
