@@ -8,6 +8,7 @@ use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
 use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
+use crate::protocol::message::exchange::Exchange;
 use crate::protocol::message::pages::Pages;
 use crate::scenario::{Cluster, named, values};
 use std::cell::Cell;
@@ -129,6 +130,22 @@ fn both_sides_of_a_partition_take_writes_and_resolve_them_and_all_agree_afterwar
     cluster.run_for(15_000);
     let view = cluster.nodes[0].datacenter_views(cluster.now).remove(0);
     assert!(view.reachable == 3 && view.hints == 0 && view.lag_ms.is_some_and(|ms| ms <= 18_000), "{view:?}");
+}
+
+#[test]
+fn leaves_that_are_stale_but_equal_do_not_cross_the_wan() {
+    // With one node in each datacenter, every round is remote.
+    let mut cluster = Cluster::in_datacenters(&["eu", "us"].map(datacenter));
+    cluster.keyspace_with("k", Settings::new(Policy::Lww).with_copies(factor(&[("eu", 1), ("us", 1)])));
+    cluster.run_for(1_000);
+    for key in 0..20 {
+        cluster.key = format!("key {key}").into();
+        cluster.wrote(0, Level::EachQuorum, "v", Basis::Blind);
+    }
+    cluster.exchanges.clear();
+    cluster.run_for(60_000);
+    assert!(cluster.exchanges.iter().any(|exchange| matches!(exchange, Exchange::Branch { .. })));
+    assert!(!cluster.exchanges.iter().any(|exchange| matches!(exchange, Exchange::Leaves { .. })));
 }
 
 #[test]

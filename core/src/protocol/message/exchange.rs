@@ -7,6 +7,7 @@
 //!     Root: the sum of all slots that both hold ─▶
 //!                                               ◀─ Same, or Branches: 256 sums
 //!     AskLeaves of a branch ─▶                  ◀─ Leaves: 256 sums
+//!     or Branch, with its sum ─▶                ◀─ Same, or Leaves
 //!     Keys of a range of slots, with digests ─▶ ◀─ Differing: its own head of each that differs
 //!     AskStates of what it lacks ─▶             ◀─ States
 //!     Take what the other lacks ─▶              ◀─ Taken
@@ -67,7 +68,7 @@ pub enum Exchange {
         /// Whether the initiator's sum is unknown.
         stale: bool,
     },
-    /// The reply to `All` or `Root` if the sums are equal.
+    /// The reply to `All`, `Root` or `Branch` if the sums are equal.
     Same {
         /// The id of the request.
         op: OpId,
@@ -88,7 +89,19 @@ pub enum Exchange {
         /// The index of the branch.
         branch: u8,
     },
-    /// The reply to `AskLeaves`.
+    /// Like `AskLeaves`, but the leaves are sent only if the branch still differs once the responder has rescanned
+    /// its stale leaves. Requires protocol 7.
+    Branch {
+        /// The id that the reply echoes.
+        op: OpId,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The index of the branch.
+        branch: u8,
+        /// The sum over the branch's slots that both hold.
+        sum: Sum,
+    },
+    /// The reply to `AskLeaves` or `Branch`.
     Leaves {
         /// The id of the request.
         op: OpId,
@@ -220,6 +233,7 @@ impl Exchange {
             | Exchange::Same { op }
             | Exchange::Branches { op, .. }
             | Exchange::AskLeaves { op, .. }
+            | Exchange::Branch { op, .. }
             | Exchange::Leaves { op, .. }
             | Exchange::Keys { op, .. }
             | Exchange::Differing { op, .. }
@@ -356,6 +370,12 @@ impl Exchange {
                 b.put_u8(u8::from(sum.is_some()));
                 sum.iter().for_each(|sum| b.put_u128(sum.0));
             }
+            Exchange::Branch { op, keyspace, branch, sum } => {
+                start(16, op);
+                b.varint(u64::from(keyspace.0));
+                b.put_u8(*branch);
+                b.put_u128(sum.0);
+            }
         }
     }
 
@@ -436,6 +456,12 @@ impl Exchange {
                 1 => Exchange::All { op, sum: Some(Sum(u128::from_be_bytes(r.array("sum")?))) },
                 _ => return Err(Malformed("sum")),
             },
+            16 => Exchange::Branch {
+                op,
+                keyspace: keyspace(r)?,
+                branch: r.u8("branch")?,
+                sum: Sum(u128::from_be_bytes(r.array("sum")?)),
+            },
             _ => return Err(Malformed("exchange kind")),
         })
     }
@@ -480,6 +506,7 @@ mod tests {
             Exchange::Same { op },
             Exchange::Branches { op, sums: sums.clone() },
             Exchange::AskLeaves { op, keyspace, branch: 255 },
+            Exchange::Branch { op, keyspace, branch: 255, sum: Sum(1 << 100) },
             Exchange::Leaves { op, sums },
             Exchange::Keys {
                 op,

@@ -6,7 +6,7 @@
 
 use super::ingest::Waiter;
 use super::rescans::AfterRescan;
-use super::round::{branch_sums, leaf_sums, root_sum, send};
+use super::round::{branch_sum, branch_sums, leaf_sums, root_sum, send};
 use super::{AntiEntropy, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
@@ -23,6 +23,16 @@ use bytes::Bytes;
 
 /// The maximum number of scans in flight for peers.
 const SERVING_MAX: usize = 128;
+
+/// A peer's request for the leaves of a branch, kept while the stale ones are rescanned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeavesRequest {
+    to: NodeId,
+    op: OpId,
+    branch: u8,
+    /// The peer's sum of the branch, if it sent one.
+    theirs: Option<Sum>,
+}
 
 /// A peer's request to compare keys, kept while the local heads are read.
 pub(crate) struct KeysRequest {
@@ -66,7 +76,12 @@ impl AntiEntropy {
                 self.answer_root(ctx, place, from, op, keyspace, sum, stale)
             }
             Exchange::AskLeaves { op, keyspace, branch } => {
-                self.on_leaves_request(ctx, place, from, op, keyspace, branch)
+                let asked = LeavesRequest { to: from, op, branch, theirs: None };
+                self.on_leaves_request(ctx, place, keyspace, asked)
+            }
+            Exchange::Branch { op, keyspace, branch, sum } => {
+                let asked = LeavesRequest { to: from, op, branch, theirs: Some(sum) };
+                self.on_leaves_request(ctx, place, keyspace, asked)
             }
             Exchange::Keys { op, keyspace, slots, from: start, to, keys, unread } => {
                 self.on_keys_request(ctx, place, from, op, keyspace, slots, (start, to), keys, unread)
@@ -116,13 +131,11 @@ impl AntiEntropy {
         &mut self,
         ctx: &mut StepContext,
         place: &Placement,
-        from: NodeId,
-        op: OpId,
         keyspace: KeyspaceId,
-        branch: u8,
+        asked: LeavesRequest,
     ) -> Option<()> {
-        let shared = self.shared_if_loaded(place, from, keyspace)?;
-        self.freshen(ctx, place, keyspace, &shared, branch, AfterRescan::Answer { to: from, op, branch });
+        let shared = self.shared_if_loaded(place, asked.to, keyspace)?;
+        self.freshen(ctx, place, keyspace, &shared, asked.branch, AfterRescan::Answer(asked));
         Some(())
     }
 
@@ -131,15 +144,16 @@ impl AntiEntropy {
         &mut self,
         ctx: &mut StepContext,
         place: &Placement,
-        to: NodeId,
-        op: OpId,
         keyspace: KeyspaceId,
-        branch: u8,
+        asked: LeavesRequest,
     ) {
-        if let Some(shared) = self.shared_if_loaded(place, to, keyspace) {
-            let sums = leaf_sums(self.trees.get(&keyspace), &shared, branch);
-            send(ctx, to, Exchange::Leaves { op, sums });
+        let LeavesRequest { to, op, branch, theirs } = asked;
+        let Some(shared) = self.shared_if_loaded(place, to, keyspace) else { return };
+        let tree = self.trees.get(&keyspace);
+        if theirs.is_some() && theirs == branch_sum(tree, &shared, branch) {
+            return send(ctx, to, Exchange::Same { op });
         }
+        send(ctx, to, Exchange::Leaves { op, sums: leaf_sums(tree, &shared, branch) });
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]

@@ -9,8 +9,9 @@
 //! the scans and settles the leaves.
 
 use super::AntiEntropy;
+use super::answer::LeavesRequest;
 use super::shared::SlotSet;
-use crate::base::id::{KeyspaceId, NodeId, OpId};
+use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::slot_range::SlotRange;
@@ -63,7 +64,7 @@ pub(crate) enum AfterRescan {
     /// Request a peer's leaves, for this node's own round.
     Ask { peer: NodeId, branch: u8 },
     /// Reply to a peer's request.
-    Answer { to: NodeId, op: OpId, branch: u8 },
+    Answer(LeavesRequest),
 }
 
 impl AntiEntropy {
@@ -162,9 +163,7 @@ impl AntiEntropy {
     ) {
         match then {
             AfterRescan::Ask { peer, branch } => self.ask_leaves(ctx, peer, keyspace, branch),
-            AfterRescan::Answer { to, op, branch } => {
-                self.answer_leaves(ctx, place, to, op, keyspace, branch)
-            }
+            AfterRescan::Answer(asked) => self.answer_leaves(ctx, place, keyspace, asked),
         }
     }
 }

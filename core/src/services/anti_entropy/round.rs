@@ -50,6 +50,8 @@ const UNANSWERED_MAX: u32 = 4;
 
 /// A round with one peer.
 pub(crate) struct RepairRound {
+    /// Whether the peer is in another datacenter.
+    is_remote: bool,
     /// The factor on the limits of what is in flight.
     window: usize,
     /// The keyspaces whose roots have not been compared yet.
@@ -111,6 +113,7 @@ impl RepairRound {
                 began_running_ms,
                 keyspaces: keyspaces.clone(),
             }),
+            is_remote,
             window: if is_remote { WAN_WINDOW_FACTOR } else { 1 },
             unasked: keyspaces.into(),
             todo: VecDeque::new(),
@@ -123,7 +126,7 @@ impl RepairRound {
 }
 
 /// Returns the sum over the shared slots of a branch, or `None` if one of them is stale.
-fn branch_sum(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Option<Sum> {
+pub(super) fn branch_sum(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Option<Sum> {
     let Some(tree) = tree else { return Some(Sum::default()) };
     if shared.has_all(branch) {
         return tree.branch_sum(branch);
@@ -249,7 +252,9 @@ impl AntiEntropy {
                 return;
             }
             let (keyspace, number) = (pass.keyspace, pass.number);
-            let again = pass.repaired >= REPEAT_PASS_KEYS_MIN || (number == 0 && pass.differing > 0);
+            // Between datacenters, writes in flight always differ, and a pass to confirm equality would not succeed.
+            let confirms = number == 0 && pass.differing > 0 && !round.is_remote;
+            let again = pass.repaired >= REPEAT_PASS_KEYS_MIN || confirms;
             round.pass = None;
             if again && (number + 1 < PASSES_MAX || mutant!(ctx, PassesWithoutEnd)) {
                 round.todo.push_back((keyspace, number + 1));
@@ -326,6 +331,7 @@ impl AntiEntropy {
             (RequestKind::Branch(branch), Exchange::Leaves { sums, .. }) => {
                 self.leaves_answered(ctx, peer, branch, &sums)
             }
+            (RequestKind::Branch(branch), Exchange::Same { .. }) => self.branch_answered(ctx, peer, branch),
             (RequestKind::Work(id), answer) => self.slot_answered(ctx, place, id, answer),
             // The peer is unable to answer, or sent an unexpected reply.
             (about, _) => self.unanswered(peer, about),
@@ -381,11 +387,23 @@ impl AntiEntropy {
         branch: u8,
     ) {
         // The round that started the rescan may be over.
-        let pass = self.rounds.get(&peer).and_then(|round| round.pass.as_ref());
-        if pass.is_some_and(|pass| pass.keyspace == keyspace && pass.in_flight.contains(&branch)) {
-            let question = |op| Exchange::AskLeaves { op, keyspace, branch };
-            self.ask_peer(ctx, peer, RequestKind::Branch(branch), question);
-        }
+        let Some(round) = self.rounds.get(&peer) else { return };
+        let is_waiting = |pass: &&Pass| pass.keyspace == keyspace && pass.in_flight.contains(&branch);
+        let Some(pass) = round.pass.as_ref().filter(is_waiting) else { return };
+        // Writes that do not read leave most branches stale but equal, and their leaves are costly on the WAN.
+        let sum = branch_sum(self.trees.get(&keyspace), &pass.shared, branch).filter(|_| round.is_remote);
+        self.ask_peer(ctx, peer, RequestKind::Branch(branch), |op| match sum {
+            Some(sum) => Exchange::Branch { op, keyspace, branch, sum },
+            None => Exchange::AskLeaves { op, keyspace, branch },
+        });
+    }
+
+    /// Handles the reply that a branch is equal.
+    fn branch_answered(&mut self, ctx: &mut StepContext, peer: NodeId, branch: u8) {
+        let Some(pass) = self.rounds.get_mut(&peer).and_then(|round| round.pass.as_mut()) else { return };
+        let keyspace = pass.keyspace;
+        pass.in_flight.remove(&branch);
+        self.proven(ctx.now, peer, keyspace, branch);
     }
 
     fn leaves_answered(&mut self, ctx: &mut StepContext, peer: NodeId, branch: u8, theirs: &Sums) {
