@@ -137,7 +137,7 @@ impl Options {
     }
 
     /// Returns whether nothing fails or changes in a run with several datacenters.
-    fn is_undisturbed(&self) -> bool {
+    pub(super) fn is_undisturbed(&self) -> bool {
         self.calm == 1 && self.wan_ms > 0 && self.wan_fault_period_us == 0 && self.move_period_us == 0
     }
 }
@@ -197,9 +197,9 @@ impl World {
         }
     }
 
-    /// Returns whether C44 applies now: in a run without faults, once all nodes have linked.
+    /// Returns whether C44 applies now: in a run without faults, until its first requests are done.
     fn counts_crossings(&self) -> bool {
-        self.options.is_undisturbed() && self.faults_enabled && self.now_us > FIRST_PARTITION_US
+        self.options.is_undisturbed() && self.faults_enabled
     }
 
     /// Checks C44 for a message.

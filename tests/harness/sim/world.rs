@@ -284,8 +284,10 @@ impl World {
     /// Executes the whole run.
     pub(super) fn run(&mut self) -> Check {
         self.begin()?;
+        // A write that arrives before the nodes have linked needs hints and retries, which C44 would count.
+        let linked_us = if self.options.is_undisturbed() { FIRST_PARTITION_US } else { 0 };
         for client in 0..self.clients.len() {
-            let think = self.client_rng.below(20_000);
+            let think = linked_us + self.client_rng.below(20_000);
             self.schedule(think, Due::Client { client });
         }
         if self.options.faults != 0 {
