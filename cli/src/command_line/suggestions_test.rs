@@ -37,6 +37,7 @@ fn refusal(suggestion: &str) -> Option<String> {
         "N" | "NUMBER" => "1",
         "OLD=NEW" | "KEY=VALUE" => word,
         "NAME" => "name",
+        word if word.contains("}:{") => "name:a=1",
         word if word.contains('{') && word.contains('=') => "a=b",
         word if word.contains('{') => "name",
         word => word,

@@ -66,10 +66,10 @@ async fn local_levels_and_conflict_tools_work_without_the_other_datacenter() {
     let http = Http::of(&cluster, None).await;
     let put =
         async |level, value| http.send("PUT", &key(&format!("a?blind&write={level}")), &[], value).await;
-    assert_eq!(
-        put("each_quorum", "milk").await.is(200).json()["acks"]["replicas"],
-        json!(["node-0", "node-1"])
-    );
+    let acks = put("each_quorum", "milk").await.is(200).json()["acks"]["replicas"].clone();
+    let mut replicas: Vec<String> = serde_json::from_value(acks).unwrap();
+    replicas.sort();
+    assert_eq!(replicas, ["node-0", "node-1"]);
 
     cluster.stop_node(1);
     cluster.until(0, |status| status.datacenters[0].reachable == 0).await;
