@@ -129,7 +129,7 @@ async fn a_lattice_that_violates_a_law_is_uploaded_and_attached_only_with_overri
 
     cluster.console("kill c").await.unwrap();
     let logs = text(&merganser(&cluster, &nodes, &["plugin", "logs", "first", "--json"]).await);
-    assert_eq!(logs.trim(), r#"{"away":["c"],"entries":[]}"#);
+    assert_eq!(logs.trim(), r#"{"away":["c"],"datacenters_away":[],"entries":[]}"#);
     cluster.stop().await.unwrap();
 }
 

@@ -70,7 +70,8 @@ async fn commands_work_as_people_type_them_and_errors_suggest_a_fix() {
     fs::write(dir.join("empty"), "").unwrap();
     text(&ask("keyspace set tags --plugin-config operation").await);
     assert!(text(&ask("keyspace set tags --plugin-config empty --json").await).contains(r#""data":"""#));
-    assert!(refusal(&ask("keyspace set notes --n 5").await).contains("merganser export - --keyspace notes"));
+    let said = refusal(&ask("keyspace set notes --n 5").await);
+    assert!(said.contains("merganser cluster preview --copies notes:5"), "{said}");
 
     text(&ask("keyspace drop notes --yes notes").await);
     assert!(refusal(&ask("get notes a").await).contains("merganser keyspace restore"));
