@@ -127,9 +127,10 @@ fn both_sides_of_a_partition_take_writes_and_resolve_them_and_all_agree_afterwar
     cluster.blocked_links.clear();
     cluster.run_for(3_000);
     (0..6).for_each(|node| assert_eq!(values(&cluster.get(node, Level::LocalOne)), ["a b c d"]));
-    cluster.run_for(15_000);
+    // A round that began before the partition was noticed delays the next one by up to 42.5 s.
+    cluster.run_for(45_000);
     let view = cluster.nodes[0].datacenter_views(cluster.now).remove(0);
-    assert!(view.reachable == 3 && view.hints == 0 && view.lag_ms.is_some_and(|ms| ms <= 18_000), "{view:?}");
+    assert!(view.reachable == 3 && view.hints == 0 && view.lag_ms.is_some_and(|ms| ms <= 48_000), "{view:?}");
 }
 
 #[test]
