@@ -52,8 +52,6 @@ const UNANSWERED_MAX: u32 = 4;
 pub(crate) struct RepairRound {
     /// Whether the peer is in another datacenter.
     is_remote: bool,
-    /// The factor on the limits of what is in flight.
-    window: usize,
     /// The keyspaces whose roots have not been compared yet.
     pub(super) unasked: VecDeque<KeyspaceId>,
     /// The keyspaces that need a pass, each with the number of that pass.
@@ -114,7 +112,6 @@ impl RepairRound {
                 keyspaces: keyspaces.clone(),
             }),
             is_remote,
-            window: if is_remote { WAN_WINDOW_FACTOR } else { 1 },
             unasked: keyspaces.into(),
             todo: VecDeque::new(),
             pass: None,
@@ -216,6 +213,7 @@ impl AntiEntropy {
     fn advance_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
         loop {
             let Some(round) = self.rounds.get_mut(&peer) else { return };
+            let window = if round.is_remote { WAN_WINDOW_FACTOR } else { 1 };
             let Some(pass) = round.pass.as_mut() else {
                 if !round.asked.is_empty() {
                     return;
@@ -230,7 +228,7 @@ impl AntiEntropy {
                 }
                 continue;
             };
-            if pass.works.len() < WORKS_MAX * round.window && !pass.slots.is_empty() {
+            if pass.works.len() < WORKS_MAX * window && !pass.slots.is_empty() {
                 let rate = ctx.repair_rate();
                 match self.budget.check(ctx.now, rate) {
                     Ok(()) => self.begin_next_slot_range(ctx, peer),
@@ -238,8 +236,8 @@ impl AntiEntropy {
                 }
                 continue;
             }
-            if pass.in_flight.len() < BRANCHES_MAX * round.window
-                && pass.slots.len() < SLOTS_AHEAD * round.window
+            if pass.in_flight.len() < BRANCHES_MAX * window
+                && pass.slots.len() < SLOTS_AHEAD * window
                 && let Some(branch) = pass.branches.pop_front()
             {
                 pass.in_flight.insert(branch);
