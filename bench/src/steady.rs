@@ -91,8 +91,7 @@ impl Clients {
     }
 
     async fn send_request(&self, number: u64, intended: Instant) {
-        let key = format!("steady-{}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % KEYS);
-        let puts = number.is_multiple_of(2);
+        let (puts, key) = (number.is_multiple_of(2), key_of(number));
         let outcome = match puts {
             true => self.keys.put_blind(&key, number.to_string()).await.map(drop),
             false => self.keys.get(&key).await.map(drop),
@@ -114,7 +113,29 @@ impl Clients {
     }
 }
 
+/// Returns the key of a request. Even requests are puts, and odd ones get a key that an earlier put wrote.
+fn key_of(number: u64) -> String {
+    let put = if number.is_multiple_of(2) { number / 2 } else { number / 4 };
+    format!("steady-{}", put.wrapping_mul(0x9e37_79b9_7f4a_7c15) % KEYS)
+}
+
 pub(crate) async fn connect(addresses: &[String]) -> Result<Client> {
     let builder = Client::builder().pipelined(true).timeout(Duration::from_secs(10));
     Ok(builder.connect(addresses.iter()).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::key_of;
+    use std::collections::HashSet;
+
+    #[test]
+    fn every_get_reads_a_key_that_was_put() {
+        let mut written = HashSet::new();
+        for number in (0..1_000).step_by(2) {
+            written.insert(key_of(number));
+            assert!(written.contains(&key_of(number + 1)), "request {}", number + 1);
+        }
+        assert!(written.len() > 450, "{}", written.len());
+    }
 }
