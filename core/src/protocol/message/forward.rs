@@ -2,12 +2,12 @@
 //!
 //! This is not the public protocol, which is gRPC and belongs to the server.
 
+use super::problem::{put_problem, read_problem};
 use super::*;
 use crate::base::id::{Millis, NodeId};
 use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
-use crate::model::catalog::{MissingRight, Right};
 use crate::model::request::{OutcomeReply, Piece, Segment, Watch, WatchReply, WriteEffect, WriteId};
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
@@ -263,7 +263,7 @@ fn read_text(r: &mut Reader) -> Result<Option<String>, Malformed> {
     }
 }
 
-fn put_acks(b: &mut BytesMut, acks: &Acks) {
+pub(super) fn put_acks(b: &mut BytesMut, acks: &Acks) {
     b.varint(acks.replicas.len() as u64);
     acks.replicas.iter().for_each(|node| b.put_u64(node.0));
     b.varint(u64::from(acks.needed));
@@ -278,7 +278,7 @@ const FALLBACKS_NAMED: u8 = 0x80;
 /// The number of replicas that the bitmap covers.
 const NAMED_MAX: usize = 7;
 
-fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
+pub(super) fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
     let count = r.count(8, "acks")?;
     let replicas: Vec<NodeId> = (0..count).map(|_| r.u64("ack").map(NodeId)).collect::<Result<_, _>>()?;
     let needed = r.varint_u32("needed")?;
@@ -476,7 +476,7 @@ pub(crate) fn put_sibling(b: &mut BytesMut, sibling: &SiblingView) {
     b.bytes(&sibling.context);
 }
 
-fn read_dots(r: &mut Reader) -> Result<Vec<crate::base::id::Dot>, Malformed> {
+pub(super) fn read_dots(r: &mut Reader) -> Result<Vec<crate::base::id::Dot>, Malformed> {
     let count = r.count(9, "dots")?;
     (0..count).map(|_| read_dot(r)).collect()
 }
@@ -526,211 +526,5 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
             epoch: r.varint("epoch")?,
         },
         _ => return Err(Malformed("resolution")),
-    })
-}
-
-/// The names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they can be decoded to
-/// static strings.
-const NAMES: [&str; 21] = [
-    "item",
-    "base",
-    "key",
-    "value",
-    "context",
-    "content type",
-    "operation",
-    "path",
-    "keyspace",
-    "level",
-    "result",
-    "reply",
-    "request",
-    "ttl_ms",
-    "state",
-    "limit",
-    "from",
-    "if_unchanged_since",
-    "if_absent",
-    "at_least",
-    "request_id",
-];
-
-fn put_name(b: &mut BytesMut, name: &str) {
-    b.bytes(name.as_bytes());
-}
-
-fn read_name(r: &mut Reader) -> Result<&'static str, Malformed> {
-    let name = r.string("name")?;
-    Ok(NAMES.iter().find(|known| **known == name).copied().unwrap_or("request"))
-}
-
-fn put_problem(b: &mut BytesMut, problem: &Problem) {
-    match problem {
-        Problem::NotEnoughReplicas { needed, reachable, rebuilding } => {
-            b.put_u8(1);
-            b.varint(u64::from(*needed));
-            b.varint(u64::from(*reachable));
-            b.varint(u64::from(*rebuilding));
-        }
-        Problem::Uncertain { dot, context, acks } => {
-            b.put_u8(if context.is_empty() { 2 } else { 26 });
-            b.put_u8(u8::from(dot.is_some()));
-            if let Some(dot) = dot {
-                put_dot(b, *dot);
-            }
-            put_acks(b, acks);
-            if !context.is_empty() {
-                b.bytes(context);
-            }
-        }
-        Problem::SiblingLimit { siblings, limit, size_bytes, limit_bytes, context } => {
-            b.put_u8(3);
-            b.varint(u64::from(*siblings));
-            b.varint(u64::from(*limit));
-            b.varint(*size_bytes);
-            b.varint(*limit_bytes);
-            b.bytes(context);
-        }
-        Problem::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context } => {
-            b.put_u8(20);
-            b.varint(u64::from(*operands));
-            b.varint(u64::from(*operands_max));
-            b.varint(*size_bytes);
-            b.varint(*size_bytes_max);
-            b.bytes(context);
-        }
-        Problem::Stale { missing } => {
-            b.put_u8(21);
-            b.varint(missing.len() as u64);
-            missing.iter().for_each(|dot| put_dot(b, *dot));
-        }
-        Problem::Changed { context } => {
-            b.put_u8(25);
-            b.bytes(context);
-        }
-        Problem::DiskFull { node } => {
-            b.put_u8(22);
-            b.bytes(node.as_bytes());
-        }
-        Problem::MissingRight(MissingRight { principal, right, keyspace }) => {
-            b.put_u8(24);
-            [principal.as_str(), right.name(), keyspace].iter().for_each(|text| b.bytes(text.as_bytes()));
-        }
-        Problem::TooLarge { what, size_bytes, limit_bytes } => {
-            b.put_u8(4);
-            put_name(b, what);
-            b.varint(*size_bytes);
-            b.varint(*limit_bytes);
-        }
-        Problem::InvalidValue { kind, reason } => {
-            b.put_u8(5);
-            b.bytes(kind.as_bytes());
-            b.bytes(reason.as_bytes());
-        }
-        Problem::ContextRequired => b.put_u8(6),
-        Problem::UnknownSeal => b.put_u8(27),
-        Problem::InvalidContext { forged } => {
-            b.put_u8(7);
-            b.put_u8(u8::from(*forged));
-        }
-        Problem::UnknownKeyspace { keyspace } => {
-            b.put_u8(8);
-            b.bytes(keyspace.as_bytes());
-        }
-        Problem::Overloaded { retry_after_ms } => {
-            b.put_u8(9);
-            b.varint(u64::from(*retry_after_ms));
-        }
-        Problem::InvalidArgument { field, reason } => {
-            b.put_u8(10);
-            put_name(b, field);
-            b.bytes(reason.as_bytes());
-        }
-        Problem::Unresolved { reason } => {
-            b.put_u8(11);
-            b.bytes(reason.as_bytes());
-        }
-        Problem::ClockSkew { node, ahead_ms } => {
-            b.put_u8(12);
-            b.bytes(node.as_bytes());
-            b.put_i64(*ahead_ms);
-        }
-        Problem::Storage { reason } => {
-            b.put_u8(13);
-            b.bytes(reason.as_bytes());
-        }
-        Problem::KeyTooHot { limit_per_s, retry_after_ms } => {
-            b.put_u8(14);
-            b.varint(u64::from(*limit_per_s));
-            b.varint(u64::from(*retry_after_ms));
-        }
-        Problem::Late => b.put_u8(15),
-        Problem::RequestIdReused => b.put_u8(16),
-        Problem::NotServing { node } => {
-            b.put_u8(23);
-            b.bytes(node.as_bytes());
-        }
-    }
-}
-
-fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
-    Ok(match r.u8("problem")? {
-        1 => Problem::NotEnoughReplicas {
-            needed: r.varint_u32("needed")?,
-            reachable: r.varint_u32("reachable")?,
-            rebuilding: r.varint_u32("rebuilding")?,
-        },
-        kind @ (2 | 26) => {
-            let dot = if r.u8("dot")? == 0 { None } else { Some(read_dot(r)?) };
-            let acks = read_acks(r)?;
-            let context = if kind == 26 { r.bytes("context")? } else { Bytes::new() };
-            Problem::Uncertain { dot, context, acks }
-        }
-        3 => Problem::SiblingLimit {
-            siblings: r.varint_u32("siblings")?,
-            limit: r.varint_u32("limit")?,
-            size_bytes: r.varint("size")?,
-            limit_bytes: r.varint("limit")?,
-            context: r.bytes("context")?,
-        },
-        20 => Problem::OperandLimit {
-            operands: r.varint_u32("operands")?,
-            operands_max: r.varint_u32("limit")?,
-            size_bytes: r.varint("size")?,
-            size_bytes_max: r.varint("limit")?,
-            context: r.bytes("context")?,
-        },
-        21 => Problem::Stale { missing: read_dots(r)? },
-        25 => Problem::Changed { context: r.bytes("context")? },
-        22 => Problem::DiskFull { node: r.string("node")? },
-        23 => Problem::NotServing { node: r.string("node")? },
-        24 => {
-            let principal = r.string("principal")?;
-            let name = r.string("right")?;
-            let right = Right::ALL.into_iter().find(|right| right.name() == name);
-            let right = right.ok_or(Malformed("right"))?;
-            Problem::MissingRight(MissingRight { principal, right, keyspace: r.string("keyspace")? })
-        }
-        4 => Problem::TooLarge {
-            what: read_name(r)?,
-            size_bytes: r.varint("size")?,
-            limit_bytes: r.varint("limit")?,
-        },
-        5 => Problem::InvalidValue { kind: r.string("kind")?, reason: r.string("reason")? },
-        6 => Problem::ContextRequired,
-        27 => Problem::UnknownSeal,
-        7 => Problem::InvalidContext { forged: r.u8("forged")? != 0 },
-        8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
-        9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },
-        10 => Problem::InvalidArgument { field: read_name(r)?, reason: r.string("reason")? },
-        11 => Problem::Unresolved { reason: r.string("reason")? },
-        12 => Problem::ClockSkew { node: r.string("node")?, ahead_ms: r.u64("ahead")?.cast_signed() },
-        13 => Problem::Storage { reason: r.string("reason")? },
-        14 => {
-            Problem::KeyTooHot { limit_per_s: r.varint_u32("limit")?, retry_after_ms: r.varint_u32("retry")? }
-        }
-        15 => Problem::Late,
-        16 => Problem::RequestIdReused,
-        _ => return Err(Malformed("problem")),
     })
 }

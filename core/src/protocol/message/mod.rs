@@ -9,7 +9,7 @@ use crate::base::record::Record;
 use crate::base::ring::PlanVersion;
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::request::{
-    Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Presence, Problem, QueryReply, Request,
+    Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Presence, QueryReply, Request,
     Resolution, Scan, ScanReply, Show, SiblingView, Sloppiness, Want, WriteReply,
 };
 use crate::model::storage_key;
@@ -657,6 +657,7 @@ pub(crate) mod census;
 pub(crate) mod exchange;
 pub(crate) mod gossip;
 pub(crate) mod pages;
+mod problem;
 pub(crate) mod scrub;
 pub mod tombstone_gc;
 pub(crate) mod transfer;
