@@ -16,22 +16,18 @@
 //!
 //! [`Directory::open`] locks the directory, assigns ports and saves the result. It starts no processes.
 
-use crate::args::{PORT_DEFAULT, PerDatacenter};
-use crate::cert::{Authority, Certificates, local_addresses, new_secret};
+use super::plan::{NODES_DEFAULT, NodeSpec, Plan, ReassignedPort, Shape, is_default_datacenter, is_free};
+use crate::cert::{Authority, Certificates, local_addresses};
 use crate::failure::Failure;
-use crate::serve::PEER_PORT_OFFSET;
 use crate::whole_file::{self, ReadableBy};
-use anyhow::{Context as _, bail};
-use merganser_core::base::ring::Datacenter;
+use anyhow::Context as _;
 use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
-use rand::Rng as _;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::{
-    collections::BTreeSet,
     fs::{self, File, OpenOptions, TryLockError},
     io::{Read as _, Write as _},
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -42,56 +38,6 @@ const AUTHORITY: &str = "authority";
 /// The subdirectory for the client certificates. They identify the first operator, who may do everything once
 /// users exist, so that no `dev` command ever needs an access token.
 const CLIENT_DIR: &str = "client";
-const NODES_DEFAULT: u16 = 3;
-/// The offset from a node's client port to its admin port, which serves its metrics.
-const ADMIN_PORT_OFFSET: u16 = 200;
-/// The range for randomly chosen ports. It is below the ephemeral ports of outgoing connections, so that a
-/// port stays free while its node is down.
-const ANY_PORT: std::ops::Range<u16> = 10_000..30_000;
-
-/// What the command line asks for. What it leaves out comes from `dev.toml`, or has its default.
-#[derive(Debug, Default)]
-pub(super) struct Shape {
-    pub(super) nodes: Option<u16>,
-    pub(super) datacenters: Option<PerDatacenter>,
-    pub(super) wan_delay: Option<Duration>,
-}
-
-/// A node's name and ports, as saved in `dev.toml`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NodeSpec {
-    pub(super) name: String,
-    #[serde(default = "default_datacenter", skip_serializing_if = "is_default_datacenter")]
-    pub(super) datacenter: String,
-    client_port: u16,
-    peer_port: u16,
-    /// 0 if the file was written by an older release.
-    #[serde(default)]
-    admin_port: u16,
-    /// The metadata version at which the node was invited; `None` for a founder.
-    invited_at: Option<u64>,
-}
-
-/// The contents of `dev.toml`.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Plan {
-    /// The cluster secret, in hex.
-    secret: String,
-    /// The round-trip time between datacenters.
-    wan_delay_ms: Option<u16>,
-    node: Vec<NodeSpec>,
-}
-
-/// A port that was in use, and the port that replaces it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ReassignedPort {
-    /// The port's purpose and node, for display.
-    pub(super) what: String,
-    pub(super) wanted: u16,
-    pub(super) port: u16,
-}
 
 /// The cluster's directory, locked by this process.
 #[derive(Debug)]
@@ -103,23 +49,6 @@ pub(super) struct Directory {
     has_tls: bool,
     /// Unlocked when dropped.
     _lock: File,
-}
-
-impl NodeSpec {
-    /// Returns the address for clients.
-    pub(super) fn client(&self) -> SocketAddr {
-        local(self.client_port)
-    }
-
-    /// Returns the address for other nodes.
-    pub(super) fn peer(&self) -> SocketAddr {
-        local(self.peer_port)
-    }
-
-    /// Returns the address of the admin HTTP endpoint.
-    pub(super) fn admin(&self) -> SocketAddr {
-        local(self.admin_port)
-    }
 }
 
 impl Directory {
@@ -177,31 +106,9 @@ impl Directory {
         )
     }
 
-    /// Returns a name and ports for one more node. The ports are above those of the last node.
+    /// Returns a name and ports for one more node.
     pub(super) fn next_spec(&self, datacenter: &str) -> anyhow::Result<NodeSpec> {
-        let last = self.plan.node.last().context("the cluster has no node")?;
-        let name = self.plan.next_name(datacenter, &[]).context("no name is left")?;
-        let mut given: BTreeSet<u16> = self
-            .plan
-            .node
-            .iter()
-            .flat_map(|place| [place.client_port, place.peer_port, place.admin_port])
-            .collect();
-        let mut above = |port: u16| {
-            (port..=u16::MAX)
-                .find(|port| given.insert(*port) && is_free(*port))
-                .with_context(|| format!("no port above {port} is free"))
-        };
-        let (client_port, peer_port, admin_port) =
-            (above(last.client_port)?, above(last.peer_port)?, above(last.admin_port)?);
-        Ok(NodeSpec {
-            name,
-            datacenter: datacenter.into(),
-            client_port,
-            peer_port,
-            admin_port,
-            invited_at: None,
-        })
+        self.plan.next_spec(datacenter)
     }
 
     /// Records a node that the cluster has invited, and issues its certificate.
@@ -343,153 +250,6 @@ impl Directory {
     }
 }
 
-impl Plan {
-    fn fresh(nodes: u16) -> Plan {
-        Plan::with_datacenters(&[(Datacenter::DEFAULT, nodes.into())])
-    }
-
-    fn with_datacenters(datacenters: &[(Datacenter, u32)]) -> Plan {
-        let mut plan = Plan { secret: new_secret(), wan_delay_ms: None, node: Vec::new() };
-        let reserved: Vec<&str> = datacenters.iter().map(|(datacenter, _)| datacenter.as_str()).collect();
-        for (datacenter, count) in datacenters {
-            for _ in 0..*count {
-                plan.node.extend(plan.next_name(datacenter.as_str(), &reserved).map(|name| NodeSpec {
-                    name,
-                    datacenter: datacenter.to_string(),
-                    client_port: 0,
-                    peer_port: 0,
-                    admin_port: 0,
-                    invited_at: None,
-                }));
-            }
-        }
-        plan
-    }
-
-    /// Returns a name that no node or datacenter has, because console commands take both.
-    fn next_name(&self, datacenter: &str, reserved: &[&str]) -> Option<String> {
-        node_names(datacenter).find(|name| {
-            !reserved.contains(&name.as_str())
-                && self.node.iter().all(|place| place.name != *name && place.datacenter != *name)
-        })
-    }
-
-    fn parse(text: &str) -> anyhow::Result<Plan> {
-        let plan: Plan = toml::from_str(text)?;
-        let names: BTreeSet<&str> = plan.node.iter().map(|place| place.name.as_str()).collect();
-        let is_named = |place: &NodeSpec| {
-            place.datacenter.parse::<Datacenter>().is_ok()
-                && node_names(&place.datacenter).any(|name| name == place.name)
-        };
-        if names.is_empty() || names.len() != plan.node.len() || !plan.node.iter().all(is_named) {
-            bail!("its nodes are not named a, b, c and so on, or after their datacenters");
-        }
-        Ok(plan)
-    }
-
-    /// Returns the number of nodes in each datacenter.
-    fn datacenters(&self) -> PerDatacenter {
-        let mut counts: Vec<(Datacenter, u32)> = Vec::new();
-        for datacenter in self.node.iter().filter_map(|place| place.datacenter.parse().ok()) {
-            match counts.iter_mut().find(|(counted, _)| *counted == datacenter) {
-                Some((_, count)) => *count += 1,
-                None => counts.push((datacenter, 1)),
-            }
-        }
-        PerDatacenter(counts)
-    }
-
-    /// Checks that the command line asks for the cluster that the directory at `path` holds.
-    fn check(&self, shape: &Shape, path: &Path) -> Result<(), Failure> {
-        let differs = |what: String, flag: &str| {
-            let hint = format!("leave {flag} out, or choose another --dir");
-            Err(Failure::new("dev_directory", format!("{} holds {what}", path.display()), hint))
-        };
-        let held = self.datacenters();
-        let has_named_datacenter = held.0.iter().any(|(datacenter, _)| *datacenter != Datacenter::DEFAULT);
-        let as_set = |nodes: &PerDatacenter| nodes.0.iter().copied().collect::<BTreeSet<_>>();
-        match (shape.nodes, &shape.datacenters) {
-            (_, Some(wanted)) if as_set(wanted) != as_set(&held) => {
-                differs(format!("a cluster with the nodes {held}, not {wanted}"), "--datacenters")
-            }
-            (Some(_), _) if has_named_datacenter => {
-                differs(format!("a cluster with the datacenters {held}"), "--nodes")
-            }
-            (Some(nodes), _) if usize::from(nodes) != self.node.len() => {
-                differs(format!("a cluster of {} nodes, not {nodes}", self.node.len()), "--nodes")
-            }
-            _ if !has_named_datacenter && shape.wan_delay.is_some_and(|delay| !delay.is_zero()) => {
-                Err(Failure::usage(
-                    "--wan-delay applies between datacenters, and this cluster has only one",
-                    "start a new cluster with --datacenters eu=3,us=3, or leave --wan-delay out",
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Assigns every node its client, peer and admin ports: the requested ones, the saved ones, or the next
-    /// free ones. Returns the ports that had to change.
-    fn assign_ports(
-        &mut self,
-        base: Option<u16>,
-        is_free: impl Fn(u16) -> bool,
-    ) -> anyhow::Result<Vec<ReassignedPort>> {
-        let any = base == Some(0);
-        let base = match base {
-            Some(0) => Some(rand::rng().random_range(ANY_PORT)),
-            Some(base) => Some(base),
-            None => None,
-        };
-        let mut given = BTreeSet::new();
-        let mut moved = Vec::new();
-        for (index, place) in (0..).zip(&mut self.node) {
-            let ports = [
-                ("clients", 0, &mut place.client_port),
-                ("peers", PEER_PORT_OFFSET, &mut place.peer_port),
-                ("metrics", ADMIN_PORT_OFFSET, &mut place.admin_port),
-            ];
-            for (whose, offset, port) in ports {
-                let wanted = match (base, *port) {
-                    (None, 0) => PORT_DEFAULT + offset + index,
-                    (None, held) => held,
-                    (Some(base), _) => base
-                        .checked_add(offset + index)
-                        .with_context(|| format!("--base-port {base} is too high for the nodes' ports"))?,
-                };
-                let found = (wanted..=u16::MAX).find(|port| !given.contains(port) && is_free(*port));
-                *port = found.with_context(|| format!("no port at or above {wanted} is free"))?;
-                given.insert(*port);
-                if *port != wanted && !any {
-                    moved.push(ReassignedPort {
-                        what: format!("{} of {}", whose, place.name),
-                        wanted,
-                        port: *port,
-                    });
-                }
-            }
-        }
-        Ok(moved)
-    }
-}
-
-/// Returns the names for the nodes of a datacenter: a, b, c in `default`, otherwise eu1, eu2 or dc1-1, dc1-2.
-fn node_names(datacenter: &str) -> impl Iterator<Item = String> {
-    let separator = if datacenter.ends_with(|c: char| c.is_ascii_digit()) { "-" } else { "" };
-    ('a'..='z').zip(1..).map(move |(letter, number): (char, u32)| match is_default_datacenter(datacenter) {
-        true => letter.to_string(),
-        false => format!("{datacenter}{separator}{number}"),
-    })
-}
-
-fn default_datacenter() -> String {
-    Datacenter::DEFAULT.to_string()
-}
-
-fn is_default_datacenter(name: &str) -> bool {
-    name == Datacenter::DEFAULT.as_str()
-}
-
 fn lock(path: &Path) -> anyhow::Result<File> {
     let file = path.join("dev.lock");
     let mut lock = OpenOptions::new()
@@ -516,14 +276,6 @@ fn lock(path: &Path) -> anyhow::Result<File> {
     lock.set_len(0)?;
     writeln!(lock, "{}", std::process::id())?;
     Ok(lock)
-}
-
-fn local(port: u16) -> SocketAddr {
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
-}
-
-fn is_free(port: u16) -> bool {
-    TcpListener::bind(local(port)).is_ok()
 }
 
 /// A node's configuration file, as `merganser serve --config FILE` reads it.

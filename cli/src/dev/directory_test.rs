@@ -2,6 +2,8 @@
 //! processes.
 
 use super::*;
+use crate::dev::plan::local;
+use std::collections::BTreeSet;
 
 fn ports(plan: &Plan) -> Vec<(u16, u16)> {
     plan.node.iter().map(|place| (place.client_port, place.peer_port)).collect()

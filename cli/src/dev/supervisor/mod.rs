@@ -9,9 +9,10 @@ mod web;
 
 use super::{
     console::{self, Command, Placed},
-    directory::{Directory, NodeSpec},
+    directory::Directory,
     gateway::{Gateway, WebCommand},
     links::{Endpoint, Links},
+    plan::NodeSpec,
     process::{Process, ProcessState, Signals},
     pump::Traffic,
     remote,
