@@ -227,6 +227,8 @@ fn a_datacenter_is_added_in_two_moves_so_that_keys_cross_once_and_is_removed_aga
     change(&mut cluster, edits.collect());
     let layout = &cluster.nodes[0].metadata().layout;
     assert_eq!((&layout.members[..3], layout.ended.len()), (&founders[..], 2));
+    let last = &layout.ended[0].summary;
+    assert!(last.starts_with(&format!("add {}", names[0])) && last.ends_with("; step 2 of 2"), "{last}");
     let copied = |side: [usize; 3]| side.map(|node| cluster.nodes[node].node_services.counters.transfer_keys);
     assert_eq!([EU, US].map(|side| copied(side).iter().sum::<u64>()), [1, 2]);
     assert_eq!(holders(&cluster).len(), 6);

@@ -4,7 +4,7 @@
 //! the decree that settles the move writes that to the catalog.
 
 use super::queue::Queued;
-use super::{Edit, Layout, Metadata, Move, MoveRecord, Phase};
+use super::{Edit, Layout, Metadata, Move, Phase};
 use crate::base::ring::{Datacenter, Factors, ReplicaMap, ReplicationFactor, Ring, RingNode};
 use crate::model::catalog::KeyspaceEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,8 +98,7 @@ impl Layout {
             }
         }
         if !edits.is_empty() {
-            let record = MoveRecord::new(moving.record.digest, &edits, moving.record.began);
-            moving.record.mark_as_first_move();
+            let record = moving.record.divide();
             self.queued.insert(0, Queued { edits, record });
         }
     }

@@ -89,9 +89,11 @@ impl MoveRecord {
         MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
     }
 
-    /// Says in the summary that this move is the first of two.
-    pub(super) fn mark_as_first_move(&mut self) {
-        self.summary.push_str(" (first, one copy in each new datacenter)");
+    /// Says in the summary that this move is the first of two, and returns the record of the second.
+    pub(super) fn divide(&mut self) -> MoveRecord {
+        let second = MoveRecord { summary: format!("{}; step 2 of 2", self.summary), ..self.clone() };
+        self.summary.push_str("; step 1 of 2, one copy in each new datacenter");
+        second
     }
 
     /// Marks a queued change as refused for this reason.
