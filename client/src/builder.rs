@@ -95,7 +95,8 @@ impl Builder {
         self
     }
 
-    /// Sets the maximum number of attempts per request; 1 disables retries. Default: 10.
+    /// Sets the maximum number of attempts per request; 1 disables retries. Default: 10. An item that
+    /// fails in a batch has this many attempts of its own afterwards.
     pub fn attempts_max(mut self, attempts: u32) -> Builder {
         self.settings.retry_policy.attempts_max = attempts.max(1);
         self
