@@ -206,7 +206,7 @@ fn all_properties_hold_across_datacenters_and_changes_of_copies() {
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {
-        match seeds::hunt(bug, 1, BUDGET, OPS, 1) {
+        match seeds::hunt_from_recorded_seed(bug, BUDGET, OPS, threads()) {
             Some(found) => controls.push(run(Options { bug: None, ..found.options }, false)),
             None => survived.push(bug),
         }

@@ -16,6 +16,9 @@ use std::sync::{Mutex, PoisonError};
 /// The regression runs, which have failed in the past, as one line of options each.
 pub const REGRESSIONS: &str = include_str!("../../seeds.txt");
 
+/// For each mutant, a seed that has detected it.
+const DETECTING_SEEDS: &str = include_str!("../../mutant-seeds.txt");
+
 /// The combined result of many runs.
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -85,6 +88,14 @@ pub fn hunt(bug: Bug, first_seed: u64, budget: u64, ops: u64, threads: usize) ->
     let make = |index| tune_for_mutant(bug, Options::of_fixed_members(first_seed + index, ops));
     let mut found = sweep(budget, threads, 1, make, |_, _| {}).failed;
     if found.is_empty() { None } else { Some(found.swap_remove(0)) }
+}
+
+/// Like [`hunt`] from the first seed, but tries the seed that is recorded for the mutant before the others.
+pub fn hunt_from_recorded_seed(bug: Bug, budget: u64, ops: u64, threads: usize) -> Option<Report> {
+    let name = format!("{bug:?} ");
+    let recorded = DETECTING_SEEDS.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok());
+    (recorded.filter(|seed| *seed <= budget).and_then(|seed| hunt(bug, seed, 1, ops, 1)))
+        .or_else(|| hunt(bug, 1, budget, ops, threads))
 }
 
 /// Enables a mutant, and tunes the options towards the conditions that trigger it, such as full disks,
