@@ -27,6 +27,10 @@ fn metadata_has_its_datacenters_and_present_moving_and_queued_copies() {
     let edits = [Edit::Copies("k".into(), factor(&[(eu, 1), (us, 2)])), Edit::Zone("a".into(), "z".into())];
     let mut layout = first.edited(&edits, Millis(7), |_| None).unwrap();
     layout.divide_into_moves(|_| Some(factor(&[(eu, 1)])));
+    // Summaries are free text, whose wording is not part of the format.
+    layout.moving.as_mut().unwrap().record.summary =
+        "copies k:eu=1,us=2, zone a=z (first, one copy in each new datacenter)".into();
+    layout.queued[0].record.summary = "copies k:eu=1,us=2".into();
     layout.assign_versions(&first, 2);
     let entry = KeyspaceEntry {
         id: KeyspaceEntry::id_of("k"),
