@@ -63,7 +63,8 @@ impl World {
         let mut edits = if rng.chance(500) { layout.default_edits() } else { Vec::new() };
         let holders: Vec<(Datacenter, u32)> = holders_after(layout, &edits).into_iter().collect();
         let Some(&(datacenter, most)) = rng.pick(&holders) else { return Vec::new() };
-        let leaves = holders.len() > 1 && rng.chance(150);
+        let trades = self.options.trades_copies > 0;
+        let leaves = !trades && holders.len() > 1 && rng.chance(150);
         if leaves {
             let members = layout.members.iter().filter(|it| it.ring.datacenter == datacenter);
             let members = members.filter(|it| layout.admission(it.ring.id) == Admission::Member);
@@ -72,7 +73,7 @@ impl World {
         let holders = holders_after(layout, &edits);
         for (keyspace, present) in factors {
             let mut copies: Counts = present.iter().collect();
-            match rng.below(12) {
+            match if trades { 9 } else { rng.below(12) } {
                 _ if leaves => {
                     copies.remove(&datacenter);
                     if copies.is_empty() {
@@ -82,8 +83,7 @@ impl World {
                 0 | 1 => {
                     let fewest = present.iter().map(|(it, _)| holders.get(&it).copied().unwrap_or(1)).min();
                     let n = rng.between(1, fewest.unwrap_or(1).into()) as u32;
-                    edits.push(Edit::CopiesInEach(keyspace.clone(), n));
-                    continue;
+                    copies.values_mut().for_each(|copies| *copies = n);
                 }
                 2..=4 => copies.extend([(datacenter, rng.between(0, most.into()) as u32)]),
                 5 | 6 => copies.clone_from(&holders),
@@ -109,9 +109,6 @@ impl World {
         let is_enough = |(keyspace, present): (&String, &ReplicationFactor)| {
             let edited = edits.iter().find_map(|edit| match edit {
                 Edit::Copies(name, factor) if name == keyspace => Some(factor.iter().collect()),
-                Edit::CopiesInEach(name, n) if name == keyspace => {
-                    Some(present.iter().map(|(datacenter, _)| (datacenter, *n)).collect())
-                }
                 _ => None,
             });
             let copies: Counts = edited.unwrap_or_else(|| present.iter().collect());

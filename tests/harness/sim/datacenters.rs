@@ -80,6 +80,11 @@ impl Options {
             (self.keys, self.anti_entropy_period_ms, self.collect_period_ms) = (40, 2_000, 0);
             (self.list_period_us, self.sloppy_permille) = (0, 1);
         }
+        if mutant == Mutant::PairsAcrossDcs {
+            // One datacenter loses copies in the change in which the other gains some.
+            (self.trades_copies, self.replicas) = (1, 2);
+            (self.read_quorum, self.write_quorum) = (2, 1);
+        }
     }
 
     /// Gives each datacenter two to six machines, and slows the nodes' periodic work to suit the latency.

@@ -186,6 +186,8 @@ options! {
     copies_permille,
     /// The probability that a keyspace begins with fewer copies, or none, in a datacenter.
     fewer_copies_permille,
+    /// If 1, each change of copies gives one datacenter as many as it can hold, and the others one.
+    trades_copies,
 }
 
 /// A workload profile, for `sim --profile`.
