@@ -2,8 +2,8 @@
 //! bytes that cross the WAN. Clients use only the first datacenter.
 //!
 //! Local latency is compared with a cluster of one datacenter. Both clusters run all the time and take turns in
-//! short windows at the same fixed rate, so that background load affects them equally. The comparison does not
-//! remove that the second datacenter stores its copies with the same processors and disk.
+//! short windows at the same fixed rate, so that background load affects them equally. The second datacenter
+//! would have its own machines, so its nodes run only on otherwise idle processors. They still share the disk.
 
 use crate::{
     caller::Caller,
@@ -24,6 +24,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::{
     path::Path,
+    process::Command,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -44,10 +45,10 @@ pub(crate) struct Datacenters {
     #[arg(long, value_name = "N", default_value_t = 80, value_parser = clap::value_parser!(u64).range(..=1_000))]
     round_trip_ms: u64,
     /// Requests per second, each with a value of 1 KiB.
-    #[arg(long, value_name = "PER_SECOND", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "PER_SECOND", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Number of two-second windows for each cluster, both before and during the network partition.
-    #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     windows: u32,
     /// How long WAN bytes are counted for each policy. Anti-entropy compares all pairs of nodes in a minute.
     #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
@@ -97,6 +98,7 @@ struct Traffic {
 pub(crate) async fn run(options: &Datacenters, binary: &Path, dir: &Path, as_json: bool) -> Result<()> {
     let wan = &Wan::new(Duration::from_millis(options.round_trip_ms))?;
     let two = &Cluster::start_across(binary, dir, json!({}), false, Some(wan)).await?;
+    two.pids()[NODES..].iter().try_for_each(|pid| run_when_idle(*pid))?;
     let one = Cluster::start(binary, dir, json!({}), false).await?;
     let point = |policy, mix| Point {
         policy,
@@ -156,6 +158,14 @@ pub(crate) async fn run(options: &Datacenters, binary: &Path, dir: &Path, as_jso
         true => println!("{}", serde_json::to_string_pretty(&results)?),
         false => results.print(),
     }
+    Ok(())
+}
+
+/// Gives all threads of a process the idle scheduling policy.
+fn run_when_idle(pid: u32) -> Result<()> {
+    let status =
+        Command::new("chrt").args(["--all-tasks", "--idle", "--pid", "0", &pid.to_string()]).status();
+    ensure!(status.context("failed to run chrt; install util-linux")?.success(), "chrt failed");
     Ok(())
 }
 
