@@ -31,6 +31,8 @@ pub(crate) struct GcMarkers {
 /// A GC marker and its expiry.
 struct MarkerEntry {
     gc_marker: GcMarker,
+    /// While the marker is not closed, the key's last closed one. It applies again if the marker is dropped.
+    last_closed: Option<Box<GcMarker>>,
     scope: Arc<[NodeId]>,
     /// The age of the scope's cohort at which the marker expires.
     expires_at_ms: u64,
@@ -120,28 +122,42 @@ impl GcMarkers {
     /// Inserts a marker, replacing the key's previous one. It expires once all of `scope` have been up for
     /// `lasts_ms`.
     pub(super) fn insert(&mut self, storage_key: Bytes, gc_marker: GcMarker, scope: Scope, lasts_ms: u64) {
-        self.forget(&storage_key);
+        let last_closed = self.forget(&storage_key).filter(|_| !gc_marker.closed).and_then(|older| {
+            if older.gc_marker.closed { Some(Box::new(older.gc_marker)) } else { older.last_closed }
+        });
         let cohort = self.cohorts.entry(scope.into());
         let scope = cohort.key().clone();
         let cohort = cohort.or_default();
         let expires_at_ms = cohort.age_ms.saturating_add(lasts_ms);
         cohort.by_expiry.insert((expires_at_ms, storage_key.clone()));
-        self.gc_markers.insert(storage_key, MarkerEntry { gc_marker, scope, expires_at_ms });
+        self.gc_markers.insert(storage_key, MarkerEntry { gc_marker, last_closed, scope, expires_at_ms });
     }
 
-    fn forget(&mut self, storage_key: &Bytes) {
-        if let Some(MarkerEntry { scope, expires_at_ms, .. }) = self.gc_markers.remove(storage_key)
-            && let Some(cohort) = self.cohorts.get_mut(&scope)
-        {
-            cohort.by_expiry.remove(&(expires_at_ms, storage_key.clone()));
+    fn forget(&mut self, storage_key: &Bytes) -> Option<MarkerEntry> {
+        let entry = self.gc_markers.remove(storage_key)?;
+        if let Some(cohort) = self.cohorts.get_mut(&entry.scope) {
+            cohort.by_expiry.remove(&(entry.expires_at_ms, storage_key.clone()));
         }
+        Some(entry)
     }
 
-    /// Drops all markers that are not closed.
+    /// Drops all markers that are not closed. The closed markers that they replaced apply again, because clients'
+    /// contexts may still name what those rounds removed.
     pub(super) fn forget_unclosed(&mut self) {
-        let unclosed =
-            self.gc_markers.iter().filter(|(_, entry)| !entry.gc_marker.closed).map(|(key, _)| key.clone());
-        unclosed.collect::<Vec<_>>().iter().for_each(|storage_key| self.forget(storage_key));
+        let mut dropped = Vec::new();
+        for (storage_key, entry) in self.gc_markers.iter_mut().filter(|(_, entry)| !entry.gc_marker.closed) {
+            match entry.last_closed.take() {
+                Some(closed) => {
+                    entry.gc_marker = *closed;
+                    // Writes since its replacement were not recorded in it.
+                    entry.gc_marker.touched = true;
+                }
+                None => dropped.push(storage_key.clone()),
+            }
+        }
+        for storage_key in dropped {
+            self.forget(&storage_key);
+        }
     }
 
     /// Returns whether a key has the marker of `round`.
@@ -171,6 +187,24 @@ mod tests {
     use super::*;
     use crate::model::version::{KeyState, Kind, codec};
     use crate::protocol::message::tombstone_gc::GcAction;
+
+    #[test]
+    fn dropping_unclosed_markers_keeps_the_closed_one_that_they_replaced() {
+        let (mut gc_markers, state) = (GcMarkers::default(), KeyState::empty(Kind::Causal));
+        for (key, round, closed) in
+            [("old", 1, true), ("old", 2, false), ("old", 3, false), ("new", 3, false)]
+        {
+            let mut gc_marker =
+                GcMarker::new(OpId(round), state.clone(), codec::record(&state), GcAction::Remove, None);
+            gc_marker.closed = closed;
+            gc_markers.insert(key.into(), gc_marker, vec![NodeId(1)], 100);
+        }
+        gc_markers.forget_unclosed();
+        assert!(gc_markers.holds(&"old".into(), OpId(1)));
+        assert_eq!(gc_markers.len(), 1);
+        gc_markers.age(100, &[]);
+        assert!(gc_markers.is_empty());
+    }
 
     #[test]
     fn a_gc_marker_grows_old_only_while_its_own_scope_is_there() {
