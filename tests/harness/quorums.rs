@@ -1,7 +1,8 @@
 //! A model of consistency levels, and the replication that each keyspace has had.
 //!
 //! The checkers use it to decide which reads must see which writes. It counts the copies that a keyspace asks
-//! for. A datacenter with fewer nodes needs fewer replies, but gives the same guarantee.
+//! for. A datacenter with fewer nodes needs fewer replies, but gives the same guarantee, except where
+//! [`Quorum::mixes_majorities`].
 
 use merganser_core::base::id::KeyspaceId;
 use merganser_core::base::ring::{Datacenter, ReplicationFactor};
@@ -65,6 +66,15 @@ impl Quorum {
             Quorum::DefaultRead(entry) | Quorum::DefaultWrite(entry) => Some(replication.serving(entry)),
             Quorum::Count(_) | Quorum::Majority | Quorum::All | Quorum::EachMajority => None,
         }
+    }
+
+    /// Returns whether one quorum is a majority of all replicas and the other is local. Both shrink in an
+    /// under-replicated keyspace, so they can then stop overlapping.
+    pub fn mixes_majorities(self, other: Quorum) -> bool {
+        let is_local = |quorum| {
+            matches!(quorum, Quorum::LocalMajority(_) | Quorum::DefaultRead(_) | Quorum::DefaultWrite(_))
+        };
+        (self == Quorum::Majority && is_local(other)) || (other == Quorum::Majority && is_local(self))
     }
 
     /// Returns the fewest replicas of `datacenter` that the quorum includes.
