@@ -101,7 +101,8 @@ struct Read {
     need: Need,
     /// Whether the keyspace spans datacenters, and the read counts only one of them. Set when the read starts.
     is_local: bool,
-    /// Whether the read started under an earlier plan, and this node is no longer a primary of the key.
+    /// Whether the request began under an earlier plan, and this node is no longer a primary of the key. Its own
+    /// copy then does not count.
     is_orphaned: bool,
     /// The join of all replies so far.
     merged: KeyState,
@@ -181,9 +182,10 @@ impl Reads {
         is_hot: bool,
     ) {
         let Admitted { origin, target, need, sloppy, deadline, mut required } = admitted;
+        let is_orphaned = !sloppy && !required.primaries.contains(&ctx.config.node);
         debug_assert!(
-            sloppy || required.primaries.contains(&ctx.config.node),
-            "only a primary coordinates a strict read"
+            !is_orphaned || matches!(goal, Goal::PreRead { .. }),
+            "only a primary begins a strict read, except for a write whose key has moved meanwhile"
         );
         debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
         ctx.counters.reads += 1;
@@ -203,7 +205,7 @@ impl Reads {
             quorum: quorum_of(ctx.config.node, required, sloppy),
             is_local: false,
             need,
-            is_orphaned: false,
+            is_orphaned,
             call: None,
             viewed_at: cluster_view.membership.wall_time(ctx.now),
             deadline,

@@ -103,11 +103,6 @@ impl Writes {
         }
         let need = Count::of_reads(&write.target.entry.settings).within(Scope::Local);
         let required = cluster_view.requirement(&write.target, need);
-        if !required.primaries.contains(&ctx.config.node) {
-            // The key has moved to other nodes. A retry there finds the write by its request id, and counts
-            // its siblings.
-            return self.give_up(ctx, cluster_view, op);
-        }
         let (target, deadline) = (write.target.clone(), write.deadline.max(ctx.now));
         let admitted = Admitted { origin: Origin::Owner, target, need, sloppy: false, deadline, required };
         self.actions.push(Action::PreRead { write: op, admitted, at_least: Context::default() });
