@@ -1,15 +1,16 @@
 //! Scenario tests of several datacenters, and of changes of the replication factor.
 
+use crate::base::id::{ClientTicket, RequestId};
 use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::model::catalog::{Change, KeyspaceEntry, Policy, Settings};
 use crate::model::layout::Edit;
-use crate::model::request::{Basis, Level, Outcome, Problem};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request};
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
-use crate::protocol::event::Effect;
-use crate::protocol::message::Message;
+use crate::protocol::event::{Effect, Event};
 use crate::protocol::message::exchange::Exchange;
 use crate::protocol::message::pages::Pages;
+use crate::protocol::message::{ConsensusMessage, Message};
 use crate::scenario::{Cluster, named, values};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -62,14 +63,18 @@ fn refusal(cluster: &mut Cluster, edits: Vec<Edit>) -> AdminProblem {
     }
 }
 
-/// Commits edits, and runs until the change has ended.
-fn change(cluster: &mut Cluster, edits: Vec<Edit>) {
+fn commit(cluster: &mut Cluster, edits: Vec<Edit>) {
     let digest = match cluster.admin_request(0, AdminRequest::Preview(edits.clone(), When::Now)) {
         AdminReply::Preview(preview) => preview.digest,
         other => panic!("{other:?}"),
     };
     let reply = cluster.admin_request(0, AdminRequest::Commit { edits, digest, when: When::Now });
     assert!(matches!(reply, AdminReply::Layout(_)), "{reply:?}");
+}
+
+/// Commits edits, and runs until the change has ended.
+fn change(cluster: &mut Cluster, edits: Vec<Edit>) {
+    commit(cluster, edits);
     for _ in 0..120 {
         cluster.run_for(500);
         if cluster.nodes[0].metadata().layout.pending().next().is_none() {
@@ -216,6 +221,46 @@ fn n_goes_up_and_down_with_its_quorums_and_its_conflict_log() {
 }
 
 #[test]
+fn conditional_writes_succeed_while_their_keys_leave_the_coordinator() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.run_for(1_000);
+    commit(&mut cluster, vec![Edit::CopiesInEach("k".into(), 1)]);
+    let mut tickets = Vec::new();
+    for _ in 0..200 {
+        cluster.now = cluster.now.after(50);
+        cluster.queue.extend((0..3).map(|node| (node, Event::TimerFired)));
+        while let Some((_, event)) = cluster.queue.front() {
+            // Writes begin at every step of Paxos, so that each new plan finds some at every stage.
+            let is_paxos = matches!(
+                event,
+                Event::Message { message: Message::Consensus(ConsensusMessage::Vote { .. }), .. }
+            );
+            for node in (0..3).filter(|_| is_paxos) {
+                let ticket = ClientTicket(1_000 + tickets.len() as u64);
+                let put = Operation::Put {
+                    value: "v".into(),
+                    content_type: None,
+                    basis: Basis::Absent,
+                    request_id: RequestId(u128::from(ticket.0).to_be_bytes()),
+                    ttl_ms: None,
+                    base: None,
+                };
+                let request = Request::strict("k".into(), ticket.0.to_string().into(), Level::Quorum, put);
+                cluster.queue.push_back((node, Event::Client { ticket, request }));
+                tickets.push(ticket);
+            }
+            let is_delivered = Cell::new(false);
+            cluster.run_until(|_| is_delivered.replace(true));
+        }
+    }
+    assert_eq!((settings(&cluster).n, tickets.is_empty()), (1, false));
+    for outcome in tickets.iter().map(|ticket| &cluster.outcomes[ticket]) {
+        assert!(matches!(outcome, Outcome::Wrote(reply) if reply.siblings == 1), "{outcome:?}");
+    }
+}
+
+#[test]
 fn a_datacenter_is_added_in_two_moves_so_that_keys_cross_once_and_is_removed_again() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
@@ -277,6 +322,22 @@ fn a_silent_datacenter_is_neither_forgotten_nor_lost_until_an_operator_names_it(
     );
     assert_eq!(cluster.nodes[0].metadata().layout.members.len(), 3);
     assert_eq!(values(&cluster.get(1, Level::All)), ["v"]);
+}
+
+#[test]
+fn downtime_counts_only_while_most_of_the_same_datacenter_is_up() {
+    for is_partitioned in [false, true] {
+        let mut cluster =
+            Cluster::in_datacenters(&["eu", "eu", "eu", "eu", "us", "us", "us"].map(datacenter));
+        cluster.run_for(5_000);
+        cluster.crash(6, false);
+        // The other two are suspect, but not yet down, when the first is marked down.
+        cluster.run_for(1_000);
+        [4, 5].into_iter().filter(|_| is_partitioned).for_each(|node| cluster.isolate(node));
+        cluster.run_for(10_000);
+        let down_ms = cluster.nodes[0].members(cluster.now)[6].down_ms;
+        assert_eq!(down_ms == 0, is_partitioned, "{down_ms}");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What this node knows of other datacenters: whether they are heard from, and how far away they are.
 
-use super::{Membership, Peer};
+use super::{MemberState, Membership, Peer};
 use crate::base::id::NodeId;
 use crate::base::mutant::mutant;
 use crate::base::ring::Datacenter;
@@ -24,12 +24,15 @@ impl Membership {
             || self.peers.iter().any(|(node, peer)| is_there(peer) && !self.is_down(*node))
     }
 
-    /// Returns the other datacenters of which no majority is heard. A member that is silent there may be serving
+    /// Returns the other datacenters of which no majority is up. A member that is silent there may be serving
     /// clients beyond a network partition, so its downtime does not count towards forgetting it (R16).
+    ///
+    /// Suspect members do not count as up, because the members beyond a partition are not all marked down at once.
     pub(super) fn partitioned_datacenters(&self) -> Vec<Datacenter> {
         let mut margins: BTreeMap<Datacenter, i32> = BTreeMap::new();
         for peer in self.present().filter(|peer| peer.datacenter != self.datacenter) {
-            *margins.entry(peer.datacenter).or_default() += if peer.is_heard() { 1 } else { -1 };
+            let is_up = peer.detector.state() == MemberState::Up;
+            *margins.entry(peer.datacenter).or_default() += if is_up { 1 } else { -1 };
         }
         margins.retain(|_, margin| *margin <= 0 && !mutant!(self, ForgetsAcrossCut));
         margins.into_keys().collect()
