@@ -15,6 +15,34 @@ use std::collections::BTreeMap;
 /// A number for each datacenter, such as its copies of a keyspace or its members with keys.
 type Counts = BTreeMap<Datacenter, u32>;
 
+/// How an operator changes the copies of one keyspace.
+enum CopiesEdit {
+    /// The same random number in each of its datacenters.
+    SameInEach,
+    /// A random number, possibly zero, in one datacenter.
+    AnyInOne,
+    /// A copy on every node.
+    AllInEach,
+    /// A random number, possibly zero, for each datacenter.
+    AnyInEach,
+    /// A copy on every node of one datacenter, and a single copy in each other.
+    AllInOne,
+    Unchanged,
+}
+
+impl CopiesEdit {
+    fn random(rng: &mut SeededRng) -> CopiesEdit {
+        match rng.below(12) {
+            0 | 1 => CopiesEdit::SameInEach,
+            2..=4 => CopiesEdit::AnyInOne,
+            5 | 6 => CopiesEdit::AllInEach,
+            7 | 8 => CopiesEdit::AnyInEach,
+            9 | 10 => CopiesEdit::AllInOne,
+            _ => CopiesEdit::Unchanged,
+        }
+    }
+}
+
 fn factor(copies: Counts) -> Option<ReplicationFactor> {
     ReplicationFactor::new(copies.into_iter().filter(|(_, n)| *n > 0).collect()).ok()
 }
@@ -73,28 +101,28 @@ impl World {
         let holders = holders_after(layout, &edits);
         for (keyspace, present) in factors {
             let mut copies: Counts = present.iter().collect();
-            match if trades { 9 } else { rng.below(12) } {
+            match if trades { CopiesEdit::AllInOne } else { CopiesEdit::random(rng) } {
                 _ if leaves => {
                     copies.remove(&datacenter);
                     if copies.is_empty() {
                         copies.clone_from(&holders);
                     }
                 }
-                0 | 1 => {
+                CopiesEdit::SameInEach => {
                     let fewest = present.iter().map(|(it, _)| holders.get(&it).copied().unwrap_or(1)).min();
                     let n = rng.between(1, fewest.unwrap_or(1).into()) as u32;
                     copies.values_mut().for_each(|copies| *copies = n);
                 }
-                2..=4 => copies.extend([(datacenter, rng.between(0, most.into()) as u32)]),
-                5 | 6 => copies.clone_from(&holders),
-                7 | 8 => {
+                CopiesEdit::AnyInOne => copies.extend([(datacenter, rng.between(0, most.into()) as u32)]),
+                CopiesEdit::AllInEach => copies.clone_from(&holders),
+                CopiesEdit::AnyInEach => {
                     copies = holders.iter().map(|(it, n)| (*it, rng.between(0, (*n).into()) as u32)).collect()
                 }
-                9 | 10 => {
+                CopiesEdit::AllInOne => {
                     copies =
                         holders.iter().map(|(it, n)| (*it, if *it == datacenter { *n } else { 1 })).collect()
                 }
-                _ => {}
+                CopiesEdit::Unchanged => {}
             }
             let changed = factor(copies).filter(|factor| factor != present);
             edits.extend(changed.map(|factor| Edit::Copies(keyspace.clone(), factor)));
