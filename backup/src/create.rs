@@ -24,6 +24,8 @@ pub struct CreateOptions {
     pub is_single_writer: bool,
     /// See [`Manifest::pending_hints`].
     pub pending_hints: Option<u64>,
+    /// The caller's datacenter, to read only the replicas there.
+    pub datacenter: Option<String>,
 }
 
 /// A committed backup.
@@ -44,6 +46,7 @@ struct Backup<'a, S, C> {
     id: u64,
     previous: Vec<SavedKeyspace>,
     inventory: Inventory,
+    is_local: bool,
     is_degraded: Cell<bool>,
     earlier_damage: RefCell<Vec<Error>>,
 }
@@ -65,6 +68,7 @@ impl<S: Store> Repository<S> {
             id: last + 1,
             previous: Vec::new(),
             inventory: self.inventory().await?,
+            is_local: options.datacenter.is_some(),
             is_degraded: Cell::new(false),
             earlier_damage: RefCell::default(),
         };
@@ -88,9 +92,14 @@ impl<S: Store> Repository<S> {
         if keyspaces.is_empty() {
             return Err(Error::NoKeyspaces);
         }
-        let pending_hints = options.pending_hints;
-        let manifest =
-            Manifest { id: backup.id, began_ms, ended_ms: cluster.now_ms(), pending_hints, keyspaces };
+        let manifest = Manifest {
+            id: backup.id,
+            began_ms,
+            ended_ms: cluster.now_ms(),
+            pending_hints: options.pending_hints,
+            datacenter: options.datacenter.clone(),
+            keyspaces,
+        };
         self.commit(&manifest, options.is_single_writer).await?;
         Ok(Created { manifest, dropped, earlier_damage: backup.earlier_damage.take() })
     }
@@ -125,14 +134,15 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
     }
 
     async fn save(&self, keyspace: &Keyspace) -> Result<SavedKeyspace, Error> {
-        let Backup { repository, cluster, id: backup, ref is_degraded, .. } = *self;
+        let Backup { repository, cluster, id: backup, is_local, ref is_degraded, .. } = *self;
         repository.progress.begin("saving", &keyspace.name, None);
         let count = repository.sizes.segments;
         let is_comparable =
             |it: &&SavedKeyspace| it.keyspace.id == keyspace.id && it.segments.len() == count as usize;
         let previous = self.previous.iter().find(is_comparable);
-        let replicas_read = Cell::new(keyspace.n);
-        let increment = Increment { repository, cluster, backup, keyspace, is_degraded, replicas_read };
+        let replicas_read = Cell::new(if is_local { keyspace.n / 2 + 1 } else { keyspace.n });
+        let increment =
+            Increment { repository, cluster, backup, keyspace, is_local, is_degraded, replicas_read };
         let save_segment = async |index: u32| {
             let runs_max = repository.sizes.runs_max;
             let base = previous.map_or(&[][..], |saved| reusable(&saved.segments[index as usize], runs_max));

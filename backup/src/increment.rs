@@ -33,6 +33,8 @@ pub(crate) struct Increment<'a, S, C> {
     pub(crate) cluster: &'a C,
     pub(crate) backup: u64,
     pub(crate) keyspace: &'a Keyspace,
+    /// Whether only the caller's datacenter is read.
+    pub(crate) is_local: bool,
     /// Whether the last read had to do with fewer than all replicas.
     pub(crate) is_degraded: &'a Cell<bool>,
     pub(crate) replicas_read: Cell<u32>,
@@ -165,11 +167,14 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
     }
 
     /// Reads all replicas, or else the N - W + 1 that overlap every write quorum. It begins with whichever
-    /// worked last, so that a stopped node does not delay every page.
+    /// worked last, so that a stopped node does not delay every page. A local backup reads a local majority.
     async fn read<T, F>(&self, read: impl Fn(Replicas) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Cause>>,
     {
+        if self.is_local {
+            return read(Replicas::LocalMajority).await.map_err(failed("read keyspace", &self.keyspace.name));
+        }
         let overlapping = self.keyspace.n.saturating_sub(self.keyspace.w) + 1;
         let attempt = async |is_degraded: bool| {
             let replicas = if is_degraded { Replicas::Count(overlapping) } else { Replicas::All };

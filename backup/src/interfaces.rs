@@ -64,6 +64,8 @@ pub enum Replicas {
     All,
     /// More than half.
     Majority,
+    /// More than half of those in the caller's datacenter.
+    LocalMajority,
     /// This many.
     Count(u32),
 }

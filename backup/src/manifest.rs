@@ -13,6 +13,9 @@ pub struct Manifest {
     pub ended_ms: u64,
     /// The number of hints that awaited replay when it began, if known.
     pub pending_hints: Option<u64>,
+    /// The only datacenter that was read, or `None` if all were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<String>,
     /// Its keyspaces.
     pub keyspaces: Vec<SavedKeyspace>,
 }

@@ -9,14 +9,14 @@ mod restore;
 mod store;
 
 use crate::args::{self, Global};
-use crate::failure::{Exit, describe};
+use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, size, table};
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
 use merganser_backup::{CreateOptions, Created, Error, Manifest, Repository, Retention};
 use merganser_client::proto::RecordBackupRequest;
 use nodes::Nodes;
-use report::{backup_json, contents, counted, names, totals, with_progress};
+use report::{backup_json, contents, counted, names, origin, totals, with_progress};
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 use store::{LocationArgs, Objects};
@@ -60,6 +60,10 @@ struct CreateArgs {
     /// Upload every key, so that this backup shares no object with earlier ones.
     #[arg(long)]
     full: bool,
+    /// Read only the copies in one datacenter (see --datacenter), at LOCAL_QUORUM. This works while others are
+    /// unreachable, and lacks their writes that have not arrived.
+    #[arg(long)]
+    local: bool,
     /// Accept a store without conditional writes. Two backups must then never run at once.
     #[arg(long)]
     single_writer: bool,
@@ -114,8 +118,27 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
+/// Leaves out the keyspaces that have no copies in a datacenter. Fails if one of them is `wanted` by name.
+async fn restrict_to(datacenter: &str, nodes: &mut Nodes, wanted: &[String], output: Output) -> Result<()> {
+    nodes.datacenter = Some(datacenter.into());
+    for name in nodes.left_out().await? {
+        let what = format!("keyspace {name} has no copies in {datacenter}");
+        if wanted.contains(&name) {
+            return Err(Failure::usage(what, "name another --datacenter, or leave out --local").into());
+        }
+        if wanted.is_empty() {
+            output.warn(format_args!("warning: {what}, and is not saved"));
+        }
+    }
+    Ok(())
+}
+
 async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exit> {
-    let nodes = Nodes::new(&global.connect().await?, args.rate.mb_per_s);
+    let client = global.connect().await?;
+    let (mut nodes, topology) = (Nodes::new(&client, args.rate.mb_per_s), client.topology());
+    if args.local {
+        restrict_to(topology.datacenter(), &mut nodes, &args.keyspace, output).await?;
+    }
     args.at.create()?;
     let repository = open(&args.at).await?;
     let options = CreateOptions {
@@ -123,9 +146,13 @@ async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exi
         is_full: args.full,
         is_single_writer: args.single_writer,
         pending_hints: nodes.pending_hints().await,
+        datacenter: nodes.datacenter.clone(),
     };
     let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
-    let hint = "start the nodes that are down, and run the command again";
+    let hint = match !args.local && topology.other_datacenters().next().is_some() {
+        true => "start the nodes that are down, or pass --local to read only one datacenter",
+        false => "start the nodes that are down, and run the command again",
+    };
     let Created { manifest, dropped, earlier_damage } =
         created.map_err(|error| report::if_nodes_are_down(error, hint))?;
     for name in dropped {
@@ -134,7 +161,7 @@ async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exi
     for damage in earlier_damage {
         output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
     }
-    if manifest.keyspaces.iter().any(|saved| saved.replicas_read < saved.keyspace.n) {
+    if !args.local && manifest.keyspaces.iter().any(|saved| saved.replicas_read < saved.keyspace.n) {
         output.note(
             "note: not all replicas answered, but enough to see every write that W primaries acknowledged",
         );
@@ -172,7 +199,8 @@ async fn show_each(
         match read(id).await {
             Ok(manifest) => {
                 let ((keys, bytes), began) = (totals(&manifest), crate::output::time(manifest.began_ms));
-                let (added, keyspaces) = (size(manifest.added_bytes()), names(&manifest).join(", "));
+                let added = size(manifest.added_bytes());
+                let keyspaces = names(&manifest).join(", ") + &origin(&manifest);
                 rows.push(vec![id.to_string(), began, keys.to_string(), size(bytes), added, keyspaces]);
                 backups.push(backup_json(&manifest));
             }

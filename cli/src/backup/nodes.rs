@@ -15,6 +15,8 @@ pub(super) struct Nodes {
     admin: Admin,
     pub(super) backups: Backups,
     pub(super) allows_unlawful_plugin: bool,
+    /// If set, keyspaces without copies in this datacenter are left out.
+    pub(super) datacenter: Option<String>,
     mb_per_s: Option<u32>,
     /// When the bytes moved so far are within that rate.
     due: Cell<Instant>,
@@ -23,7 +25,14 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) fn new(client: &Client, mb_per_s: Option<u32>) -> Nodes {
         let (admin, due) = (client.admin(), Cell::new(Instant::now()));
-        Nodes { backups: admin.backups(), admin, allows_unlawful_plugin: false, mb_per_s, due }
+        Nodes {
+            backups: admin.backups(),
+            admin,
+            allows_unlawful_plugin: false,
+            datacenter: None,
+            mb_per_s,
+            due,
+        }
     }
 
     /// Returns the number of hints on the nodes that are up, unless one does not tell.
@@ -33,6 +42,21 @@ impl Nodes {
         let asked = up.map(|node| self.admin.hints_of(&node.client_address));
         let replies = futures::future::try_join_all(asked).await.ok()?;
         Some(replies.iter().flat_map(|reply| &reply.targets).map(|target| target.count).sum())
+    }
+
+    /// Returns the names of the keyspaces that are left out because they have no copies in the datacenter.
+    pub(super) async fn left_out(&self) -> Result<Vec<String>, merganser_client::Error> {
+        let keyspaces = self.backups.describe("").await?.into_iter().filter(|it| self.is_left_out(it));
+        Ok(keyspaces.filter_map(|it| Some(it.keyspace?.name)).collect())
+    }
+
+    fn is_left_out(&self, described: &proto::DescribedKeyspace) -> bool {
+        let settings = described.keyspace.as_ref().and_then(|keyspace| keyspace.settings.as_ref());
+        let (Some(own), Some(proto::KeyspaceSettings { copies, .. })) = (&self.datacenter, settings) else {
+            return false;
+        };
+        // A cluster of one datacenter does not list the copies.
+        !copies.is_empty() && copies.iter().all(|copies| copies.datacenter != *own)
     }
 
     async fn pace(&self, message: &impl prost::Message) {
@@ -58,6 +82,7 @@ fn quorum(replicas: Replicas) -> Option<proto::Quorum> {
     let kind = match replicas {
         Replicas::All => quorum::Kind::Level(quorum::Level::All.into()),
         Replicas::Majority => quorum::Kind::Level(quorum::Level::Quorum.into()),
+        Replicas::LocalMajority => quorum::Kind::Level(quorum::Level::LocalQuorum.into()),
         Replicas::Count(count) => quorum::Kind::Replicas(count),
     };
     Some(proto::Quorum { kind: Some(kind), ..proto::Quorum::default() })
@@ -103,6 +128,7 @@ impl Cluster for Nodes {
         let described = self.backups.describe(name.unwrap_or_default()).await?;
         Ok(described
             .into_iter()
+            .filter(|described| !self.is_left_out(described))
             .map(convert)
             .collect::<Option<_>>()
             .ok_or("a keyspace came without settings")?)

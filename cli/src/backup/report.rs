@@ -60,13 +60,20 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", HumanCount(count), if count == 1 { "" } else { "s" })
 }
 
+/// Returns the suffix that names the datacenter of a local backup. It is empty for any other.
+pub(super) fn origin(manifest: &Manifest) -> String {
+    let suffix = |name: &String| format!(" (read only in {})", crate::output::clean(name));
+    manifest.datacenter.as_ref().map(suffix).unwrap_or_default()
+}
+
 pub(super) fn contents(manifest: &Manifest) -> String {
     let (keys, bytes) = totals(manifest);
     format!(
-        "{} ({}) in {}",
+        "{} ({}) in {}{}",
         counted(keys, "key"),
         size(bytes),
-        counted(manifest.keyspaces.len() as u64, "keyspace")
+        counted(manifest.keyspaces.len() as u64, "keyspace"),
+        origin(manifest)
     )
 }
 
@@ -89,6 +96,7 @@ pub(super) fn backup_json(manifest: &Manifest) -> Value {
         "bytes": bytes,
         "added_bytes": manifest.added_bytes(),
         "pending_hints": manifest.pending_hints,
+        "datacenter": manifest.datacenter,
         "keyspaces": Vec::from_iter(manifest.keyspaces.iter().map(keyspace)),
     })
 }

@@ -1,5 +1,6 @@
 //! Tests `merganser backup` with real nodes. `load` does so under load and failures, and against S3.
 
+mod datacenters;
 mod load;
 mod seaweed;
 
@@ -26,6 +27,10 @@ impl Site {
     async fn start(nodes: u16) -> Site {
         let dir = tempfile::tempdir().unwrap();
         let cluster = LocalCluster::start_in(executable(), &dir.path().join("cluster"), nodes).await.unwrap();
+        Site::new(cluster, dir).await
+    }
+
+    async fn new(cluster: LocalCluster, dir: tempfile::TempDir) -> Site {
         let client = direct(&cluster, &cluster.addresses()[0]).await;
         let tls = cluster.certificates().display().to_string();
         let environment = vec![("MERGANSER_TLS", tls), ("MERGANSER_NODE", cluster.addresses().join(","))];

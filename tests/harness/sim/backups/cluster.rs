@@ -23,6 +23,7 @@ fn level(replicas: Replicas) -> Level {
     match replicas {
         Replicas::All => Level::All,
         Replicas::Majority => Level::Quorum,
+        Replicas::LocalMajority => Level::LocalQuorum,
         Replicas::Count(count) => Level::Count(count),
     }
 }

@@ -1,0 +1,60 @@
+//! Tests backups of a cluster of two datacenters, with and without a network partition between them.
+
+use super::{Site, values};
+use crate::{direct, eventually, executable};
+use merganser_client::{Keyspace, Level};
+use merganser_examples::local::LocalCluster;
+use serde_json::{Value, json};
+
+fn keyspace_names(backup: &Value) -> Vec<&str> {
+    backup["keyspaces"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect()
+}
+
+async fn put(keyspace: &Keyspace, level: Level, key: &str) {
+    let keyspace = keyspace.with_write_level(level);
+    keyspace.put_blind(key, "tea").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_side() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, options) = (dir.path().join("cluster"), ["--datacenters", "eu=2,us=1"]);
+    let mut site =
+        Site::new(LocalCluster::start_with(executable(), &path, &options).await.unwrap(), dir).await;
+    site.run("keyspace create carts --policy lww --copies eu=2,us=1").await;
+    site.run("keyspace create taxes --policy lww --copies us=1").await;
+    let eu = site.client.keyspace("carts");
+    let us = direct(&site.cluster, &site.cluster.addresses()[2]).await.keyspace("carts");
+    put(&us, Level::EachQuorum, "everywhere").await;
+    site.cluster.console("cut eu | us").await.unwrap();
+    put(&eu, Level::LocalQuorum, "from-eu").await;
+    put(&us, Level::LocalQuorum, "from-us").await;
+
+    site.fails("backup create saved --local --datacenter eu --keyspace taxes", "usage", "no copies in eu")
+        .await;
+    let local = site.run("backup create saved --local --datacenter eu").await;
+    assert_eq!((&local["datacenter"], &local["keys"]), (&json!("eu"), &json!(2)));
+    assert_eq!(keyspace_names(&local), ["carts"]);
+
+    site.cluster.console("heal").await.unwrap();
+    let everywhere = eu.with_read_level(Level::All);
+    eventually("the partition has healed", async || Ok(everywhere.get("everywhere").await?)).await;
+    let whole = site.run("backup create saved").await;
+    assert_eq!((&whole["datacenter"], &whole["keys"]), (&Value::Null, &json!(3)));
+    assert_eq!(keyspace_names(&whole), ["carts", "taxes"]);
+    assert_eq!(site.run("backup list saved").await["backups"][0]["datacenter"], "eu");
+
+    for (id, keys_from_us) in [(1, 0), (2, 1)] {
+        let name = format!("carts-{id}");
+        site.run(&format!("backup restore saved --id {id} --keyspace carts --as {name}")).await;
+        let restored = site.client.keyspace(&name);
+        assert_eq!(values(&restored, "everywhere").await, [b"tea"]);
+        assert_eq!(values(&restored, "from-eu").await, [b"tea"]);
+        assert_eq!(values(&restored, "from-us").await.len(), keys_from_us);
+        let settings = site.client.admin().keyspace(&name).await.unwrap().settings.unwrap();
+        assert_eq!(
+            Vec::from_iter(settings.copies.iter().map(|it| (&*it.datacenter, it.n))),
+            [("eu", 2), ("us", 1)]
+        );
+    }
+}
