@@ -18,7 +18,7 @@ impl World {
         key: &[u8],
         record: Option<&Record>,
     ) -> Check {
-        if keyspace == KeyspaceEntry::id_of(super::backups::RESTORED) {
+        if self.backups.is_restored(keyspace) {
             return Ok(());
         }
         let mut logs =

@@ -156,13 +156,7 @@ impl World {
             return Ok(());
         }
         if self.metadata_log.is_forked || !self.log_makes_progress()? {
-            self.final_request(AdminRequest::Recover { lost: Vec::new() })?;
-            if !self.log_makes_progress()? {
-                return violated(
-                    "C18",
-                    format!("nothing can be changed after a recovery: {:?}", self.operators.last_reply),
-                );
-            }
+            self.recover_log()?;
         }
         self.wait_for("the nodes do not converge on one metadata version", |world| {
             (1..world.machines.len()).all(|node| world.head(node) == world.head(0))
@@ -179,6 +173,27 @@ impl World {
             }
         }
         at_end(&self.operators.requests, &metadata.catalog)
+    }
+
+    /// Recovers the metadata log if too few voters still have the disks that it lists.
+    pub(super) fn recover_log_if_voters_are_lost(&mut self) -> Check {
+        let nodes = self.machines.iter().filter_map(|it| Some((it.id, &it.process.as_ref()?.node)));
+        let metadata = nodes.clone().map(|(_, node)| node.metadata()).max_by_key(|it| it.head.version);
+        let Some(layout) = metadata.map(|it| &it.layout).filter(|it| !it.disks.is_empty()) else {
+            return Ok(());
+        };
+        let voters = nodes.filter(|(id, node)| {
+            layout.voters.contains(id) && layout.disks.get(id) == Some(&node.ledger().disk())
+        });
+        if voters.count() < layout.votes_needed() { self.recover_log() } else { Ok(()) }
+    }
+
+    fn recover_log(&mut self) -> Check {
+        self.final_request(AdminRequest::Recover { lost: Vec::new() })?;
+        if self.log_makes_progress()? {
+            return Ok(());
+        }
+        violated("C18", format!("nothing can be changed after a recovery: {:?}", self.operators.last_reply))
     }
 
     /// Returns whether the next metadata version can be chosen.

@@ -19,9 +19,9 @@ use super::world::World;
 use crate::properties::{Check, Violation, c14_progress};
 use futures::future::{Either, join4, select};
 use merganser_backup::{CreateOptions, Error, Repository, Retention, Sizes};
-use merganser_core::base::id::ClientTicket;
+use merganser_core::base::id::{ClientTicket, KeyspaceId};
 use merganser_core::base::mutant::Mutant;
-use merganser_core::model::catalog::Settings;
+use merganser_core::model::catalog::{Catalog, Settings};
 use merganser_core::model::plugin::PluginCall;
 use merganser_core::model::request::Outcome;
 use merganser_core::protocol::admin::AdminReply;
@@ -32,7 +32,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The name of the restored keyspace. It repeats dots under other keys, which the history cannot express, so
 /// C39 takes the place of the checks of its single states.
-pub(super) const RESTORED: &str = "restored";
+const RESTORED: &str = "restored";
 /// The first ticket of this module's requests.
 const TICKETS: u64 = 1 << 50;
 
@@ -45,10 +45,21 @@ pub(super) struct Backups {
     bucket: store::Bucket,
     /// The settings that manifests refer to, by index.
     settings: Vec<Settings>,
+    /// The id of the restored keyspace, once it exists.
+    restored: Option<KeyspaceId>,
     violation: Option<Violation>,
 }
 
 impl Backups {
+    /// Notes the id of the restored keyspace. After a recovery of the metadata log, its name does not determine it.
+    pub(super) fn follow_catalog(&mut self, catalog: &Catalog) {
+        self.restored = catalog.keyspaces.get(RESTORED).map(|entry| entry.id).or(self.restored);
+    }
+
+    pub(super) fn is_restored(&self, keyspace: KeyspaceId) -> bool {
+        self.restored == Some(keyspace)
+    }
+
     pub(super) fn has_issued(&self, ticket: ClientTicket) -> bool {
         (TICKETS..TICKETS + self.requests).contains(&ticket.0)
     }
