@@ -27,14 +27,26 @@ impl Backups {
     /// Describes one keyspace, or all if the name is empty. A single node may have missed changes, so this
     /// returns the most recent answer of a majority, or of as many nodes as respond.
     pub async fn describe(&self, keyspace: &str) -> Result<Vec<v1::DescribedKeyspace>, Error> {
+        self.describe_by(self.0.client.topology().all_addresses(), keyspace).await
+    }
+
+    /// Like [`Backups::describe`], but asks only the nodes of the client's datacenter.
+    pub async fn describe_locally(&self, keyspace: &str) -> Result<Vec<v1::DescribedKeyspace>, Error> {
+        self.describe_by(self.0.client.topology().members().map(|member| &member.address), keyspace).await
+    }
+
+    async fn describe_by(
+        &self,
+        addresses: impl Iterator<Item = &Arc<str>>,
+        keyspace: &str,
+    ) -> Result<Vec<v1::DescribedKeyspace>, Error> {
         let request = v1::DescribeBackupRequest { keyspace: keyspace.into() };
         let describe =
             |mut node: BackupsClient<Channel>, request| async move { node.describe(request).await };
         let (client, attempt) = (&self.0.client, |link, _| send(link, request.clone(), &describe));
-        let topology = client.topology();
         let timeout = client.shared.settings.attempt_timeout;
         let asked: FuturesUnordered<_> =
-            topology.all_addresses().map(|address| client.attempt(address, timeout, &attempt)).collect();
+            addresses.map(|address| client.attempt(address, timeout, &attempt)).collect();
         let majority = asked.len() / 2 + 1;
         let replies: Vec<_> = asked.filter_map(|reply| ready(reply.ok())).take(majority).collect().await;
         match replies.into_iter().max_by_key(|reply| reply.metadata_version) {

@@ -118,9 +118,8 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
-/// Leaves out the keyspaces that have no copies in a datacenter. Fails if one of them is `wanted` by name.
-async fn restrict_to(datacenter: &str, nodes: &mut Nodes, wanted: &[String], output: Output) -> Result<()> {
-    nodes.datacenter = Some(datacenter.into());
+/// Warns of the keyspaces that have no copies in the datacenter. Fails if one of them is `wanted` by name.
+async fn check_left_out(datacenter: &str, nodes: &Nodes, wanted: &[String], output: Output) -> Result<()> {
     for name in nodes.left_out().await? {
         let what = format!("keyspace {name} has no copies in {datacenter}");
         if wanted.contains(&name) {
@@ -137,7 +136,8 @@ async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exi
     let client = global.connect().await?;
     let (mut nodes, topology) = (Nodes::new(&client, args.rate.mb_per_s), client.topology());
     if args.local {
-        restrict_to(topology.datacenter(), &mut nodes, &args.keyspace, output).await?;
+        nodes.local = Some(topology.clone());
+        check_left_out(topology.datacenter(), &nodes, &args.keyspace, output).await?;
     }
     args.at.create()?;
     let repository = open(&args.at).await?;
@@ -146,7 +146,7 @@ async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exi
         is_full: args.full,
         is_single_writer: args.single_writer,
         pending_hints: nodes.pending_hints().await,
-        datacenter: nodes.datacenter.clone(),
+        datacenter: args.local.then(|| topology.datacenter().into()),
     };
     let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
     let hint = match !args.local && topology.other_datacenters().next().is_some() {

@@ -4,9 +4,10 @@ use crate::failure::Failure;
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_client::proto::{self, quorum};
-use merganser_client::{Admin, Backups, Client};
+use merganser_client::{Admin, Backups, Client, Topology};
 use prost::Message as _;
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,8 +16,8 @@ pub(super) struct Nodes {
     admin: Admin,
     pub(super) backups: Backups,
     pub(super) allows_unlawful_plugin: bool,
-    /// If set, keyspaces without copies in this datacenter are left out.
-    pub(super) datacenter: Option<String>,
+    /// The one datacenter to use, if any. Keyspaces without copies there are left out.
+    pub(super) local: Option<Arc<Topology>>,
     mb_per_s: Option<u32>,
     /// When the bytes moved so far are within that rate.
     due: Cell<Instant>,
@@ -25,38 +26,43 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) fn new(client: &Client, mb_per_s: Option<u32>) -> Nodes {
         let (admin, due) = (client.admin(), Cell::new(Instant::now()));
-        Nodes {
-            backups: admin.backups(),
-            admin,
-            allows_unlawful_plugin: false,
-            datacenter: None,
-            mb_per_s,
-            due,
-        }
+        Nodes { backups: admin.backups(), admin, allows_unlawful_plugin: false, local: None, mb_per_s, due }
     }
 
-    /// Returns the number of hints on the nodes that are up, unless one does not tell.
+    /// Returns the number of hints on the nodes that are up, unless one does not tell. Nodes that are not used, and
+    /// hints for them, are left out.
     pub(super) async fn pending_hints(&self) -> Option<u64> {
+        let is_used =
+            |name: &str| self.local.as_ref().is_none_or(|local| local.members().any(|it| it.name == name));
         let nodes = self.admin.status().await.ok()?.nodes;
-        let up = nodes.iter().filter(|node| node.link() != proto::node_status::Link::Down);
+        let up =
+            nodes.iter().filter(|node| node.link() != proto::node_status::Link::Down && is_used(&node.name));
         let asked = up.map(|node| self.admin.hints_of(&node.client_address));
         let replies = futures::future::try_join_all(asked).await.ok()?;
-        Some(replies.iter().flat_map(|reply| &reply.targets).map(|target| target.count).sum())
+        let hints = replies.iter().flat_map(|reply| &reply.targets).filter(|hints| is_used(&hints.target));
+        Some(hints.map(|hints| hints.count).sum())
     }
 
     /// Returns the names of the keyspaces that are left out because they have no copies in the datacenter.
     pub(super) async fn left_out(&self) -> Result<Vec<String>, merganser_client::Error> {
-        let keyspaces = self.backups.describe("").await?.into_iter().filter(|it| self.is_left_out(it));
+        let keyspaces = self.described("").await?.into_iter().filter(|it| self.is_left_out(it));
         Ok(keyspaces.filter_map(|it| Some(it.keyspace?.name)).collect())
+    }
+
+    async fn described(&self, name: &str) -> Result<Vec<proto::DescribedKeyspace>, merganser_client::Error> {
+        match self.local {
+            Some(_) => self.backups.describe_locally(name).await,
+            None => self.backups.describe(name).await,
+        }
     }
 
     fn is_left_out(&self, described: &proto::DescribedKeyspace) -> bool {
         let settings = described.keyspace.as_ref().and_then(|keyspace| keyspace.settings.as_ref());
-        let (Some(own), Some(proto::KeyspaceSettings { copies, .. })) = (&self.datacenter, settings) else {
+        let (Some(local), Some(proto::KeyspaceSettings { copies, .. })) = (&self.local, settings) else {
             return false;
         };
         // A cluster of one datacenter does not list the copies.
-        !copies.is_empty() && copies.iter().all(|copies| copies.datacenter != *own)
+        !copies.is_empty() && copies.iter().all(|copies| copies.datacenter != local.datacenter())
     }
 
     async fn pace(&self, message: &impl prost::Message) {
@@ -125,7 +131,7 @@ impl Cluster for Nodes {
                 plugin: unless_empty(keyspace.plugin_hash).map(hex::encode),
             })
         };
-        let described = self.backups.describe(name.unwrap_or_default()).await?;
+        let described = self.described(name.unwrap_or_default()).await?;
         Ok(described
             .into_iter()
             .filter(|described| !self.is_left_out(described))

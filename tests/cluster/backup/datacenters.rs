@@ -2,7 +2,7 @@
 
 use super::{Site, values};
 use crate::{direct, eventually, executable};
-use merganser_client::{Keyspace, Level};
+use merganser_client::{Keyspace, Level, proto::KeyspaceSettings};
 use merganser_examples::local::LocalCluster;
 use serde_json::{Value, json};
 
@@ -11,8 +11,7 @@ fn keyspace_names(backup: &Value) -> Vec<&str> {
 }
 
 async fn put(keyspace: &Keyspace, level: Level, key: &str) {
-    let keyspace = keyspace.with_write_level(level);
-    keyspace.put_blind(key, "tea").await.unwrap();
+    keyspace.with_write_level(level).put_blind(key, "tea").await.unwrap();
 }
 
 #[tokio::test]
@@ -34,14 +33,19 @@ async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_
         .await;
     let local = site.run("backup create saved --local --datacenter eu").await;
     assert_eq!((&local["datacenter"], &local["keys"]), (&json!("eu"), &json!(2)));
-    assert_eq!(keyspace_names(&local), ["carts"]);
+    assert_eq!((keyspace_names(&local), &local["pending_hints"]), (vec!["carts"], &json!(0)));
+    // The command reaches both sides, but must not ask for a keyspace that only the other one knows.
+    let settings = KeyspaceSettings { policy: "lww".into(), ..Default::default() };
+    site.client.admin().create_keyspace("later", settings).await.unwrap();
+    let other = site.run("backup create other --local --datacenter us").await;
+    assert_eq!(keyspace_names(&other), ["carts", "taxes"]);
 
     site.cluster.console("heal").await.unwrap();
-    let everywhere = eu.with_read_level(Level::All);
-    eventually("the partition has healed", async || Ok(everywhere.get("everywhere").await?)).await;
+    let everywhere = site.client.keyspace("later").with_read_level(Level::All);
+    eventually("the partition has healed", async || Ok(everywhere.get("any").await?)).await;
     let whole = site.run("backup create saved").await;
     assert_eq!((&whole["datacenter"], &whole["keys"]), (&Value::Null, &json!(3)));
-    assert_eq!(keyspace_names(&whole), ["carts", "taxes"]);
+    assert_eq!(keyspace_names(&whole), ["carts", "later", "taxes"]);
     assert_eq!(site.run("backup list saved").await["backups"][0]["datacenter"], "eu");
 
     for (id, keys_from_us) in [(1, 0), (2, 1)] {
