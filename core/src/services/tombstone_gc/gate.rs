@@ -142,8 +142,11 @@ impl GcMarkers {
         match gc_marker.filter(&state) {
             Filtered::Unchanged => Some(record),
             Filtered::Rest(rest) => Some(codec::record(&rest)),
-            // The sender is waiting for an acknowledgement, so send what remains of the key.
-            Filtered::Covered if op.is_some() && gc_marker.is_reaped() => {
+            // The sender is waiting for an acknowledgement, so send what remains of the key. A relay gets here
+            // with a new `lww` write that has lost to a delete.
+            Filtered::Covered
+                if op.is_some() && (gc_marker.is_reaped() || gc_marker.is_of_deleted_register()) =>
+            {
                 Some(codec::record(&gc_marker.remains()))
             }
             Filtered::Covered => None,
