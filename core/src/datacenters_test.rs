@@ -8,9 +8,9 @@ use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request};
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
 use crate::protocol::event::{Effect, Event};
+use crate::protocol::message::Message;
 use crate::protocol::message::exchange::Exchange;
 use crate::protocol::message::pages::Pages;
-use crate::protocol::message::{ConsensusMessage, Message};
 use crate::scenario::{Cluster, named, values};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -231,12 +231,9 @@ fn conditional_writes_succeed_while_their_keys_leave_the_coordinator() {
         cluster.now = cluster.now.after(50);
         cluster.queue.extend((0..3).map(|node| (node, Event::TimerFired)));
         while let Some((_, event)) = cluster.queue.front() {
-            // Writes begin at every step of Paxos, so that each new plan finds some at every stage.
-            let is_paxos = matches!(
-                event,
-                Event::Message { message: Message::Consensus(ConsensusMessage::Vote { .. }), .. }
-            );
-            for node in (0..3).filter(|_| is_paxos) {
+            // Writes begin all along the way to a new plan, so that it finds some at every stage.
+            let is_consensus = matches!(event, Event::Message { message: Message::Consensus(_), .. });
+            for node in (0..3).filter(|_| is_consensus) {
                 let ticket = ClientTicket(1_000 + tickets.len() as u64);
                 let put = Operation::Put {
                     value: "v".into(),
