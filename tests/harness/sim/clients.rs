@@ -25,6 +25,9 @@ const REPEAT_US_MAX: u64 = 500_000;
 const TIMEOUT_US: u64 = 200_000;
 /// The most round trips between datacenters that a request takes without faults, even while members change.
 const ROUND_TRIPS_MAX: u64 = 10;
+/// The shortest timeout without faults. A write turns to fallback replicas after a third of its timeout, which a
+/// healthy replica with slow reads must not exceed.
+const CALM_TIMEOUT_MS_MIN: u64 = 90;
 
 /// A client.
 pub(super) struct Client {
@@ -172,6 +175,7 @@ impl World {
         let timeout_ms = if self.healthy { 5_000 } else { self.client_rng.between(20, 800) };
         // Without faults, requests between datacenters must have time to succeed.
         let timeout_ms = timeout_ms + self.options.calm * ROUND_TRIPS_MAX * self.options.wan_ms;
+        let timeout_ms = timeout_ms.max(self.options.calm * CALM_TIMEOUT_MS_MIN);
         let mut request = self.request(plan.key, plan.level, timeout_ms, operation);
         request.sloppiness = plan.sloppiness;
         (op, request)
