@@ -5,12 +5,18 @@
 use super::world::World;
 use crate::properties::{Check, c31_one_metadata_log};
 use merganser_core::base::id::DiskId;
-use merganser_core::model::layout::Ledger;
+use merganser_core::model::layout::{Ledger, Metadata};
 use merganser_core::model::storage_key;
 use merganser_core::protocol::event::WriteOp;
 use merganser_core::protocol::message::{ConsensusMessage, Message};
 
 impl World {
+    /// Returns the newest metadata that a running node has.
+    pub(super) fn newest_metadata(&self) -> Option<&Metadata> {
+        let nodes = self.machines.iter().filter_map(|machine| Some(&machine.process.as_ref()?.node));
+        nodes.map(|node| node.metadata()).max_by_key(|metadata| metadata.head.version)
+    }
+
     /// Records the votes in a batch that a node writes, if there are any.
     pub(super) fn note_votes(&mut self, node: usize, ops: &[WriteOp]) {
         let machine = &self.machines[node];

@@ -177,11 +177,11 @@ impl World {
 
     /// Recovers the metadata log if too few voters still have the disks that it lists.
     pub(super) fn recover_log_if_voters_are_lost(&mut self) -> Check {
-        let nodes = self.machines.iter().filter_map(|it| Some((it.id, &it.process.as_ref()?.node)));
-        let metadata = nodes.clone().map(|(_, node)| node.metadata()).max_by_key(|it| it.head.version);
-        let Some(layout) = metadata.map(|it| &it.layout).filter(|it| !it.disks.is_empty()) else {
+        let Some(layout) = self.newest_metadata().map(|it| &it.layout).filter(|it| !it.disks.is_empty())
+        else {
             return Ok(());
         };
+        let nodes = self.machines.iter().filter_map(|it| Some((it.id, &it.process.as_ref()?.node)));
         let voters = nodes.filter(|(id, node)| {
             layout.voters.contains(id) && layout.disks.get(id) == Some(&node.ledger().disk())
         });

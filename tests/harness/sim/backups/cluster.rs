@@ -95,9 +95,7 @@ impl Stage<'_> {
 
     /// Returns a keyspace according to the running node with the newest metadata.
     pub(super) fn entry(&self, name: &str) -> Option<KeyspaceEntry> {
-        let world = self.world();
-        let nodes = world.machines.iter().filter_map(|machine| Some(&machine.process.as_ref()?.node));
-        nodes.max_by_key(|node| node.metadata().head.version)?.catalog().keyspaces.get(name).cloned()
+        self.world().newest_metadata()?.catalog.keyspaces.get(name).cloned()
     }
 }
 
