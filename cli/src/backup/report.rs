@@ -62,7 +62,7 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
 
 /// Returns the suffix that names the datacenter of a local backup. It is empty for any other.
 pub(super) fn origin(manifest: &Manifest) -> String {
-    let suffix = |name: &String| format!(" (read only in {})", crate::output::clean(name));
+    let suffix = |name: &String| format!(" (from datacenter {})", crate::output::clean(name));
     manifest.datacenter.as_ref().map(suffix).unwrap_or_default()
 }
 
