@@ -24,7 +24,7 @@ pub enum Problem {
         rebuilding: u32,
     },
     /// The write may or may not become visible.
-    #[error("the write may or may not have taken effect ({} replicas confirmed it, {} needed); retry with the same request id", acks.replicas.len(), acks.needed)]
+    #[error("the write may or may not have taken effect (acknowledgements: {} received, {} needed); retry with the same request id", acks.replicas.len(), acks.needed)]
     Uncertain {
         /// The write's dot, or `None` if another node was coordinating it.
         dot: Option<Dot>,
