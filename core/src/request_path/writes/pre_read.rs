@@ -72,6 +72,10 @@ impl Write {
         let settings = &self.target.entry.settings;
         let read_first = |need, sloppy, deadline, seen| {
             let (target, required) = (self.target.clone(), cluster_view.requirement(&self.target, need));
+            debug_assert!(
+                sloppy || required.primaries.contains(&ctx.config.node),
+                "only a primary reads strictly before a write"
+            );
             let admitted = Admitted { origin: Origin::Owner, target, need, sloppy, deadline, required };
             Ok(Action::PreRead { write: op, admitted, at_least: Context { seen, ..Context::default() } })
         };
