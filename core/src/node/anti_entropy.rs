@@ -53,7 +53,7 @@ impl Node {
                         let completions = vec![Completion::AntiEntropy { id: batch }];
                         component.receive(ctx, components, target, state, record, completions);
                         if let Some((target, record)) = passed_on {
-                            component.pass_on(ctx, components, &target, &record, None);
+                            component.pass_on(ctx, components, target, record, None);
                         }
                     });
                 }

@@ -25,6 +25,9 @@ mod neighbours;
 mod operands;
 #[cfg(test)]
 mod operands_test;
+mod pass_on;
+#[cfg(test)]
+mod pass_on_test;
 mod read;
 mod receive;
 mod store;
@@ -67,6 +70,8 @@ enum Task {
     /// Loading the state of the named active key.
     Load(Bytes),
     PeerRead(PeerRead),
+    /// Reading the local copy, to pass it on in place of a state that it supersedes.
+    PassOn(Box<pass_on::Relayed>),
     Store(Batch),
     /// A plugin call for an active key.
     Call {

@@ -54,6 +54,7 @@ impl Replica {
                 self.loaded(ctx, components, &name, state, value_bytes);
             }
             Some(Task::PeerRead(read)) => read.answer_from_disk(ctx, &components.cluster_view(), result),
+            Some(Task::PassOn(relayed)) => self.pass_on_stored(ctx, components, *relayed, result),
             Some(Task::Store(_) | Task::Call { .. }) | None => {}
         }
     }

@@ -105,23 +105,7 @@ impl Replica {
             return self.receive(ctx, components, target, state, sent.record, completions);
         }
         self.receive(ctx, components, target.clone(), state, sent.record.clone(), completions);
-        self.pass_on(ctx, components, &target, &sent.record, coordinator);
-    }
-
-    /// Sends a state from another datacenter to the key's other replicas in this one, and keeps markers for those
-    /// that are unreachable.
-    pub(crate) fn pass_on(
-        &mut self,
-        ctx: &mut StepContext,
-        components: &mut impl Neighbours,
-        target: &Target,
-        record: &Record,
-        coordinator: Option<(NodeId, OpId)>,
-    ) {
-        if components.cluster_view().holds(ctx.config.node, target) {
-            let markers = components.pass_on(ctx, target, record, coordinator);
-            self.mark(ctx, components, target, &markers);
-        }
+        self.pass_on(ctx, components, target, sent.record, coordinator);
     }
 
     /// Like [`Replica::replicate`], for a state from a backup. After the restore, it could bring back a deleted value.

@@ -98,6 +98,12 @@ impl GcMarkers {
         self.get(&target.storage_key).map(|gc_marker| gc_marker.remains().stamp()).unwrap_or_default()
     }
 
+    /// Returns whether [`GcMarkers::gate`] would drop a record although its sender waits for an acknowledgement.
+    pub(crate) fn withholds(&self, target: &Target, record: &Record) -> bool {
+        self.in_force(&target.storage_key).is_some()
+            && self.may_leave(target.entry.id, &target.key, true, record.clone()).is_none()
+    }
+
     /// Removes what GC markers cover from the outgoing messages in `effects[first..]`. They may hold states
     /// that were read or received before a marker was created.
     pub(crate) fn gate(&self, effects: &mut Effects, first: usize) {
@@ -111,7 +117,9 @@ impl GcMarkers {
         if !effects[first..].iter().any(carries) {
             return;
         }
-        let may_leave = |keyspace, key: &Bytes, op, record| self.may_leave(keyspace, key, op, record);
+        let may_leave = |keyspace, key: &Bytes, op: Option<OpId>, record| {
+            self.may_leave(keyspace, key, op.is_some(), record)
+        };
         for mut effect in effects.split_off(first) {
             let is_left = match &mut effect {
                 Effect::Send { message, .. } => message.filter_states(may_leave),
@@ -127,7 +135,7 @@ impl GcMarkers {
         &self,
         keyspace: KeyspaceId,
         key: &Bytes,
-        op: Option<OpId>,
+        is_awaited: bool,
         record: Record,
     ) -> Option<Record> {
         let Some(gc_marker) = self.get(&storage_key::object(keyspace, key)) else {
@@ -142,11 +150,8 @@ impl GcMarkers {
         match gc_marker.filter(&state) {
             Filtered::Unchanged => Some(record),
             Filtered::Rest(rest) => Some(codec::record(&rest)),
-            // The sender is waiting for an acknowledgement, so send what remains of the key. A relay gets here
-            // with a new `lww` write that has lost to a delete.
-            Filtered::Covered
-                if op.is_some() && (gc_marker.is_reaped() || gc_marker.is_of_deleted_register()) =>
-            {
+            // The sender is waiting for an acknowledgement, so send what remains of the key.
+            Filtered::Covered if is_awaited && gc_marker.is_reaped() => {
                 Some(codec::record(&gc_marker.remains()))
             }
             Filtered::Covered => None,

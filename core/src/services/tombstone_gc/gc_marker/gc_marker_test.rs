@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::base::id::{ActorId, Millis};
-use crate::model::version::{Stamp, ValidationStatus, Version, codec};
+use crate::model::version::{Content, Register, Stamp, ValidationStatus, Version, codec};
 use bytes::Bytes;
 
 fn dot(actor: u64, counter: u64) -> Dot {
@@ -85,19 +85,6 @@ fn a_register_that_was_reaped_takes_what_is_higher_and_nothing_else() {
     assert_eq!(gc_marker.filter(&of(49, Some("late"))), Filtered::Covered);
     assert_eq!(gc_marker.filter(&of(50, None)), Filtered::Covered);
     assert_eq!(gc_marker.filter(&of(51, Some("new"))), Filtered::Unchanged);
-}
-
-#[test]
-fn only_the_agreed_delete_of_a_register_can_be_sent_in_place_of_what_it_covers() {
-    let of = |millis, value| KeyState::Lww(Register::of(dot(1, millis), version(millis, value)));
-    let open = |state: KeyState, older| {
-        GcMarker::new(OpId(1), state.clone(), codec::record(&state), GcAction::Remove, older)
-    };
-    let deleted = open(of(50, None), None);
-    assert!(deleted.is_of_deleted_register() && deleted.remains() == of(50, None));
-    // The marker of an expired value lacks its bytes.
-    assert!(!open(of(50, Some("expired")), None).is_of_deleted_register());
-    assert!(!open(of(40, None), Some(&deleted)).is_of_deleted_register());
 }
 
 #[test]

@@ -5,9 +5,7 @@
 //! is pure. `gc_markers` stores the markers and expires them.
 
 use crate::base::id::{Dot, OpId};
-use crate::model::version::{
-    Content, Departure, Digest, DotSet, Fragments, KeyState, Kind, Register, Siblings,
-};
+use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings};
 use crate::protocol::event::Record;
 use crate::protocol::message::tombstone_gc::GcAction;
 use std::sync::Arc;
@@ -145,13 +143,6 @@ impl GcMarker {
     /// Returns whether the key was removed entirely.
     pub(crate) fn is_reaped(&self) -> bool {
         self.closed && self.fate == GcAction::Remove
-    }
-
-    /// Returns whether the marker covers exactly the `lww` delete that its round is about. [`GcMarker::remains`] is
-    /// then the agreed state itself, even before the round is closed.
-    pub(super) fn is_of_deleted_register(&self) -> bool {
-        let KeyState::Lww(Register { winner: Some((_, version)) }) = &self.covers else { return false };
-        version.content == Content::Tombstone && self.is_of(&self.covers)
     }
 
     /// Returns the state of a reaped key while its marker exists: nothing is live, and everything is seen. A
