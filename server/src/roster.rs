@@ -23,8 +23,8 @@ pub(crate) struct Roster {
     pub(crate) changed_at: Option<u64>,
     /// Whether this node joins without an invitation token and has not received the cluster metadata yet.
     pub(crate) awaits_invitation: bool,
-    /// Whether a change of some keyspace's copies is in progress.
-    pub(crate) changes_copies: bool,
+    /// Whether there are several datacenters, or some keyspace's copies are changing.
+    pub(crate) copies_may_differ_from_n: bool,
     entries: BTreeMap<NodeId, Entry>,
     departed: BTreeMap<NodeId, String>,
 }
@@ -81,7 +81,7 @@ impl Roster {
             since,
             changed_at: have_changed.then_some(layout.plan.0).max(config.node.invited_at),
             awaits_invitation: config.node.invited_at == Some(0) && !have_changed,
-            changes_copies: layout.moving.as_ref().is_some_and(|moving| !moving.copies.is_empty()),
+            copies_may_differ_from_n: layout.copies_may_differ_from_n(),
             entries: layout.members.iter().map(entry).collect(),
             departed: layout.departed.iter().map(|departed| (departed.node, departed.name.clone())).collect(),
         }

@@ -12,7 +12,7 @@ use merganser_core::base::limits::RECORD_BYTES_MAX;
 use merganser_core::base::wire::{Malformed, Reader};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right};
 use merganser_core::model::request::{
-    KeyExport, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
+    KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
     Segment, Show, Sloppiness, Want,
 };
 use merganser_core::model::version::codec;
@@ -113,7 +113,7 @@ impl BackupsService {
             let mut request = request.map_err(|problem| status(&key, problem))?;
             request.sloppiness = Sloppiness::Strict;
             if let Some(n) = varying_n {
-                request.level = in_each_datacenter(request.level, n);
+                request.level = request.level.in_each_datacenter(n);
             }
             self.shared.clock.fit(&mut request, arrival, None);
             let (reply, outcome) = oneshot::channel();
@@ -136,11 +136,9 @@ impl BackupsService {
         Ok(outcomes)
     }
 
-    /// Returns the keyspace's N if a key may have another number of replicas: because there are several
-    /// datacenters, or because that number is changing.
+    /// Returns the keyspace's N if a key may have another number of replicas.
     async fn varying_n(&self, scope: &Scope) -> Result<Option<u32>, Status> {
-        let roster = self.shared.directory.roster();
-        if !roster.has_several_datacenters() && !roster.changes_copies {
+        if !self.shared.directory.roster().copies_may_differ_from_n {
             return Ok(None);
         }
         Ok(self.find(&scope.requester, &scope.keyspace).await?.map(|view| view.entry.settings.n))
@@ -173,16 +171,6 @@ impl BackupsService {
             Err(status) if status.code() == Code::NotFound => Ok(None),
             view => view.map(Some),
         }
-    }
-}
-
-/// Returns a level that reaches at least the same share of the replicas in every datacenter. A write may be
-/// acknowledged within any one of them, so a quorum of all replicas together could miss it.
-fn in_each_datacenter(level: Level, n: u32) -> Level {
-    match level {
-        Level::Count(count) if count > n / 2 + 1 => Level::All,
-        Level::Count(_) | Level::Quorum => Level::EachQuorum,
-        other => other,
     }
 }
 

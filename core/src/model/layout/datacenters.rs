@@ -4,7 +4,7 @@
 //! the decree that settles the move writes that to the catalog.
 
 use super::queue::Queued;
-use super::{Edit, Layout, Metadata, Move, Phase};
+use super::{Admission, Edit, Layout, Metadata, Move, Phase};
 use crate::base::ring::{Datacenter, Factors, ReplicaMap, ReplicationFactor, Ring, RingNode};
 use crate::model::catalog::KeyspaceEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,15 @@ fn count_holders<'a>(roles: impl Iterator<Item = &'a RingNode>) -> Holders {
 }
 
 impl Layout {
+    /// Returns whether a key may have more replicas than its keyspace's N, or be about to have fewer: because the
+    /// members that have joined are in several datacenters, or because copies are changing.
+    pub fn copies_may_differ_from_n(&self) -> bool {
+        let joined = self.members.iter().filter(|it| self.admission(it.ring.id) != Admission::Invited);
+        let mut datacenters = joined.map(|it| it.ring.datacenter);
+        datacenters.next().is_some_and(|first| datacenters.any(|other| other != first))
+            || self.moving.iter().any(|moving| !moving.copies.is_empty())
+    }
+
     /// Returns the datacenters that have members.
     pub fn datacenters(&self) -> BTreeSet<Datacenter> {
         self.members.iter().map(|member| member.ring.datacenter).collect()

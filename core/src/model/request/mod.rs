@@ -66,6 +66,16 @@ impl Level {
             other => other,
         }
     }
+
+    /// Returns a level that reaches, in every datacenter, at least the share that this one is of `n` replicas. A
+    /// write may be acknowledged within any one datacenter, so a quorum of all replicas together could miss it.
+    pub fn in_each_datacenter(self, n: u32) -> Level {
+        match self {
+            Level::Count(count) if count > n / 2 + 1 => Level::All,
+            Level::Count(_) | Level::Quorum => Level::EachQuorum,
+            other => other,
+        }
+    }
 }
 
 /// Whether fallback replicas may substitute for unreachable primaries.
