@@ -56,6 +56,8 @@ pub enum Quorum {
     DefaultRead(Datacenter),
     /// The keyspace's W in the datacenter that serves this one.
     DefaultWrite(Datacenter),
+    /// N - W + 1 in each datacenter, which is the least that a backup promises to read.
+    Backup,
 }
 
 impl Quorum {
@@ -64,7 +66,7 @@ impl Quorum {
         match self {
             Quorum::LocalOne(own) | Quorum::LocalMajority(own) => Some(own),
             Quorum::DefaultRead(entry) | Quorum::DefaultWrite(entry) => Some(replication.serving(entry)),
-            Quorum::Count(_) | Quorum::Majority | Quorum::All | Quorum::EachMajority => None,
+            Quorum::Count(_) | Quorum::Majority | Quorum::All | Quorum::EachMajority | Quorum::Backup => None,
         }
     }
 
@@ -89,6 +91,7 @@ impl Quorum {
             Quorum::EachMajority | Quorum::LocalMajority(_) => copies / 2 + 1,
             Quorum::DefaultRead(_) => replication.scaled(replication.r, copies),
             Quorum::DefaultWrite(_) => replication.scaled(replication.w, copies),
+            Quorum::Backup => copies - replication.scaled(replication.w, copies) + 1,
         }
     }
 
@@ -175,6 +178,8 @@ mod tests {
         assert!(overlap(Quorum::EachMajority, Quorum::LocalMajority(us)));
         assert!(overlap(Quorum::LocalMajority(us), Quorum::EachMajority));
         assert!(overlap(Quorum::Majority, Quorum::Majority));
+        assert!(overlap(Quorum::DefaultWrite(us), Quorum::Backup));
+        assert!(!overlap(Quorum::LocalOne(us), Quorum::Backup));
         assert!(!overlap(Quorum::LocalMajority(eu), Quorum::LocalMajority(us)));
         assert!(!overlap(Quorum::LocalMajority(eu), Quorum::Majority));
         assert!(!overlap(Quorum::Majority, Quorum::LocalMajority(eu)));

@@ -178,6 +178,8 @@ fn resolutions_are_logged_and_conflicts_are_listed() {
 fn backups_hold_what_they_promise_and_restore_exactly() {
     let outcomes = [
         "backup of fewer replicas",
+        "backup of all datacenters",
+        "backup of one datacenter",
         "backup overtaken",
         "backup command killed",
         "backup objects pruned",

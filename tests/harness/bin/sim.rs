@@ -29,7 +29,7 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    stubs (clients without `until` or request ids, and long pauses),
                    calm (members change, and nothing fails), ancestors (resolver keyspaces keep ancestors),
                    watches (clients watch many keys), conflicts (resolutions are logged, and conflicts listed),
-                   backups (backups are created, pruned and restored),
+                   backups (backups are created, pruned and restored, in one to three datacenters),
                    datacenters (one to three, with network partitions between them and changes of copies)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options

@@ -1,7 +1,7 @@
 //! The properties of backups.
 //!
 //! - C38: a backup holds every write that W primaries acknowledged before it began, or a successor, and no value
-//!   that such a write had deleted or replaced.
+//!   that such a write had deleted or replaced. A local backup holds what a read of a local majority would see.
 //! - C39: a restored keyspace equals its backup. Later writes lose nothing of it, and what is deleted stays so.
 //! - C40: a committed backup stays readable and unchanged until it is pruned. `sim/backups/store.rs` checks this.
 
@@ -15,17 +15,15 @@ use merganser_core::model::plugin::{KeyInfo, PluginAnswer, PluginCall};
 use merganser_core::model::version::KeyState;
 use std::collections::BTreeSet;
 
-/// Checks what a backup that began at `begun_us` holds of a key whose write quorum is `w`.
+/// Checks what a backup that began at `begun_us` holds of a key. It promises as much as a `read`.
 pub fn on_saved(
     history: &History,
     index: KeyIndex,
-    w: u32,
+    read: Quorum,
     begun_us: u64,
     saved: Option<&KeyState>,
 ) -> Check {
     let key = &history.keys[index];
-    let n = history.replications.since(key.keyspace_id, begun_us).map(|it| it.factor.total()).min();
-    let read = Quorum::Count(n.unwrap_or(w) - w + 1);
     let Some(state) = saved else {
         return c28_listings::must_hold(history, index, read, begun_us).map_or(Ok(()), |ack| {
             violated(

@@ -22,13 +22,23 @@ pub enum Bug {
     /// The server starts the timeout of a write without `until` when it reads the request, even after a
     /// pause.
     PauseUnnoticed,
+    /// The server counts a backup's replicas in all datacenters together.
+    BackupIgnoresDatacenters,
+    /// The server reads one replica for a backup of one datacenter.
+    LocalBackupAtOne,
 }
 
 impl Bug {
     /// Returns all mutants.
     pub fn all() -> Vec<Bug> {
-        let server =
-            [Bug::MarkerNotSynced, Bug::WriteDoneBeforeSync, Bug::AnothersDiskStarts, Bug::PauseUnnoticed];
+        let server = [
+            Bug::MarkerNotSynced,
+            Bug::WriteDoneBeforeSync,
+            Bug::AnothersDiskStarts,
+            Bug::PauseUnnoticed,
+            Bug::BackupIgnoresDatacenters,
+            Bug::LocalBackupAtOne,
+        ];
         Mutant::ALL
             .into_iter()
             .map(Bug::Core)
@@ -53,6 +63,8 @@ impl std::fmt::Debug for Bug {
             Bug::WriteDoneBeforeSync => f.write_str("WriteDoneBeforeSync"),
             Bug::AnothersDiskStarts => f.write_str("AnothersDiskStarts"),
             Bug::PauseUnnoticed => f.write_str("PauseUnnoticed"),
+            Bug::BackupIgnoresDatacenters => f.write_str("BackupIgnoresDatacenters"),
+            Bug::LocalBackupAtOne => f.write_str("LocalBackupAtOne"),
         }
     }
 }

@@ -220,7 +220,7 @@ pub enum Profile {
     Watches,
     /// Resolvers log their resolutions, and clients list conflicts.
     Conflicts,
-    /// Operators create, prune and restore backups. In some runs members join and leave.
+    /// Operators create, prune and restore backups. Some runs have several datacenters, or change members and copies.
     Backups,
     /// There are one to three datacenters, with network partitions between them. In most runs, copies change
     /// and datacenters are added and removed.
@@ -285,6 +285,8 @@ impl Profile {
                 options.tune_for_backups(rng);
                 if rng.chance(250) {
                     options.tune_for_moves(rng);
+                } else if rng.chance(500) {
+                    options.tune_for_backups_of_datacenters(rng);
                 }
             }
             Profile::Scopes => {

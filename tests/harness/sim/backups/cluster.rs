@@ -1,10 +1,12 @@
 //! Takes the place of the client and the `Backups` service: each call goes to a random node, and is retried.
 
 use super::{Stage, TICKETS, codec};
+use crate::sim::bug::Bug;
 use crate::sim::machine::EPOCH_MS;
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_core::base::id::ClientTicket;
+use merganser_core::base::ring::Datacenter;
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore};
 use merganser_core::model::request::{
     KeyExport, Level, Operation, Outcome, Request, Scan, Segment, Show, Want,
@@ -28,16 +30,19 @@ fn level(replicas: Replicas) -> Level {
     }
 }
 
-impl Stage<'_> {
+impl<'w> Stage<'w> {
+    /// Returns a connection to the nodes of one datacenter, or of all.
+    pub(super) fn connect(&self, local: Option<Datacenter>) -> Connection<'_, 'w> {
+        Connection { stage: self, local }
+    }
+
     pub(super) fn any_node(&self) -> usize {
-        let world = self.world();
-        let members =
-            Vec::from_iter((0..world.machines.len()).filter(|node| !world.machines[*node].is_outside));
-        members[self.below(members.len() as u64) as usize]
+        self.connect(None).any_node().expect("there is a member")
     }
 
     fn timeout_ms(&self) -> u64 {
-        if self.world().faults_enabled { 150 } else { 5_000 }
+        let world = self.world();
+        if world.faults_enabled { 150 + 6 * world.options.wan_ms } else { 5_000 }
     }
 
     /// Sends an event to a node, and waits for its reply or for twice the timeout.
@@ -72,15 +77,6 @@ impl Stage<'_> {
         }
     }
 
-    pub(super) async fn send(&self, request: Request) -> Result<Outcome, Cause> {
-        for _ in 1..ATTEMPTS_MAX {
-            if let Ok(outcome) = self.send_to(self.any_node(), request.clone()).await {
-                return Ok(outcome);
-            }
-        }
-        self.send_to(self.any_node(), request).await
-    }
-
     async fn administer(&self, request: AdminRequest) -> Result<(), Cause> {
         let ticket = self.exchange(self.any_node(), |ticket| Event::Admin { ticket, request }).await;
         match self.world().backups.admin_replies.remove(&ticket).ok_or("no reply")? {
@@ -99,17 +95,66 @@ impl Stage<'_> {
     }
 }
 
-impl Cluster for Stage<'_> {
+/// One command's view of the cluster.
+pub(super) struct Connection<'a, 'w> {
+    stage: &'a Stage<'w>,
+    /// The one datacenter to use, if any. Keyspaces without copies there are left out.
+    local: Option<Datacenter>,
+}
+
+impl Connection<'_, '_> {
+    fn any_node(&self) -> Option<usize> {
+        let machines = &self.stage.world().machines;
+        let is_usable = |node: &usize| {
+            !machines[*node].is_outside && self.local.is_none_or(|local| local == machines[*node].datacenter)
+        };
+        let nodes = Vec::from_iter((0..machines.len()).filter(is_usable));
+        (!nodes.is_empty()).then(|| nodes[self.stage.below(nodes.len() as u64) as usize])
+    }
+
+    /// Returns the level that a node's `Backups` service puts in place of a request's, if any.
+    fn adjusted_level(&self, node: usize, request: &Request) -> Option<Level> {
+        let world = self.stage.world();
+        let metadata = world.machines[node].process.as_ref()?.node.metadata();
+        let n = metadata.catalog.keyspaces.get(&request.keyspace)?.settings.n;
+        match world.options.bug {
+            Some(Bug::BackupIgnoresDatacenters) => None,
+            Some(Bug::LocalBackupAtOne) if self.local.is_some() => Some(Level::LocalOne),
+            _ => metadata.layout.copies_may_differ_from_n().then(|| request.level.in_each_datacenter(n)),
+        }
+    }
+
+    pub(super) async fn send(&self, request: Request) -> Result<Outcome, Cause> {
+        let attempt = async || {
+            let node = self.any_node().ok_or("the datacenter has no members")?;
+            let level = self.adjusted_level(node, &request).unwrap_or(request.level);
+            self.stage.send_to(node, Request { level, ..request.clone() }).await
+        };
+        for _ in 1..ATTEMPTS_MAX {
+            if let Ok(outcome) = attempt().await {
+                return Ok(outcome);
+            }
+        }
+        attempt().await
+    }
+
+    fn is_left_out(&self, keyspace: &str) -> bool {
+        let copies = |local| Some(self.stage.entry(keyspace)?.settings.replication_factor().copies_in(local));
+        KeyspaceEntry::is_log_name(keyspace) || self.local.and_then(copies) == Some(0)
+    }
+}
+
+impl Cluster for Connection<'_, '_> {
     fn now_ms(&self) -> u64 {
-        unix_ms(self.world().now_us)
+        unix_ms(self.stage.world().now_us)
     }
 
     async fn describe(&self, name: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
-        let names = Vec::from_iter(self.world().first.catalog.keyspaces.keys().cloned());
+        let names = Vec::from_iter(self.stage.world().first.catalog.keyspaces.keys().cloned());
         let describe = |name: &String| {
             let KeyspaceEntry { name, id, epoch, settings, .. } =
-                self.entry(name).ok_or("no node answers")?;
-            let (n, w, known) = (settings.n, settings.w, &mut self.world().backups.settings);
+                self.stage.entry(name).ok_or("no node answers")?;
+            let (n, w, known) = (settings.n, settings.w, &mut self.stage.world().backups.settings);
             known.push(settings);
             // The simulator's plugins are built in, and have no modules.
             Ok(Keyspace {
@@ -122,7 +167,8 @@ impl Cluster for Stage<'_> {
                 plugin: None,
             })
         };
-        names.iter().filter(|known| name.is_none_or(|name| name == *known)).map(describe).collect()
+        let is_wanted = |known: &&String| name.is_none_or(|name| name == *known) && !self.is_left_out(known);
+        names.iter().filter(is_wanted).map(describe).collect()
     }
 
     async fn module(&self, hash: &str) -> Result<Bytes, Cause> {
@@ -132,12 +178,13 @@ impl Cluster for Stage<'_> {
     async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
         let scan = Scan {
             segment: Segment { index: listing.segment, count: listing.segments },
-            limit: 1 + self.below(6) as u32,
+            limit: 1 + self.stage.below(6) as u32,
             show: if listing.digests_only { Show::Digests } else { Show::States { bytes_max: 2_000 } },
             page: listing.page.clone(),
             ..Scan::default()
         };
-        let request = self.request(listing.keyspace, &Bytes::new(), level(replicas), Operation::Scan(scan));
+        let request =
+            self.stage.request(listing.keyspace, &Bytes::new(), level(replicas), Operation::Scan(scan));
         let Outcome::Scanned(reply) = self.send(request).await? else { panic!("a scan returns a page") };
         let listed = |KeyExport { key, digest, expires_at, record }| Listed {
             key,
@@ -156,7 +203,7 @@ impl Cluster for Stage<'_> {
         let mut states = Vec::new();
         for key in keys.iter().take(2) {
             let get = Operation::Get { want: Want::State, at_least: Vec::new() };
-            let outcome = self.send(self.request(keyspace, key, level(replicas), get)).await?;
+            let outcome = self.send(self.stage.request(keyspace, key, level(replicas), get)).await?;
             let Outcome::Got(mut reply) = outcome else { panic!("a get returns siblings") };
             states.push(reply.siblings.pop().and_then(|sibling| sibling.content));
         }
@@ -169,17 +216,24 @@ impl Cluster for Stage<'_> {
         _: Option<Bytes>,
         source: &str,
     ) -> Result<bool, Cause> {
-        if let Some(restore) = self.entry(&keyspace.name).and_then(|entry| entry.settings.restore) {
+        if let Some(restore) = self.stage.entry(&keyspace.name).and_then(|entry| entry.settings.restore) {
             return Ok(restore.is_complete);
         }
-        let mut settings = self.world().backups.settings[keyspace.settings.parse::<usize>()?].clone();
+        let mut settings = self.stage.world().backups.settings[keyspace.settings.parse::<usize>()?].clone();
+        let layout = self.stage.world().newest_metadata().ok_or("no node answers")?.layout.clone();
+        let has_room = |(datacenter, n): (Datacenter, u32)| {
+            let holders =
+                layout.members.iter().filter(|it| it.ring.datacenter == datacenter && it.ring.weight > 0.0);
+            n as usize <= holders.count()
+        };
+        settings.copies = Some(settings.replication_factor()).filter(|it| it.iter().all(has_room));
         settings.restore = Some(Restore { source: source.into(), epoch: keyspace.epoch, is_complete: false });
         let create = AdminRequest::CreateKeyspace {
             name: keyspace.name.clone(),
             settings,
             allow_unlawful_plugin: false,
         };
-        self.administer(create).await.map(|()| false)
+        self.stage.administer(create).await.map(|()| false)
     }
 
     async fn import(
@@ -190,12 +244,12 @@ impl Cluster for Stage<'_> {
     ) -> Result<(), Cause> {
         let import = |(key, state): &(Bytes, Bytes)| {
             let record = codec::decode(state).expect("a valid state");
-            self.send(self.request(keyspace, key, level(replicas), Operation::Import { record }))
+            self.send(self.stage.request(keyspace, key, level(replicas), Operation::Import { record }))
         };
         futures::future::try_join_all(states.iter().map(import)).await.map(drop)
     }
 
     async fn finish_restore(&self, keyspace: &str, _: &str) -> Result<(), Cause> {
-        self.update(keyspace, Change { finish_restore: true, ..Change::default() }).await
+        self.stage.update(keyspace, Change { finish_restore: true, ..Change::default() }).await
     }
 }

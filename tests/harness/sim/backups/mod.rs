@@ -21,12 +21,12 @@ use futures::future::{Either, join4, select};
 use merganser_backup::{CreateOptions, Error, Repository, Retention, Sizes};
 use merganser_core::base::id::{ClientTicket, KeyspaceId};
 use merganser_core::base::mutant::Mutant;
-use merganser_core::model::catalog::{Catalog, Settings};
+use merganser_core::model::catalog::{Catalog, KeyspaceEntry, Settings};
 use merganser_core::model::plugin::PluginCall;
 use merganser_core::model::request::Outcome;
 use merganser_core::protocol::admin::AdminReply;
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -45,19 +45,20 @@ pub(super) struct Backups {
     bucket: store::Bucket,
     /// The settings that manifests refer to, by index.
     settings: Vec<Settings>,
-    /// The id of the restored keyspace, once it exists.
-    restored: Option<KeyspaceId>,
+    /// The ids of the restored keyspace and of its conflict log.
+    restored: BTreeSet<KeyspaceId>,
     violation: Option<Violation>,
 }
 
 impl Backups {
-    /// Notes the id of the restored keyspace. After a recovery of the metadata log, its name does not determine it.
+    /// Notes the restored ids. After a recovery of the metadata log, a name does not determine its id.
     pub(super) fn follow_catalog(&mut self, catalog: &Catalog) {
-        self.restored = catalog.keyspaces.get(RESTORED).map(|entry| entry.id).or(self.restored);
+        let names = [RESTORED, &KeyspaceEntry::log_name(RESTORED)];
+        self.restored.extend(names.into_iter().filter_map(|name| Some(catalog.keyspaces.get(name)?.id)));
     }
 
     pub(super) fn is_restored(&self, keyspace: KeyspaceId) -> bool {
-        self.restored == Some(keyspace)
+        self.restored.contains(&keyspace)
     }
 
     pub(super) fn has_issued(&self, ticket: ClientTicket) -> bool {
@@ -75,8 +76,7 @@ impl Options {
     pub(super) fn tune_for_backups(&mut self, rng: &mut SeededRng) {
         self.backup_period_us = rng.between(20_000, 200_000);
         self.keyspaces &= rng.next();
-        self.keyspaces |=
-            1 << restore::KEYSPACE_BITS[rng.below(restore::KEYSPACE_BITS.len() as u64) as usize];
+        self.keyspaces |= restore::any_keyspace(rng);
         (self.keys, self.think_us_max) = (rng.between(2, 6), self.clients * 20_000);
         (self.upgrade, self.forget_ms, self.interval_keyspaces, self.none_keyspaces) = (0, 0, 0, 0);
         self.delay_us_max = self.delay_us_max.min(5_000);
@@ -84,11 +84,22 @@ impl Options {
         self.faults &= !(FaultKind::SecondProcess.bit() | FaultKind::RolledBackDisk.bit());
     }
 
+    /// Spreads a run with backups over datacenters. Backups take longer there, so they are smaller and rarer.
+    pub(super) fn tune_for_backups_of_datacenters(&mut self, rng: &mut SeededRng) {
+        self.tune_for_datacenters(rng);
+        // No run is calm, because the restore cuts off and kills nodes.
+        (self.calm, self.forget_ms) = (0, 0);
+        self.keyspaces = restore::any_keyspace(rng) | restore::any_keyspace(rng);
+        self.backup_period_us += 10_000 * self.wan_ms;
+    }
+
     /// If the mutant concerns backups, enables them among siblings whose replicas miss writes.
     pub(super) fn tune_for_backup_mutant(&mut self) {
         use Mutant::{EpochRestarts, ImportAfterOpen, RenewOnlyWhileRestoring, RestoreKeepsActor};
         let Some(
             Bug::Backup(_)
+            | Bug::BackupIgnoresDatacenters
+            | Bug::LocalBackupAtOne
             | Bug::Core(EpochRestarts | ImportAfterOpen | RenewOnlyWhileRestoring | RestoreKeepsActor),
         ) = self.bug
         else {
@@ -98,6 +109,9 @@ impl Options {
         (self.nodes, self.replicas, self.read_quorum, self.write_quorum) = (3, 3, 2, 2);
         (self.keyspaces, self.faults, self.collect_period_ms) = (1, FaultKind::Partition.bit(), 20);
         (self.ttl_permille, self.disk_full_permille) = (0, 0);
+        if let Some(Bug::BackupIgnoresDatacenters | Bug::LocalBackupAtOne) = self.bug {
+            (self.datacenters, self.nodes, self.wan_ms, self.wan_fault_period_us) = (2, 6, 20, 500_000);
+        }
     }
 }
 
@@ -117,7 +131,7 @@ impl World {
     }
 }
 
-/// Shares the world among concurrent tasks. It is their cluster and their store.
+/// Shares the world among concurrent tasks. It is their store, and connects them to the cluster.
 struct Stage<'w> {
     world: RefCell<&'w mut World>,
     rng: RefCell<SeededRng>,
@@ -197,10 +211,18 @@ impl<'w> Stage<'w> {
 
     async fn keep_creating(&self) {
         let period_us = self.world().options.backup_period_us;
+        let has_datacenters = self.world().options.datacenters > 1;
         loop {
             self.pause(2 * period_us).await;
-            let options = CreateOptions { is_full: self.below(8) == 0, ..CreateOptions::default() };
-            let outcome = match self.unless_killed(self.repository().create(self, &options)).await {
+            let node = (has_datacenters && self.below(3) == 0).then(|| self.any_node());
+            let local = node.map(|node| self.world().machines[node].datacenter);
+            let datacenter = local.map(|it| it.to_string());
+            let options =
+                CreateOptions { is_full: self.below(8) == 0, datacenter, ..CreateOptions::default() };
+            let cluster = self.connect(local);
+            let outcome = match self.unless_killed(self.repository().create(&cluster, &options)).await {
+                Some(Ok(_)) if local.is_some() => "backup of one datacenter",
+                Some(Ok(_)) if has_datacenters => "backup of all datacenters",
                 Some(Ok(it)) if it.manifest.keyspaces.iter().any(|it| it.replicas_read < it.keyspace.n) => {
                     "backup of fewer replicas"
                 }

@@ -10,6 +10,7 @@ use crate::properties::c38_backups::{Writes, on_restored};
 use crate::properties::{Check, Violation, violated};
 use crate::sim::faults::{FaultKind, Undo};
 use crate::sim::plugins::{self, Plugin};
+use crate::sim::rng::SeededRng;
 use crate::sim::workload::KEYSPACES;
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use merganser_core::model::request::{Basis, Level, Operation, Outcome, Request, 
 use merganser_core::model::version::KeyState;
 
 /// The keyspaces whose values C39 understands: one for each policy, and the counter.
-pub(super) const KEYSPACE_BITS: [usize; 5] = [0, 1, 3, 4, 6];
+const KEYSPACE_BITS: [usize; 5] = [0, 1, 3, 4, 6];
 /// Long enough that nothing expires in the rest of the run.
 const EXTEND_TTL_MS: u64 = 1 << 40;
 /// How often a step is tried under faults, and again without.
@@ -34,6 +35,11 @@ const FAULTS: [FaultKind; 7] = [
     FaultKind::OneWayPartition,
     FaultKind::Clog,
 ];
+
+/// Returns a keyspace that C39 understands, as its bit in the option `keyspaces`.
+pub(super) fn any_keyspace(rng: &mut SeededRng) -> u64 {
+    1 << KEYSPACE_BITS[rng.below(KEYSPACE_BITS.len() as u64) as usize]
+}
 
 impl World {
     /// Checks C39. The cluster must be healthy.
@@ -83,25 +89,25 @@ impl Stage<'_> {
         Err(Violation { property: "C39", text })
     }
 
-    /// Raises a keyspace's policy epoch and takes one more backup. Returns any backup that is left.
+    /// Raises a keyspace's policy epoch and takes one more backup. Returns any remaining backup of it.
     async fn choose_backup(&self, source: &str) -> Result<Contents, Violation> {
         let change = Change { plugin_config: Some("another epoch".into()), ..Change::default() };
         self.insist("an update", async || self.update(source, change.clone()).await).await?;
         self.insist("a backup", async || {
-            Ok(self.repository().create(self, &CreateOptions::default()).await?)
+            Ok(self.repository().create(&self.connect(None), &CreateOptions::default()).await?)
         })
         .await?;
         let bucket = &self.world().backups.bucket;
-        let left = Vec::from_iter(bucket.committed.iter().filter(|(id, _)| !bucket.given_up.contains(id)));
+        let left = bucket.committed.iter().filter(|(id, _)| !bucket.given_up.contains(id));
+        let left = Vec::from_iter(left.filter(|(_, it)| it.keyspace(source).is_some()));
         Ok(left[self.below(left.len() as u64) as usize].1.clone())
     }
 
     async fn restore_and_use(&self) -> Check {
         let sources = Vec::from_iter(KEYSPACE_BITS.iter().filter_map(|bit| self.entry(KEYSPACES[*bit])));
         let Some(source) = sources.get(self.below(sources.len() as u64) as usize) else { return Ok(()) };
-        let Contents { manifest, states } = &self.choose_backup(&source.name).await?;
-        let saved =
-            manifest.keyspaces.iter().find(|it| it.keyspace.name == source.name).expect("all are saved");
+        let contents @ Contents { manifest, states } = &self.choose_backup(&source.name).await?;
+        let saved = contents.keyspace(&source.name).expect("the chosen backup has it");
         let keys = Vec::from_iter(
             self.world()
                 .history
@@ -113,14 +119,14 @@ impl Stage<'_> {
         let state_of = |key: &Bytes| states.get(&(source.name.clone(), key.clone()));
 
         self.world().resume_faults();
-        let (writer, is_cut_off) = (self.any_node(), source.settings.n >= 3 && self.below(2) == 0);
+        let (writer, is_cut_off) = (self.any_node(), saved.keyspace.n >= 3 && self.below(2) == 0);
         let links = if is_cut_off { self.world().isolate(writer) } else { Vec::new() };
         let replicas = if is_cut_off { Replicas::Majority } else { Replicas::All };
         self.restore(&Restore {
             manifest,
             saved,
             name: RESTORED,
-            n: source.settings.n,
+            n: saved.keyspace.n,
             extend_ttl_ms: EXTEND_TTL_MS,
             replicas,
         })
@@ -149,7 +155,7 @@ impl Stage<'_> {
 
     async fn restore(&self, restore: &Restore<'_>) -> Check {
         let attempt = async || match self
-            .unless_killed(self.repository().restore(self, restore))
+            .unless_killed(self.repository().restore(&self.connect(None), restore))
             .await
             .ok_or("killed")?
         {
@@ -215,7 +221,9 @@ impl Stage<'_> {
 
     async fn read(&self, key: &Bytes) -> Result<Option<KeyState>, Violation> {
         let states = self
-            .insist("a read", async || self.get(RESTORED, std::slice::from_ref(key), Replicas::All).await)
+            .insist("a read", async || {
+                self.connect(None).get(RESTORED, std::slice::from_ref(key), Replicas::All).await
+            })
             .await?;
         Ok(states[0].as_ref().map(decoded))
     }
@@ -224,11 +232,15 @@ impl Stage<'_> {
     async fn check_late_import(&self, key: &Bytes, state: &Bytes) -> Check {
         let delete = async || {
             let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
-            let Outcome::Got(reply) = self.send(self.request(RESTORED, key, Level::All, get)).await? else {
+            let Outcome::Got(reply) =
+                self.connect(None).send(self.request(RESTORED, key, Level::All, get)).await?
+            else {
                 panic!("a get returns siblings")
             };
             let (basis, request_id) = (Basis::Context(reply.context), History::request_id(self.unused_op()));
-            self.send(self.request(RESTORED, key, Level::All, Operation::Delete { basis, request_id })).await
+            self.connect(None)
+                .send(self.request(RESTORED, key, Level::All, Operation::Delete { basis, request_id }))
+                .await
         };
         self.insist("a delete", delete).await?;
         self.world().run_for(1_000_000)?;
@@ -240,7 +252,7 @@ impl Stage<'_> {
         let nodes = self.world().machines.len();
         (0..nodes).for_each(|node| self.world().kill(node, "KI", None));
         self.world().heal()?;
-        let _ = self.import(RESTORED, vec![(key.clone(), state.clone())], Replicas::All).await;
+        let _ = self.connect(None).import(RESTORED, vec![(key.clone(), state.clone())], Replicas::All).await;
         self.world().count("late import");
         self.read(key)
             .await?

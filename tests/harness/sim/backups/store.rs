@@ -1,11 +1,13 @@
 //! An object store that is slow, fails and loses replies. Each change to it is followed by checks of C38 and C40.
 
 use super::{Stage, cluster::unix_ms, codec};
+use crate::history::Key;
 use crate::properties::{Check, Violation, c38_backups, violated};
+use crate::quorums::Quorum;
 use crate::sim::world::World;
 use bytes::Bytes;
 use futures::FutureExt as _;
-use merganser_backup::{Cause, Manifest, Repository, Store};
+use merganser_backup::{Cause, Manifest, Repository, SavedKeyspace, Store};
 use merganser_core::model::version::{self, KeyState};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +27,12 @@ pub(super) struct Bucket {
 pub(super) struct Contents {
     pub(super) manifest: Manifest,
     pub(super) states: BTreeMap<(String, Bytes), Bytes>,
+}
+
+impl Contents {
+    pub(super) fn keyspace(&self, name: &str) -> Option<&SavedKeyspace> {
+        self.manifest.keyspaces.iter().find(|it| it.keyspace.name == name)
+    }
 }
 
 pub(super) fn decoded(state: &Bytes) -> KeyState {
@@ -143,15 +151,13 @@ impl World {
 
     fn check_saved(&self, contents: &Contents) -> Check {
         let begun_us = (contents.manifest.began_ms - unix_ms(0)) * 1_000;
-        self.history.keys.iter().enumerate().try_for_each(|(index, key)| {
+        let local = contents.manifest.datacenter.as_ref().map(|name| name.parse().expect("a valid name"));
+        let read = local.map_or(Quorum::Backup, Quorum::LocalMajority);
+        // A local backup leaves out the keyspaces that have no copies in its datacenter.
+        let is_due = |key: &Key| local.is_none() || contents.keyspace(&key.keyspace).is_some();
+        self.history.keys.iter().enumerate().filter(|(_, key)| is_due(key)).try_for_each(|(index, key)| {
             let saved = contents.states.get(&(key.keyspace.clone(), key.key.clone())).map(decoded);
-            c38_backups::on_saved(
-                &self.history,
-                index,
-                self.options.write_quorum as u32,
-                begun_us,
-                saved.as_ref(),
-            )
+            c38_backups::on_saved(&self.history, index, read, begun_us, saved.as_ref())
         })
     }
 }
