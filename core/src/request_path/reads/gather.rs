@@ -278,9 +278,12 @@ impl Read {
         self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::PreRead { .. })
     }
 
-    /// Removes garbage collected writes from `at_least`, because no replica holds them any more.
+    /// Removes garbage collected writes from `at_least`, because no replica holds them any more. Unless the
+    /// whole key was removed, a client must see what replaced them, which only a complete copy is sure to hold.
     fn exclude_collected(&mut self, gc_markers: &GcMarkers) {
+        let is_for_write = matches!(self.goal, Goal::PreRead { .. });
         if !self.at_least.is_empty()
+            && (self.quorum.has_complete_copy || is_for_write || gc_markers.is_reaped(&self.target))
             && let Some(left) = gc_markers.collected_dots(&self.target.storage_key)
         {
             self.at_least.seen = self.at_least.seen.minus(&left);

@@ -187,6 +187,36 @@ fn what_was_collected_since_is_missed_by_no_session() {
     }
 }
 
+#[test]
+fn a_session_with_retired_dots_is_served_by_a_primary_and_not_by_an_empty_fallback_replica() {
+    for policy in [Policy::Siblings, Policy::Lattice(named("join"))] {
+        let mut cluster = Cluster::new(4);
+        cluster.keyspace("k", policy.clone());
+        let first = cluster.wrote(0, Level::All, "first", Basis::Blind);
+        let primaries = Vec::from_iter(first.acks.replicas.iter().map(|id| cluster.index(*id)));
+        let fallback = (0..4).find(|node| !primaries.contains(node)).unwrap();
+        for node in &primaries {
+            cluster.wrote(*node, Level::All, "other", Basis::Blind);
+        }
+        primaries.iter().for_each(|node| cluster.boot(*node));
+        cluster.run_for(1_000);
+        let context = cluster.get(primaries[0], Level::All).context;
+        cluster.wrote(primaries[0], Level::All, "later", Basis::Context(context));
+        cluster.run_for(60_000);
+        let get = Operation::Get { want: Want::Resolved, at_least: vec![first.context] };
+        let get = Request { sloppiness: Sloppiness::Sloppy, ..request(Level::One, get) };
+
+        let outcome = cluster.call(fallback, get.clone());
+        assert!(
+            matches!(&outcome, Outcome::Got(reply) if values(reply)[0].contains("later")),
+            "{policy:?}: {outcome:?}"
+        );
+        primaries.iter().for_each(|node| cluster.crash(*node, true));
+        let stale = Problem::Stale { missing: vec![first.dot] };
+        assert_eq!(cluster.call(fallback, get), Outcome::Failed(stale), "{policy:?}");
+    }
+}
+
 /// Looks up a write through every node, replica or not, and checks that they agree.
 fn effect(cluster: &mut Cluster, write: WriteId) -> Option<WriteEffect> {
     let said = |node| match cluster.request(node, Level::All, Operation::GetOutcome(write)) {

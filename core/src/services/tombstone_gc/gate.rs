@@ -75,6 +75,11 @@ impl GcMarkers {
         self.get(&target.storage_key).is_some_and(|gc_marker| gc_marker.closed)
     }
 
+    /// Returns whether a closed round has removed the whole key.
+    pub(crate) fn is_reaped(&self, target: &Target) -> bool {
+        self.get(&target.storage_key).is_some_and(|gc_marker| gc_marker.is_reaped())
+    }
+
     /// Returns the `Close` for a peer that missed the end of a round and still holds collected data, or
     /// `None` if `state` has none.
     pub(crate) fn close_message_for(&self, target: &Target, state: &KeyState) -> Option<TombstoneGcMessage> {
