@@ -16,7 +16,7 @@ use crate::quorums::{Quorum, Replications};
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::model::catalog::{DeleteSemantics, Policy};
-use merganser_core::model::version::{DotSet, KeyState, RequestMark, Stamp};
+use merganser_core::model::version::{Context, DotSet, KeyState, RequestMark, Stamp};
 use merganser_core::protocol::event::Durability;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -210,9 +210,9 @@ pub struct History {
     pub acknowledgements: Vec<Acknowledgement>,
     /// Dots of dead actors that were removed from contexts, by key.
     pub retired: BTreeMap<KeyIndex, DotSet>,
-    /// The dots of closed garbage collection rounds, by key. If the key was written during the round, no primary
-    /// removes it, so these are not in `collected`.
-    pub agreed_deleted: BTreeMap<KeyIndex, DotSet>,
+    /// What closed garbage collection rounds cover, by key. If the key was written during the round, no primary
+    /// removes it, so this is not in `collected`.
+    pub agreed_deleted: BTreeMap<KeyIndex, Context>,
     /// What was collected, by key.
     pub collected: BTreeMap<KeyIndex, Collected>,
     /// Deletes and expiring writes in causal keyspaces, by key.
@@ -401,13 +401,17 @@ impl History {
         }
     }
 
-    /// Returns all writes that had seen this write, directly or transitively.
+    /// Returns all writes that had seen this write, directly or transitively. A resolution has also seen the
+    /// deletes and expired values that it passed over.
     pub fn came_after(&self, dot: Dot) -> BTreeSet<Dot> {
-        let had_seen = |dot: Dot| self.superseders.get(&dot).map_or(&[][..], Vec::as_slice);
-        let (mut after, mut open) = (BTreeSet::new(), had_seen(dot).to_vec());
+        let had_seen = |dot: Dot| {
+            let resolutions = self.passed_over.iter().filter(move |(_, gone)| gone.contains(&dot));
+            self.superseders.get(&dot).into_iter().flatten().chain(resolutions.map(|(it, _)| it)).copied()
+        };
+        let (mut after, mut open) = (BTreeSet::new(), Vec::from_iter(had_seen(dot)));
         while let Some(later) = open.pop() {
             if after.insert(later) {
-                open.extend_from_slice(had_seen(later));
+                open.extend(had_seen(later));
             }
         }
         after

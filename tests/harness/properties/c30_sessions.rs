@@ -11,8 +11,10 @@ use merganser_core::model::version::Context;
 pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Context) -> Check {
     let key = history.ops[op].key;
     let collected = history.collected.get(&key).map(|collected| &collected.state);
+    let agreed = history.agreed_deleted.get(&key).cloned().unwrap_or_default();
     if let Some(stamp) = required.stamp {
-        let is_shown = shown.stamp >= Some(stamp) || collected.is_some_and(|state| state.stamp() >= stamp);
+        let is_shown = shown.stamp.max(agreed.stamp) >= Some(stamp)
+            || collected.is_some_and(|state| state.stamp() >= stamp);
         return match is_shown {
             true => Ok(()),
             false => {
@@ -20,11 +22,7 @@ pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Conte
             }
         };
     }
-    let gone = [
-        history.retired.get(&key).cloned(),
-        history.agreed_deleted.get(&key).cloned(),
-        collected.map(|state| state.seen()),
-    ];
+    let gone = [history.retired.get(&key).cloned(), Some(agreed.seen), collected.map(|state| state.seen())];
     let missing = gone.iter().flatten().fold(required.seen.minus(&shown.seen), |left, gone| left.minus(gone));
     match missing.is_empty() {
         true => Ok(()),

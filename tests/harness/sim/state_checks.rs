@@ -42,7 +42,9 @@ impl World {
             if let Some(index) = self.key_of_storage.get(&storage_key::object(*keyspace, &subject.key))
                 && let Ok(state) = codec::outline(&subject.outline.head)
             {
-                self.history.agreed_deleted.entry(*index).or_default().join(&state.seen());
+                let agreed = self.history.agreed_deleted.entry(*index).or_default();
+                agreed.seen.join(&state.seen());
+                agreed.stamp = agreed.stamp.max(Some(state.stamp()));
             }
         }
     }
