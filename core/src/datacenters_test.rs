@@ -242,6 +242,7 @@ fn conditional_writes_succeed_while_their_keys_leave_the_coordinator() {
                     request_id: RequestId(u128::from(ticket.0).to_be_bytes()),
                     ttl_ms: None,
                     base: None,
+                    merge: Default::default(),
                 };
                 let request = Request::strict("k".into(), ticket.0.to_string().into(), Level::Quorum, put);
                 cluster.queue.push_back((node, Event::Client { ticket, request }));

@@ -679,7 +679,15 @@ impl Cluster {
         self.request(
             node,
             level,
-            Operation::Put { value, content_type: None, basis, request_id, ttl_ms: None, base: None },
+            Operation::Put {
+                value,
+                content_type: None,
+                basis,
+                request_id,
+                ttl_ms: None,
+                base: None,
+                merge: Default::default(),
+            },
         )
     }
 
@@ -731,7 +739,7 @@ pub(crate) fn union(call: PluginCall) -> PluginAnswer {
         .collect();
     let value = Bytes::from(words.into_iter().collect::<Vec<_>>().join(" "));
     match is_resolve {
-        true => PluginAnswer::Keep { value, content_type: None },
+        true => PluginAnswer::Keep { value, content_type: None, report: None },
         false => PluginAnswer::Value(value),
     }
 }

@@ -266,6 +266,24 @@ pub enum Mutant {
     RemoteFallbackTimer,
     /// Replication lag is measured from the end of a comparison instead of its start.
     LagFromRoundEnd,
+    /// The reply to a merged put covers the merged version, which its client has not seen.
+    ReplyCoversMerge,
+    /// Every later put from the same base counts as a resend of the first.
+    SameBaseIsResend,
+    /// A coordinator merges a put although it lacks edits that the put's client had seen.
+    MergesWhenBehind,
+    /// A version remembers only its last eight edits.
+    EightEdits,
+    /// An edit that two coordinators applied is replayed again.
+    ReplaysResends,
+    /// A fork point is no longer kept once the other side has sent any message.
+    UnpinsOnHeartbeat,
+    /// Steps are replayed onto the newest version, so each write can change which edit wins.
+    NewestIsTrunk,
+    /// A merge at write discards an edit without a log entry.
+    MergeNotLogged,
+    /// A put is merged although it overlaps with another and asked to be refused then.
+    OverlapAccepted,
 }
 
 impl Mutant {
@@ -278,7 +296,7 @@ impl Mutant {
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`.
-    pub const ALL: [Mutant; 100] = [
+    pub const ALL: [Mutant; 109] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -379,5 +397,14 @@ impl Mutant {
         Mutant::ForgetsAcrossCut,
         Mutant::RemoteFallbackTimer,
         Mutant::LagFromRoundEnd,
+        Mutant::ReplyCoversMerge,
+        Mutant::SameBaseIsResend,
+        Mutant::MergesWhenBehind,
+        Mutant::EightEdits,
+        Mutant::ReplaysResends,
+        Mutant::UnpinsOnHeartbeat,
+        Mutant::NewestIsTrunk,
+        Mutant::MergeNotLogged,
+        Mutant::OverlapAccepted,
     ];
 }

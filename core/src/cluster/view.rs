@@ -124,7 +124,7 @@ pub(crate) fn with_plugin_result(entry: &KeyspaceEntry, state: &KeyState, answer
         KeyState::Lattice(fragments) => return lattice_answered(entry, fragments, answer),
         KeyState::Lww(_) => Vec::new(),
     };
-    let resolution = Resolution::Resolved { plugin, epoch };
+    let resolution = Resolution::Resolved { plugin, epoch, report: answer.report().cloned().map(Box::new) };
     let settled = match answer {
         PluginAnswer::Value(value) if matches!(state, KeyState::Lattice(_)) => Ok((value, None)),
         answer => resolved_value(answer, &candidates),
@@ -170,8 +170,8 @@ pub(crate) fn resolved_value(
             size_bytes: value.len() as u64,
             limit_bytes: VALUE_BYTES_MAX as u64,
         }),
-        PluginAnswer::Keep { value, content_type: Some(named) } => Ok((value, Some(named))),
-        PluginAnswer::Keep { value, content_type: None } => {
+        PluginAnswer::Keep { value, content_type: Some(named), .. } => Ok((value, Some(named))),
+        PluginAnswer::Keep { value, content_type: None, .. } => {
             let mut types = shown.iter().filter(|sibling| sibling.content.is_some());
             let first = types.next().and_then(|sibling| sibling.content_type.clone());
             let agreed = first.filter(|first| types.all(|other| other.content_type.as_ref() == Some(first)));
@@ -344,7 +344,7 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
         PluginAnswer::Value(value) => {
             let claims = DotSet::union(fragments.valid().map(|fragment| &fragment.claim));
             let merged = SiblingView::of(value, last_dots(&claims), fragments.stamp);
-            let resolution = Resolution::Resolved { plugin, epoch };
+            let resolution = Resolution::Resolved { plugin, epoch, report: None };
             let view = View { presence: Presence::Found, siblings: vec![merged], resolution };
             with_excluded(entry, fragments, view)
         }
@@ -405,14 +405,18 @@ mod tests {
     }
 
     fn typed(named: Option<&'static str>, shown: &[SiblingView]) -> Option<Bytes> {
-        let answer =
-            PluginAnswer::Keep { value: Bytes::from("merged"), content_type: named.map(Bytes::from) };
+        let answer = PluginAnswer::Keep {
+            value: Bytes::from("merged"),
+            content_type: named.map(Bytes::from),
+            report: None,
+        };
         resolved_value(answer, shown).expect("it settles").1
     }
 
     #[test]
     fn a_resolution_obeys_the_limit_of_clients() {
-        let keep = |size| PluginAnswer::Keep { value: Bytes::from(vec![1; size]), content_type: None };
+        let keep =
+            |size| PluginAnswer::Keep { value: Bytes::from(vec![1; size]), content_type: None, report: None };
         assert!(resolved_value(keep(VALUE_BYTES_MAX), &[]).is_ok());
         assert!(matches!(resolved_value(keep(VALUE_BYTES_MAX + 1), &[]), Err(PluginAnswer::TooLarge { .. })));
     }
@@ -434,7 +438,7 @@ mod tests {
     #[test]
     fn a_type_that_no_client_could_have_given_is_no_answer() {
         let content_type = Some(Bytes::from(vec![b'x'; CONTENT_TYPE_BYTES_MAX + 1]));
-        let answer = PluginAnswer::Keep { value: Bytes::new(), content_type };
+        let answer = PluginAnswer::Keep { value: Bytes::new(), content_type, report: None };
         let refused = resolved_value(answer, &[sibling(1, Some("a"), None)]);
         assert!(
             matches!(&refused, Err(PluginAnswer::Failed(reason)) if reason.contains("256 bytes")),

@@ -48,6 +48,14 @@ pub enum Base {
         /// The base for merging in each value after the first.
         bases: Vec<Base>,
     },
+    /// The only base of a conflict whose versions are joined by replaying steps. `three_way::fold` merges these
+    /// values instead of the versions, so a plugin never gets this variant.
+    Replay {
+        /// One of the versions, followed by the value after each step.
+        siblings: Vec<PluginSibling>,
+        /// The value before each step.
+        bases: Vec<Base>,
+    },
     /// Both sides started from nothing.
     None,
     /// The ancestor is not known.
@@ -55,17 +63,77 @@ pub enum Base {
 }
 
 impl Base {
+    /// Returns whether this base, or one that it is made from, is lost.
+    pub fn is_lost(&self) -> bool {
+        match self {
+            Base::Merged { bases, .. } | Base::Replay { bases, .. } => bases.iter().any(Base::is_lost),
+            other => *other == Base::Lost,
+        }
+    }
+
     /// Returns the total size of the values in it.
     pub fn size_bytes(&self) -> usize {
         match self {
             Base::Value { value, .. } => value.len(),
-            Base::Merged { siblings, bases } => {
+            Base::Merged { siblings, bases } | Base::Replay { siblings, bases } => {
                 let values = siblings.iter().filter_map(|sibling| sibling.content.as_ref());
                 values.map(Bytes::len).chain(bases.iter().map(Base::size_bytes)).sum()
             }
             Base::None | Base::Lost => 0,
         }
     }
+}
+
+/// The maximum number of paths in each list of a [`MergeReport`].
+pub const REPORT_PATHS_MAX: usize = 64;
+
+/// Where the sides of a three-way merge changed the same part of a value. An empty path means the whole value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MergeReport {
+    /// One side's change is not in the result.
+    pub discarded: Vec<String>,
+    /// Both sides made the same change, and the result has it once.
+    pub coincided: Vec<String>,
+    /// Whether the plugin does not report.
+    pub is_unknown: bool,
+}
+
+impl MergeReport {
+    /// Returns the report for a plugin that gives none.
+    pub fn unknown() -> MergeReport {
+        MergeReport { is_unknown: true, ..MergeReport::default() }
+    }
+
+    /// Returns whether the result may lack a change.
+    pub fn may_have_discarded(&self) -> bool {
+        self.is_unknown || !self.discarded.is_empty()
+    }
+
+    /// Returns the total size of the paths.
+    pub fn size_bytes(&self) -> usize {
+        self.discarded.iter().chain(&self.coincided).map(String::len).sum()
+    }
+
+    /// Adds the report of another call, as far as its paths fit.
+    pub(crate) fn add(&mut self, other: MergeReport) {
+        self.is_unknown |= other.is_unknown;
+        for (own, paths) in [(&mut self.discarded, other.discarded), (&mut self.coincided, other.coincided)] {
+            for path in paths {
+                if own.len() < REPORT_PATHS_MAX && !own.contains(&path) {
+                    own.push(path);
+                }
+            }
+        }
+    }
+}
+
+/// The format of a patch of a JSON document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PatchFormat {
+    /// JSON Merge Patch (RFC 7396).
+    MergePatch,
+    /// JSON Patch (RFC 6902).
+    JsonPatch,
 }
 
 /// The longest report of a law check that the catalog keeps.
@@ -177,6 +245,18 @@ pub enum PluginCall {
         /// [`fold`](crate::model::three_way::fold)). Empty if the keyspace keeps no ancestors.
         bases: Vec<Base>,
     },
+    /// Applies a patch, and answers `Value`, `Rejected` or `TooLarge`. The server does this itself, without the
+    /// module. It is a call so that parsing a large document does not block the node.
+    Patch {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The format of the patch.
+        format: PatchFormat,
+        /// The document, if the key has one.
+        document: Option<Bytes>,
+        /// The patch.
+        patch: Bytes,
+    },
     /// Computes the least upper bound of lattice states.
     Merge {
         /// The key and its keyspace's plugin settings.
@@ -227,6 +307,8 @@ pub enum PluginAnswer {
         value: Bytes,
         /// The content type. If `None`, the one that all siblings share is used.
         content_type: Option<Bytes>,
+        /// What a three-way plugin discarded. `three_way::fold` takes `None` for unknown, and always sets it.
+        report: Option<Box<MergeReport>>,
     },
     /// `Resolve` decided that the key is deleted.
     Delete,
@@ -252,4 +334,14 @@ pub enum PluginAnswer {
     /// A failure that does not depend on the input, such as overload, a timeout, or a missing or quarantined
     /// plugin (R7).
     Failed(String),
+}
+
+impl PluginAnswer {
+    /// Returns the report of a three-way merge that produced a value.
+    pub fn report(&self) -> Option<&MergeReport> {
+        match self {
+            PluginAnswer::Keep { report, .. } => report.as_deref(),
+            _ => None,
+        }
+    }
 }

@@ -62,6 +62,8 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, read, answer)
                     })
                 }
+                Action::MergeLogged(write, id) => self
+                    .enter_writes(now, effects, |component, ctx, _| component.merge_logged(ctx, write, id)),
                 Action::WriteBackPostponed => self.request_conflict_sweep(now, effects),
                 Action::PollPage(page) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {

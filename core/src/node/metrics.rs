@@ -57,6 +57,16 @@ impl Node {
             ),
             ("merge_bases", "common ancestors that were looked up to merge two siblings", c.bases),
             ("merge_bases_lost", "common ancestors that were looked up but are no longer kept", c.bases_lost),
+            ("merged_puts", "puts that were merged at write with other clients' edits", c.merged_puts),
+            ("unmerged_puts", "puts that could not be merged at write, and became siblings", c.unmerged_puts),
+            ("merge_duplicates", "resent puts and patches, which changed nothing", c.merge_duplicates),
+            ("merge_discards", "three-way merges that discarded an edit", c.merge_discards),
+            (
+                "merges_unreported",
+                "three-way merges by plugins that do not report discards",
+                c.merges_unreported,
+            ),
+            ("merges_unlogged", "lossy merges at write that are not in the conflict log", c.merges_unlogged),
             ("joins", "lattice states joined by a plugin", c.joins),
             ("plugin_failures", "failed plugin calls; the siblings were kept", c.plugin_failures),
             (

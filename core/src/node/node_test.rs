@@ -115,6 +115,7 @@ fn one_request_id_for_two_keys_means_two_writes() {
             request_id: id,
             ttl_ms: None,
             base: None,
+            merge: Default::default(),
         },
     };
     let ticket = ClientTicket(1_000);
@@ -135,7 +136,7 @@ fn a_resolver_is_a_view_until_the_owner_stores_it_once() {
     for node in 0..3 {
         let read = cluster.get(node, Level::All);
         assert_eq!(values(&read), ["eggs milk"]);
-        assert!(matches!(read.resolution, Resolution::Resolved { plugin: UNION, epoch: 1 }));
+        assert!(matches!(read.resolution, Resolution::Resolved { plugin: UNION, epoch: 1, report: None }));
     }
     for _ in 0..200 {
         cluster.advance(100);

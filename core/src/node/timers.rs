@@ -23,6 +23,9 @@ impl Node {
                 Timer::Plugin(op) => self.enter_replica(now, effects, |component, ctx, components| {
                     component.plugin_timed_out(ctx, components, op)
                 }),
+                Timer::Merge(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.merge_timed_out(ctx, cluster_view, op)
+                }),
                 Timer::Validate(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
                     component.validation_timed_out(ctx, cluster_view, op)
                 }),

@@ -66,6 +66,11 @@ impl Node {
                         component.write(ctx, components, write, target, destination, needs_state)
                     })
                 }
+                Action::Log { write, keyspace, level, entry } => {
+                    self.enter_coordinator(now, effects, |component, ctx, _| {
+                        component.log_merge(ctx, write, &keyspace, level, &entry)
+                    })
+                }
                 Action::Mark(target, primaries) => {
                     self.enter_replica(now, effects, |component, ctx, components| {
                         component.mark(ctx, components, &target, &primaries)

@@ -5,8 +5,9 @@ use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring};
 use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::config::Config;
+use crate::model::plugin::World;
 use crate::model::quorum::{Need, Requirement};
 use crate::model::request::Problem;
 use crate::model::target::Target;
@@ -118,9 +119,23 @@ impl<'a> ClusterView<'a> {
             || mutant!(self.config, RebuildingAnswers)
     }
 
+    /// Returns whether a keyspace is set to merge at write, and has a plugin that can.
+    pub(crate) fn merges_at_write(&self, entry: &KeyspaceEntry) -> bool {
+        let Some(plugin) = entry.settings.policy.plugin() else { return false };
+        entry.settings.merge_at_write && self.metadata_service.world_of(plugin.hash) == Some(World::ThreeWay)
+    }
+
     /// Encodes and signs a context as a token for clients.
     pub(crate) fn context_token(&self, target: &Target, context: &Context) -> Bytes {
-        self.metadata_service.token_signer().sign(target.entry.id, &target.key, context)
+        let signer = self.metadata_service.token_signer();
+        if self.merges_at_write(&target.entry) {
+            return signer.sign(
+                target.entry.id,
+                &target.key,
+                &Context { merges_at_write: true, ..context.clone() },
+            );
+        }
+        signer.sign(target.entry.id, &target.key, context)
     }
 
     /// Returns the context token that covers everything that a state has seen, at the wall-clock time `now`.

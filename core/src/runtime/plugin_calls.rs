@@ -2,7 +2,7 @@
 //! failures.
 
 use crate::model::catalog::KeyspaceEntry;
-use crate::model::plugin::{KeyInfo, PluginAnswer};
+use crate::model::plugin::{KeyInfo, MergeReport, PluginAnswer};
 use crate::model::request::MERGED_BYTES_MAX;
 use crate::model::target::Target;
 use crate::protocol::event::{Effect, Notice};
@@ -50,4 +50,10 @@ pub(crate) fn plugin_failed(ctx: &mut StepContext, entry: &KeyspaceEntry, reason
         let keyspace = entry.name.clone();
         ctx.effects.push(Effect::Notice(Notice::PluginFailed { plugin: plugin.hash, keyspace, reason }));
     }
+}
+
+/// Counts a three-way merge that may have discarded an edit.
+pub(crate) fn count_report(ctx: &mut StepContext, report: &MergeReport) {
+    ctx.counters.merge_discards += u64::from(!report.discarded.is_empty());
+    ctx.counters.merges_unreported += u64::from(report.is_unknown);
 }

@@ -48,6 +48,7 @@ fn put(level: Level, until: Option<Uptime>) -> Request {
             request_id: RequestId([9; 16]),
             ttl_ms: None,
             base: None,
+            merge: Default::default(),
         },
     }
 }

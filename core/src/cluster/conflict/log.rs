@@ -6,7 +6,7 @@
 //!   "index"              id                  the key
 //!
 //!   id      highest timestamp of the inputs │ hash of the entry
-//!   entry   format 1 │ size │ key │ delete semantics │ inputs │ bases │ plugin? │ epoch │ answer
+//!   entry   format 1 │ size │ key │ delete semantics │ inputs │ bases │ plugin? │ epoch │ answer │ report?
 //! ```
 //!
 //! An entry names no node and no time of its own, so a repeated one overwrites itself. Part 0 is written last,
@@ -19,9 +19,10 @@ use crate::base::limits::VALUE_BYTES_MAX;
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::cluster::view::for_plugin;
 use crate::model::catalog::codec::{put_delete_semantics, read_delete_semantics};
-use crate::model::plugin::{Base, PluginSibling};
+use crate::model::plugin::{Base, MergeReport, PluginSibling};
 use crate::model::request::SiblingView;
 use crate::protocol::message::forward::{put_optional, put_sibling, read_optional, read_sibling};
+use crate::protocol::message::merge::{put_report, read_report};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// The partition that lists all entries in order of time.
@@ -84,6 +85,8 @@ pub struct LogEntry {
     pub epoch: u64,
     /// The result.
     pub answer: Answer,
+    /// What a three-way plugin discarded. Since protocol 8.
+    pub report: Option<MergeReport>,
 }
 
 impl LogEntry {
@@ -100,8 +103,13 @@ impl LogEntry {
     }
 
     fn encode(&self) -> Bytes {
-        let LogEntry { conflict: Conflict { key, inputs, delete_semantics, bases }, plugin, epoch, answer } =
-            self;
+        let LogEntry {
+            conflict: Conflict { key, inputs, delete_semantics, bases },
+            plugin,
+            epoch,
+            answer,
+            report,
+        } = self;
         let mut b = BytesMut::from(&[FORMAT, 0, 0, 0, 0][..]);
         b.bytes(key);
         put_delete_semantics(&mut b, *delete_semantics);
@@ -118,6 +126,9 @@ impl LogEntry {
                 b.bytes(value);
                 put_optional(&mut b, content_type.as_ref());
             }
+        }
+        if let Some(report) = report {
+            put_report(&mut b, report);
         }
         let size = b.len() as u32;
         b[1..5].copy_from_slice(&size.to_be_bytes());
@@ -156,8 +167,9 @@ impl LogEntry {
             2 => Answer::Value { value: r.bytes("answer")?, content_type: read_optional(r)? },
             _ => return Err(Malformed("answer")),
         };
+        let report = if r.remaining() > 0 { Some(read_report(r)?) } else { None };
         reader.end("log entry")?;
-        Ok(LogEntry { conflict, plugin, epoch, answer })
+        Ok(LogEntry { conflict, plugin, epoch, answer, report })
     }
 }
 
@@ -181,8 +193,8 @@ fn put_bases(b: &mut BytesMut, bases: &[Base]) {
                 b.bytes(value);
                 put_optional(b, content_type.as_ref());
             }
-            Base::Merged { siblings, bases } => {
-                b.put_u8(3);
+            Base::Merged { siblings, bases } | Base::Replay { siblings, bases } => {
+                b.put_u8(if matches!(base, Base::Merged { .. }) { 3 } else { 4 });
                 let view = |PluginSibling { dots, stamp, content, content_type }| SiblingView {
                     content,
                     content_type,
@@ -201,6 +213,10 @@ fn read_bases(r: &mut Reader, depth: usize) -> Result<Vec<Base>, Malformed> {
         1 => Ok(Base::Lost),
         2 => Ok(Base::Value { value: r.bytes("base")?, content_type: read_optional(r)? }),
         3 if depth < DEPTH_MAX => Ok(Base::Merged {
+            siblings: read_siblings(r)?.into_iter().map(for_plugin).collect(),
+            bases: read_bases(r, depth + 1)?,
+        }),
+        4 if depth == 0 => Ok(Base::Replay {
             siblings: read_siblings(r)?.into_iter().map(for_plugin).collect(),
             bases: read_bases(r, depth + 1)?,
         }),

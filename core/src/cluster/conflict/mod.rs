@@ -4,6 +4,8 @@ mod log;
 
 pub use log::{EntryId, INDEX, LogEntry, partition};
 
+use crate::base::id::{ActorId, Dot};
+use crate::base::mutant::Mutant;
 use crate::cluster::view;
 use crate::model::catalog::{DeleteSemantics, KeyspaceEntry};
 use crate::model::plugin::{Base, PluginAnswer, PluginSibling};
@@ -15,6 +17,9 @@ use crate::runtime::plugin_calls::reason;
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// Stands for the dot of a put that was merged at write. Its value was never stored as a version of its own.
+pub const SUBMITTED: Dot = Dot { actor: ActorId(u64::MAX), counter: 1 };
+
 /// The concurrent versions of a key. Replicas that hold the same versions describe them identically.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conflict {
@@ -24,8 +29,8 @@ pub struct Conflict {
     pub inputs: Vec<SiblingView>,
     /// The keyspace's setting, which decides which inputs a plugin gets.
     pub delete_semantics: DeleteSemantics,
-    /// The base for merging in each of [`Conflict::siblings`] after the first. Empty if the keyspace keeps no
-    /// ancestors.
+    /// The base for merging in each of [`Conflict::siblings`] after the first, or a single [`Base::Replay`].
+    /// Empty if the keyspace keeps no ancestors.
     pub bases: Vec<Base>,
 }
 
@@ -53,12 +58,21 @@ pub fn versions(entry: &Arc<KeyspaceEntry>, key: &[u8], live: &KeyState) -> Vec<
 impl Conflict {
     /// Returns the conflict in a state without expired values, if there is one.
     pub fn of(entry: &KeyspaceEntry, key: Bytes, live: &KeyState) -> Option<Conflict> {
+        Conflict::with_mutant(entry, key, live, None)
+    }
+
+    pub(crate) fn with_mutant(
+        entry: &KeyspaceEntry,
+        key: Bytes,
+        live: &KeyState,
+        mutant: Option<Mutant>,
+    ) -> Option<Conflict> {
         let KeyState::Causal(state) = live else { return None };
         let inputs = Some(view::canonical_siblings(state)).filter(|inputs| inputs.len() > 1)?;
         let mut conflict =
             Conflict { key, inputs, delete_semantics: entry.settings.delete_semantics, bases: Vec::new() };
         if entry.settings.ancestors > 0 {
-            conflict.bases = three_way::bases(state, &conflict.siblings(), None);
+            conflict.bases = three_way::bases(&entry.settings, state, &conflict.siblings(), mutant);
         }
         Some(conflict)
     }

@@ -167,6 +167,8 @@ struct Peer {
     stamped_ms: u64,
     /// When a message from the member itself last arrived.
     last_message: Option<Millis>,
+    /// When messages resumed after the last long silence.
+    heard_since: Millis,
     /// The latest heartbeat of the boot in `entry`.
     beat: u64,
     detector: Detector,

@@ -10,6 +10,9 @@ use crate::model::config::Config;
 /// rebalancer checks, writes in Join wait for it at most about 3 s.
 const SILENT_PERIODS: u64 = 10;
 
+/// A longer gap between two messages of a peer may have been a network partition.
+const SILENCE_MS_MIN: u64 = 30_000;
+
 impl Membership {
     /// Returns a member's state, as this node sees it.
     pub(crate) fn state_of(&self, node: NodeId) -> MemberState {
@@ -34,6 +37,9 @@ impl Membership {
     /// Records that a message from a member has arrived.
     pub(crate) fn note_message(&mut self, from: NodeId, now: Millis) {
         if let Some(peer) = self.peers.get_mut(&from) {
+            if peer.last_message.is_none_or(|last| now.since(last) > SILENCE_MS_MIN) {
+                peer.heard_since = now;
+            }
             peer.last_message = Some(now);
         }
     }
@@ -42,6 +48,11 @@ impl Membership {
     pub(crate) fn last_message_at(&self, node: NodeId, now: Millis) -> Millis {
         let at = self.peers.get(&node).and_then(|peer| peer.last_message);
         at.map_or(Millis(0), |at| Millis(self.wall_time(now).0.saturating_sub(now.since(at))))
+    }
+
+    /// Returns for how long a peer had been sending messages without a long silence, as of its last one.
+    pub(crate) fn heard_for_ms(&self, node: NodeId) -> u64 {
+        self.peers.get(&node).and_then(|peer| Some(peer.last_message?.since(peer.heard_since))).unwrap_or(0)
     }
 
     /// Returns this node's boot id.

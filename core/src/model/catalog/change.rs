@@ -1,6 +1,6 @@
 //! A partial update of a keyspace's settings. Whether the update is allowed is checked in `cluster::metadata`.
 
-use super::{Compaction, DeleteSemantics, OnUnvalidated, Policy, Settings};
+use super::{CONFLICT_LOG_MS_DEFAULT, Compaction, DeleteSemantics, OnUnvalidated, Policy, Settings};
 use crate::base::record::Durability;
 use crate::base::ring::ReplicationFactor;
 use bytes::Bytes;
@@ -40,6 +40,8 @@ pub struct Change {
     pub on_unvalidated: Option<OnUnvalidated>,
     /// How many earlier values each version keeps.
     pub ancestors: Option<u32>,
+    /// Whether puts are merged at write. Turning that on also starts a conflict log, unless `conflict_log_ms` is set.
+    pub merge_at_write: Option<bool>,
     /// The retention of the conflict log. `Some(None)` deletes the log.
     pub conflict_log_ms: Option<Option<u64>>,
     /// The compaction strategy.
@@ -79,6 +81,10 @@ impl Change {
         set(&mut settings.sloppy, &self.sloppy);
         set(&mut settings.on_unvalidated, &self.on_unvalidated);
         set(&mut settings.ancestors, &self.ancestors);
+        if self.merge_at_write == Some(true) && !settings.merge_at_write {
+            settings.conflict_log_ms.get_or_insert(CONFLICT_LOG_MS_DEFAULT);
+        }
+        set(&mut settings.merge_at_write, &self.merge_at_write);
         set(&mut settings.conflict_log_ms, &self.conflict_log_ms);
         set(&mut settings.compaction, &self.compaction);
         settings.restore.iter_mut().for_each(|restore| restore.is_complete |= self.finish_restore);

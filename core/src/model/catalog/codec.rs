@@ -31,7 +31,14 @@ const COPIES: u8 = 16;
 const HAS_EXTENSIONS: u8 = 64;
 
 impl Extensible for KeyspaceEntry {
-    const FIELDS: &[Field<KeyspaceEntry>] = &[];
+    const FIELDS: &[Field<KeyspaceEntry>] = &[Field {
+        tag: 1,
+        encode: |entry| entry.settings.merge_at_write.then(Bytes::new),
+        decode: |entry, _| {
+            entry.settings.merge_at_write = true;
+            Ok(())
+        },
+    }];
 }
 
 pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {

@@ -25,6 +25,8 @@ pub const ANCESTORS_MAX: u32 = 32;
 pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
 /// Maximum write-back delay: one week.
 pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
+/// The retention of the conflict log that a keyspace gets when it starts to merge at write: one week.
+pub const CONFLICT_LOG_MS_DEFAULT: u64 = 7 * 86_400_000;
 /// Longest retention of a conflict log: one year.
 pub const CONFLICT_LOG_MS_MAX: u64 = 365 * 86_400_000;
 /// Longest [`Restore::source`] in bytes.
@@ -152,6 +154,9 @@ pub struct Settings {
     pub on_unvalidated: OnUnvalidated,
     /// How many earlier values each version keeps for three-way merges (R20).
     pub ancestors: u32,
+    /// Whether a three-way plugin merges each put before it is stored (R22). It has no effect under other
+    /// policies, but stays set, so that a rollback to a three-way plugin merges at write again.
+    pub merge_at_write: bool,
     /// How long resolutions stay in the conflict log. `None` means that there is no log.
     pub conflict_log_ms: Option<u64>,
     /// The compaction strategy.
@@ -191,6 +196,7 @@ impl Settings {
             sloppy: true,
             on_unvalidated: OnUnvalidated::Keep,
             ancestors: 0,
+            merge_at_write: false,
             conflict_log_ms: None,
             compaction: Compaction::default(),
             restore: None,

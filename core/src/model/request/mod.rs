@@ -4,6 +4,7 @@
 //! codes are defined elsewhere.
 
 mod items;
+mod merge;
 mod problem;
 mod states;
 mod watch;
@@ -13,11 +14,13 @@ use crate::base::key::SortRange;
 use crate::base::record::{Durability, Record};
 use crate::base::uptime::Uptime;
 use crate::model::catalog::Protocol;
+use crate::model::plugin::MergeReport;
 use bytes::Bytes;
 
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use items::{Item, LoneValue, LoneValues, Piece};
+pub use merge::{MergeOptions, WriteMerge};
 pub use problem::Problem;
 pub use states::{Inspection, KeyExport, OpenConflict};
 pub use watch::{WATCH_WAIT_MS_MAX, Watch, WatchReply};
@@ -155,6 +158,8 @@ pub enum Operation {
         ttl_ms: Option<u64>,
         /// The value that was returned with the context, to be kept as an ancestor.
         base: Option<Bytes>,
+        /// How the put is merged, if its keyspace merges at write.
+        merge: MergeOptions,
     },
     /// Deletes the versions that the client has seen.
     Delete {
@@ -343,7 +348,9 @@ impl Outcome {
     pub fn size_bytes(&self) -> usize {
         512 + match self {
             Outcome::Got(reply) => reply.size_bytes(),
-            Outcome::Wrote(reply) => reply.context.len(),
+            Outcome::Wrote(reply) => {
+                reply.context.len() + reply.merge.as_ref().map_or(0, |merge| merge.report.size_bytes())
+            }
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
             Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
             Outcome::Watched(reply) => reply.items.iter().map(Item::size_bytes).sum(),
@@ -420,7 +427,11 @@ impl GetReply {
                 + 20 * (sibling.dots.len() + merged_from)
                 + 64
         };
-        self.context.len() + self.siblings.iter().map(sibling).sum::<usize>()
+        let report = match &self.resolution {
+            Resolution::Resolved { report: Some(report), .. } => report.size_bytes(),
+            _ => 0,
+        };
+        self.context.len() + report + self.siblings.iter().map(sibling).sum::<usize>()
     }
 }
 
@@ -475,6 +486,8 @@ pub enum Resolution {
         plugin: PluginHash,
         /// The policy epoch.
         epoch: u64,
+        /// What a three-way plugin discarded.
+        report: Option<Box<MergeReport>>,
     },
     /// The plugin failed or declined, so the siblings are returned (R7).
     Unresolved {
@@ -502,6 +515,8 @@ pub struct WriteReply {
     pub unvalidated: Option<String>,
     /// The durability with which the replicas in `acks` stored the write.
     pub durability: Durability,
+    /// Set if the write was merged with others.
+    pub merge: Option<Box<WriteMerge>>,
 }
 
 /// The outcome of an earlier write, as far as the replicas that answered know.

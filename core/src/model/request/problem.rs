@@ -37,7 +37,7 @@ pub enum Problem {
     /// The put would leave too many siblings or too many bytes, because it replaces too few of them (R12).
     #[error(
         "sibling limit reached: the key has {siblings} siblings totaling {size_bytes} bytes (limits: {limit} siblings, {limit_bytes} bytes); \
-         read them and put one value with the context of that read, or with the context in this error"
+         read them and put one value with the context of that read"
     )]
     SiblingLimit {
         /// The current number of siblings.
@@ -78,6 +78,12 @@ pub enum Problem {
         /// A context token that covers what was found.
         context: Bytes,
     },
+    /// The write must be merged, and the node no longer has its base. Nothing was done.
+    #[error(
+        "the key has changed, and the node no longer has the value that this write is based on; nothing was \
+         done; repeat the write with that value as its base"
+    )]
+    BaseNeeded,
     /// No state that covers the context could be reached in time; nothing was done.
     #[error(
         "no reachable replica has all the writes that the context covers; nothing was done; retry, \

@@ -2,7 +2,8 @@
 //! size, and signed so that they cannot be forged.
 //!
 //! ```text
-//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ lineage? │ value hash? │ MAC 16 B
+//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ lineage? │ value hash?
+//!                       │ required dot? │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
 //!
@@ -10,10 +11,11 @@
 //! any other key, keyspace or cluster. Version 1 is used until the cluster has signing keys, and derives its
 //! key from the cluster secret. Tokens are not encrypted, because their contents are not secret.
 
+use super::codec::{put_dot, read_dot};
 use super::fill::squeezed;
 use super::lineage::LINEAGE_SPANS_MAX;
 use super::{DotSet, KeyState, Kind, Lineage, Parent, Shown, Span, Stamp};
-use crate::base::id::{ActorId, KeyspaceId, Millis};
+use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
 use crate::base::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -26,8 +28,8 @@ pub const CONTEXT_BYTES_MAX: usize = 64 << 10;
 pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
-/// The rest of a token has less than 100 bytes.
-const _: () = assert!((SPANS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 100 <= CONTEXT_BYTES_MAX);
+/// The rest of a token has less than 150 bytes.
+const _: () = assert!((SPANS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.
 const FORMAT_OF_SECRET: u8 = 1;
 /// The format of tokens that name their signing key.
@@ -39,6 +41,9 @@ const SHOWS_NOTHING: u8 = 4;
 const SHOWS_VALUE: u8 = 8;
 /// The key was deleted or had expired. Versions before 0.1.3 ignore this flag.
 const SAW_DELETED: u8 = 16;
+/// This flag and the next are set only in keyspaces that merge at write, since protocol 8.
+const MERGES_AT_WRITE: u8 = 32;
+const REQUIRES: u8 = 64;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
 const SHORT_BYTES_MAX: usize = 192;
@@ -55,6 +60,11 @@ pub struct Context {
     /// Whether the client saw only deletes and expired values. The dots cannot tell, because a value keeps its
     /// dot when it expires.
     pub saw_deleted: bool,
+    /// The version into which the client's last write was merged. Its next read must include that version, but its
+    /// next write must not replace it unmerged.
+    pub requires: Option<Dot>,
+    /// Whether the keyspace merged at write. It only informs clients.
+    pub merges_at_write: bool,
 }
 
 impl Context {
@@ -82,10 +92,21 @@ impl Context {
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
     /// verified.
     pub fn names_value(token: &Bytes) -> bool {
-        let mut reader = Reader::new(token.clone());
-        read_key_id(&mut reader)
-            .and_then(|_| reader.u8("context flags"))
-            .is_ok_and(|flags| flags & SHOWS_VALUE != 0)
+        has_flag(token, SHOWS_VALUE)
+    }
+
+    /// Returns whether a token comes from a keyspace that merges at write. The token is not verified.
+    pub fn is_of_merging_keyspace(token: &Bytes) -> bool {
+        has_flag(token, MERGES_AT_WRITE)
+    }
+
+    /// Returns the writes that a state must have seen to be as new as what the client knows.
+    pub fn required(&self) -> DotSet {
+        let mut required = self.seen.clone();
+        if let Some(dot) = self.requires {
+            required.join(&DotSet::single(dot, dot.counter - 1));
+        }
+        required
     }
 
     /// Returns whether `state` contains or supersedes everything in this context.
@@ -100,13 +121,18 @@ impl Context {
 
     /// Returns whether the key had no value when the client saw it.
     pub fn saw_no_value(&self) -> bool {
-        self.saw_deleted || self.is_empty()
+        self.saw_deleted || (self.is_empty() && self.requires.is_none())
     }
 
     /// Returns whether the context is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.seen.is_empty() && self.stamp.unwrap_or_default() == Stamp::default()
     }
+}
+
+fn has_flag(token: &Bytes, flag: u8) -> bool {
+    let mut reader = Reader::new(token.clone());
+    read_key_id(&mut reader).and_then(|_| reader.u8("context flags")).is_ok_and(|flags| flags & flag != 0)
 }
 
 /// Why a token was rejected.
@@ -156,10 +182,7 @@ impl TokenSigner {
     pub fn sign(&self, keyspace: KeyspaceId, key: &[u8], context: &Context) -> Bytes {
         assert!(context.seen.spans().len() <= SPANS_MAX, "every issued token must be accepted back");
         let mut token = BytesMut::with_capacity(3 + context.seen.spans().len() * 14 + 12 + MAC_BYTES);
-        let (stamp, parent) = (context.stamp, context.parent.as_deref());
-        self.key().append_with(&mut token, (keyspace, key), stamp, parent, context.saw_deleted, |token| {
-            put_dots(token, &context.seen)
-        });
+        self.key().append_with(&mut token, (keyspace, key), context, |token| put_dots(token, &context.seen));
         token.freeze()
     }
 
@@ -248,7 +271,7 @@ impl SigningKey {
         stamp: Option<Stamp>,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
-        self.append_with(tokens, (keyspace, key), stamp, None, false, put_seen);
+        self.append_with(tokens, (keyspace, key), &Context { stamp, ..Context::default() }, put_seen);
     }
 
     #[inline(always)]
@@ -256,11 +279,10 @@ impl SigningKey {
         &self,
         tokens: &mut BytesMut,
         (keyspace, key): (KeyspaceId, &[u8]),
-        stamp: Option<Stamp>,
-        parent: Option<&Parent>,
-        saw_deleted: bool,
+        context: &Context,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
+        let (stamp, parent) = (context.stamp, context.parent.as_deref());
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
@@ -275,7 +297,13 @@ impl SigningKey {
         if stamp.is_some() {
             flags |= HAS_STAMP;
         }
-        if saw_deleted {
+        if context.merges_at_write {
+            flags |= MERGES_AT_WRITE;
+        }
+        if context.requires.is_some() {
+            flags |= REQUIRES;
+        }
+        if context.saw_deleted {
             flags |= SAW_DELETED;
         }
         tokens.extend_from_slice(&[flags]);
@@ -289,6 +317,9 @@ impl SigningKey {
             if let Shown::Value(hash) = shown {
                 tokens.extend_from_slice(hash);
             }
+        }
+        if let Some(dot) = context.requires {
+            put_dot(tokens, dot);
         }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
@@ -335,9 +366,17 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         SHOWS_NOTHING => Shown::Nothing,
         _ => Shown::Value(reader.array("value hash")?),
     };
+    let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
     reader.end("context")?;
     let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown }));
-    Ok(Context { seen, stamp, parent, saw_deleted: flags & SAW_DELETED != 0 })
+    Ok(Context {
+        seen,
+        stamp,
+        parent,
+        saw_deleted: flags & SAW_DELETED != 0,
+        requires,
+        merges_at_write: flags & MERGES_AT_WRITE != 0,
+    })
 }
 
 /// Encodes a set of dots. States use the same encoding.

@@ -4,6 +4,7 @@
 //! (see `fill`). The common ancestor of two values is the value whose lineage equals the intersection of
 //! theirs. See `docs/decisions/ancestors.md`.
 
+use super::codec::{put_dot, read_dot};
 use super::context::{put_dots, read_dots};
 use super::{DotSet, Siblings, Version};
 use crate::base::id::Dot;
@@ -16,14 +17,48 @@ pub(super) const LINEAGE_SPANS_MAX: usize = 64;
 /// The writes that a value descends from, including its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lineage {
-    /// A hash that stands for all history before `dots`, or `None` if there is none. Lineages of different eras
-    /// cannot be compared.
-    pub era: Option<[u8; 16]>,
+    /// Stands for all history before `dots`. It is `None` if there is none.
+    pub era: Option<Era>,
     /// The writes since the era began.
     pub dots: DotSet,
 }
 
+/// The history from which a lineage starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Era {
+    /// A hash of that history. The lineage cannot be compared with one of another era.
+    Hash([u8; 16]),
+    /// A value that a client sent, and that was merged with edits that the client has not seen. Any lineage that
+    /// contains that merge also contains this history.
+    Submitted {
+        /// The version into which the value was merged.
+        merge: Dot,
+        /// The fingerprint of the value.
+        value: u64,
+    },
+}
+
 impl Lineage {
+    /// Returns the lineage of a client's value that was merged into the version with this dot.
+    pub(crate) fn after_merge(merge: Dot, fingerprint: u64) -> Lineage {
+        Lineage { era: Some(Era::Submitted { merge, value: fingerprint }), dots: DotSet::new() }
+    }
+
+    /// Returns whether the lineage starts from such a value.
+    pub(crate) fn follows_merge(&self) -> bool {
+        matches!(self.era, Some(Era::Submitted { .. }))
+    }
+
+    /// Returns whether the lineage starts from a value that was merged into one of these writes.
+    fn starts_within(&self, dots: &DotSet) -> bool {
+        matches!(self.era, Some(Era::Submitted { merge, .. }) if dots.contains(merge))
+    }
+
+    /// Returns a number that is greater for a value than for its ancestors of the same era.
+    pub(crate) fn depth(&self) -> u128 {
+        self.dots.spans().iter().map(|span| u128::from(span.upto - span.after)).sum()
+    }
+
     /// Returns a version's lineage. One that was written without a lineage begins an era.
     pub fn of_version(dot: Dot, version: &Version) -> Lineage {
         version.ancestry.as_ref().map_or_else(|| Lineage::unknown(dot), |ancestry| ancestry.lineage.clone())
@@ -31,7 +66,10 @@ impl Lineage {
 
     /// Returns the lineage of a write whose ancestors are not known.
     pub(crate) fn unknown(dot: Dot) -> Lineage {
-        Lineage::era_after(&[Lineage { era: Some([0; 16]), dots: DotSet::single(dot, dot.counter - 1) }])
+        Lineage::era_after(&[Lineage {
+            era: Some(Era::Hash([0; 16])),
+            dots: DotSet::single(dot, dot.counter - 1),
+        }])
     }
 
     /// Returns the lineage of whatever a client makes of all these siblings.
@@ -42,11 +80,10 @@ impl Lineage {
 
     /// Returns the lineage of a merge. Lineages of different eras begin a new one.
     pub(crate) fn union(all: Vec<Lineage>) -> Lineage {
-        let era = all.first().and_then(|first| first.era);
-        match all.iter().all(|lineage| lineage.era == era) {
-            true => Lineage { era, dots: DotSet::union(all.iter().map(|lineage| &lineage.dots)) },
-            false => Lineage::era_after(&all),
-        }
+        let dots = DotSet::union(all.iter().map(|lineage| &lineage.dots));
+        let mut eras = all.iter().filter(|lineage| !lineage.starts_within(&dots)).map(|lineage| lineage.era);
+        let era = eras.next().flatten();
+        if eras.all(|other| other == era) { Lineage { era, dots } } else { Lineage::era_after(&all) }
     }
 
     /// Returns the lineage itself or, if it is too long, the era that stands for it.
@@ -58,18 +95,24 @@ impl Lineage {
     fn era_after(all: &[Lineage]) -> Lineage {
         let mut encoded = BytesMut::new();
         all.iter().for_each(|lineage| lineage.put(&mut encoded));
-        Lineage { era: Some(short_hash(&encoded)), dots: DotSet::new() }
+        Lineage { era: Some(Era::Hash(short_hash(&encoded))), dots: DotSet::new() }
     }
 
-    /// Returns the writes that both descend from, or `None` if their eras differ.
+    /// Returns the writes that both descend from, or `None` if their eras cannot be compared.
     pub(crate) fn intersection(&self, other: &Lineage) -> Option<Lineage> {
-        let dots = || self.dots.minus(&self.dots.minus(&other.dots));
-        (self.era == other.era).then(|| Lineage { era: self.era, dots: dots() })
+        let era = if self.era == other.era || self.starts_within(&other.dots) {
+            self.era
+        } else if other.starts_within(&self.dots) {
+            other.era
+        } else {
+            return None;
+        };
+        Some(Lineage { era, dots: self.dots.minus(&self.dots.minus(&other.dots)) })
     }
 
     /// Returns whether a value with this lineage is `other` or one of its ancestors.
     pub(crate) fn within(&self, other: &Lineage) -> bool {
-        self.era == other.era && self.dots.within(&other.dots)
+        (self.era == other.era || self.starts_within(&other.dots)) && self.dots.within(&other.dots)
     }
 
     /// Returns those of `all` that lie within this lineage, and within no other such one, by their index.
@@ -85,15 +128,28 @@ impl Lineage {
     }
 
     pub(super) fn put(&self, buffer: &mut BytesMut) {
-        buffer.put_u8(u8::from(self.era.is_some()));
-        if let Some(era) = &self.era {
-            buffer.put_slice(era);
+        match self.era {
+            None => buffer.put_u8(0),
+            Some(Era::Hash(hash)) => {
+                buffer.put_u8(1);
+                buffer.put_slice(&hash);
+            }
+            Some(Era::Submitted { merge, value }) => {
+                buffer.put_u8(2);
+                put_dot(buffer, merge);
+                buffer.put_u64(value);
+            }
         }
         put_dots(buffer, &self.dots);
     }
 
     pub(super) fn read(reader: &mut Reader) -> Result<Lineage, Malformed> {
-        let era = if reader.flag("era")? { Some(reader.array("era")?) } else { None };
+        let era = match reader.u8("era")? {
+            0 => None,
+            1 => Some(Era::Hash(reader.array("era")?)),
+            2 => Some(Era::Submitted { merge: read_dot(reader)?, value: reader.u64("era")? }),
+            _ => return Err(Malformed("era")),
+        };
         Ok(Lineage { era, dots: read_dots(reader)? })
     }
 }

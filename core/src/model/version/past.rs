@@ -1,7 +1,9 @@
 //! The earlier values that a version keeps, so that a three-way merge can find a common ancestor.
 //!
 //! ```text
-//!   past  per ancestor: flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)?
+//!   past      header? │ ancestors
+//!   header    flags │ the version's own edit? │ the edits that it contains      if it merges at write
+//!   ancestor  flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)? │ edit? │ pin?
 //! ```
 //!
 //! A value is a delta against the version's own value (reference 0) or an ancestor before it in the list. A put
@@ -10,17 +12,21 @@
 
 use super::codec::{put_dot, put_stamp, read_dot};
 use super::context::read_stamp;
-use super::{Lineage, Stamp, Version, delta};
-use crate::base::id::Dot;
+use super::{EditId, Edits, Lineage, Stamp, Version, delta};
+use crate::base::id::{Dot, Millis};
 use crate::base::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The maximum number of ancestors in one past.
-pub(crate) const PAST_ENTRIES_MAX: usize = 100;
+/// The maximum number of ancestors in one past. A reference to one must fit in a byte.
+pub(crate) const PAST_ENTRIES_MAX: usize = 250;
 
 const HAS_DOT: u8 = 1;
 const TYPED: u8 = 2;
 const HAS_VALUE: u8 = 4;
+/// This flag and the two below it exist since protocol 8.
+const HAS_EDIT: u8 = 8;
+const PINNED: u8 = 16;
+const HEADER: u8 = 128;
 
 /// What a version records of its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +50,28 @@ pub struct Ancestor {
     pub content_type: Option<Bytes>,
     /// False for a delete.
     pub has_value: bool,
+    /// The client's edit that it added, in a keyspace that merges at write.
+    pub edit: Option<StoredEdit>,
+    /// Set if replay may need it.
+    pub pin: Option<Pin>,
+}
+
+/// The edit that one version added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredEdit {
+    /// Identifies the edit.
+    pub id: EditId,
+    /// Where the span of the version's dot starts.
+    pub previous: u64,
+}
+
+/// Why a value is kept for replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pin {
+    /// When the write was made that needs it.
+    pub at: Millis,
+    /// That write.
+    pub by: Dot,
 }
 
 /// A version at index 0 and its ancestors, whose values are restored on demand.
@@ -54,12 +82,20 @@ pub struct Past {
     deltas: Vec<Option<(usize, Bytes)>>,
     values: Vec<Option<Bytes>>,
     restored_bytes: usize,
+    /// The newest edits that the version contains.
+    pub(crate) edits: Edits,
 }
 
 impl Past {
     /// Returns a value without ancestors.
     pub(crate) fn alone(ancestor: Ancestor, value: Option<Bytes>) -> Past {
-        Past { ancestors: vec![ancestor], deltas: vec![None], values: vec![value], restored_bytes: 0 }
+        Past {
+            ancestors: vec![ancestor],
+            deltas: vec![None],
+            values: vec![value],
+            restored_bytes: 0,
+            edits: Edits::default(),
+        }
     }
 
     /// Decodes the past of a version. A malformed part is left out, which can only make a base `lost`.
@@ -71,9 +107,15 @@ impl Past {
             stamp: version.stamp,
             content_type: version.content_type.clone(),
             has_value: value.is_some(),
+            edit: None,
+            pin: None,
         };
         let mut past = Past::alone(own, value);
         let mut reader = Reader::new(version.past().clone());
+        if version.past().first().is_some_and(|flags| flags & HEADER != 0) {
+            let Ok(header) = read_header(&mut reader) else { return past };
+            (past.ancestors[0].edit, past.edits) = header;
+        }
         while reader.remaining() > 0 && past.ancestors.len() <= PAST_ENTRIES_MAX {
             let Ok((ancestor, delta)) = read_ancestor(&mut reader, past.ancestors.len()) else { break };
             past.push(ancestor, delta, None);
@@ -123,13 +165,21 @@ impl Past {
     /// Encodes the ancestors, without the version itself.
     pub(crate) fn encode(&self) -> Bytes {
         let delta_bytes: usize = self.deltas.iter().flatten().map(|(_, delta)| delta.len()).sum();
-        let mut buffer = BytesMut::with_capacity(delta_bytes + 96 * (self.ancestors.len() - 1));
+        let mut buffer =
+            BytesMut::with_capacity(delta_bytes + self.edits.0.len() + 96 * self.ancestors.len());
+        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        if !self.edits.0.is_empty() {
+            buffer.put_u8(HEADER | flag(self.ancestors[0].edit.is_some(), HAS_EDIT));
+            put_edit(&mut buffer, self.ancestors[0].edit);
+            buffer.bytes(&self.edits.0);
+        }
         for (ancestor, delta) in self.ancestors.iter().zip(&self.deltas).skip(1) {
-            let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
             buffer.put_u8(
                 flag(ancestor.dot.is_some(), HAS_DOT)
                     | flag(ancestor.content_type.is_some(), TYPED)
-                    | flag(delta.is_some(), HAS_VALUE),
+                    | flag(delta.is_some(), HAS_VALUE)
+                    | flag(ancestor.edit.is_some(), HAS_EDIT)
+                    | flag(ancestor.pin.is_some(), PINNED),
             );
             ancestor.lineage.put(&mut buffer);
             put_stamp(&mut buffer, ancestor.stamp);
@@ -143,9 +193,33 @@ impl Past {
                 buffer.put_u8(*reference as u8);
                 buffer.bytes(delta);
             }
+            put_edit(&mut buffer, ancestor.edit);
+            if let Some(Pin { at, by }) = ancestor.pin {
+                buffer.varint(at.0);
+                put_dot(&mut buffer, by);
+            }
         }
         buffer.freeze()
     }
+}
+
+fn put_edit(buffer: &mut BytesMut, edit: Option<StoredEdit>) {
+    if let Some(StoredEdit { id, previous }) = edit {
+        buffer.put_slice(&id.0);
+        buffer.varint(previous);
+    }
+}
+
+fn read_edit(reader: &mut Reader, flags: u8) -> Result<Option<StoredEdit>, Malformed> {
+    if flags & HAS_EDIT == 0 {
+        return Ok(None);
+    }
+    Ok(Some(StoredEdit { id: EditId(reader.array("edit")?), previous: reader.varint("edit")? }))
+}
+
+fn read_header(reader: &mut Reader) -> Result<(Option<StoredEdit>, Edits), Malformed> {
+    let flags = reader.u8("past flags")?;
+    Ok((read_edit(reader, flags)?, Edits(reader.bytes("edits")?)))
 }
 
 fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
@@ -157,11 +231,17 @@ fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<
         true => Some((usize::from(reader.u8("reference")?), reader.bytes("delta")?)),
         false => None,
     };
-    if flags > HAS_DOT | TYPED | HAS_VALUE || delta.as_ref().is_some_and(|(reference, _)| *reference >= index)
+    let edit = read_edit(reader, flags)?;
+    let mut pin = None;
+    if flags & PINNED != 0 {
+        pin = Some(Pin { at: Millis(reader.varint("pin")?), by: read_dot(reader)? });
+    }
+    if flags > HAS_DOT | TYPED | HAS_VALUE | HAS_EDIT | PINNED
+        || delta.as_ref().is_some_and(|(reference, _)| *reference >= index)
     {
         return Err(Malformed("ancestor"));
     }
-    Ok((Ancestor { lineage, dot, stamp, content_type, has_value: delta.is_some() }, delta))
+    Ok((Ancestor { lineage, dot, stamp, content_type, has_value: delta.is_some(), edit, pin }, delta))
 }
 
 impl Version {

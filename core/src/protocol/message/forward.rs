@@ -2,13 +2,16 @@
 //!
 //! This is not the public protocol, which is gRPC and belongs to the server.
 
+use super::merge::{put_options, put_report, put_write_merge, read_options, read_report, read_write_merge};
 use super::problem::{put_problem, read_problem};
 use super::*;
 use crate::base::id::{Millis, NodeId};
 use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
-use crate::model::request::{OutcomeReply, Piece, Segment, Watch, WatchReply, WriteEffect, WriteId};
+use crate::model::request::{
+    MergeOptions, OutcomeReply, Piece, Segment, Watch, WatchReply, WriteEffect, WriteId,
+};
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
 
@@ -50,8 +53,14 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             });
             put_contexts(b, at_least);
         }
-        Operation::Put { value, content_type, basis, request_id, ttl_ms, base } => {
-            b.put_u8(if base.is_some() { 11 } else { 2 });
+        Operation::Put { value, content_type, basis, request_id, ttl_ms, base, merge } => {
+            let has_options = *merge != MergeOptions::default();
+            b.put_u8(match (has_options, base) {
+                (false, None) => 2,
+                (false, Some(_)) => 11,
+                (true, None) => 13,
+                (true, Some(_)) => 14,
+            });
             b.bytes(value);
             put_optional(b, content_type.as_ref());
             put_basis(b, basis);
@@ -59,6 +68,9 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.varint(ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
             if let Some(base) = base {
                 b.bytes(base);
+            }
+            if has_options {
+                put_options(b, *merge);
             }
         }
         Operation::Delete { basis, request_id } => {
@@ -140,13 +152,14 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
     let operation = match r.u8("operation")? {
         1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
-        kind @ (2 | 11) => Operation::Put {
+        kind @ (2 | 11 | 13 | 14) => Operation::Put {
             value: r.bytes("value")?,
             content_type: read_optional(r)?,
             basis: read_basis(r)?,
             request_id: RequestId(r.array("request id")?),
             ttl_ms: r.varint("ttl")?.checked_sub(1),
-            base: if kind == 11 { Some(r.bytes("base")?) } else { None },
+            base: if matches!(kind, 11 | 14) { Some(r.bytes("base")?) } else { None },
+            merge: if matches!(kind, 13 | 14) { read_options(r)? } else { MergeOptions::default() },
         },
         3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
         4 => Operation::Apply {
@@ -317,12 +330,15 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             put_got(b, reply);
         }
         Outcome::Wrote(reply) => {
-            b.put_u8(2);
+            b.put_u8(if reply.merge.is_some() { 8 } else { 2 });
             put_dot(b, reply.dot);
             b.bytes(&reply.context);
             put_acks(b, &reply.acks);
             b.varint(u64::from(reply.siblings));
             put_text(b, reply.unvalidated.as_ref());
+            if let Some(merge) = &reply.merge {
+                put_write_merge(b, merge);
+            }
         }
         Outcome::Queried(reply) => {
             b.put_u8(3);
@@ -369,7 +385,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
 pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
     Ok(match r.u8("outcome")? {
         1 => Outcome::Got(read_got(r)?),
-        2 => Outcome::Wrote(WriteReply {
+        kind @ (2 | 8) => Outcome::Wrote(WriteReply {
             dot: read_dot(r)?,
             context: r.bytes("context")?,
             acks: read_acks(r)?,
@@ -377,6 +393,7 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             unvalidated: read_text(r)?,
             // The node that forwarded the write fills this in.
             durability: Durability::None,
+            merge: if kind == 8 { Some(Box::new(read_write_merge(r)?)) } else { None },
         }),
         3 => Outcome::Queried(QueryReply {
             presence: read_presence(r)?,
@@ -503,10 +520,13 @@ fn put_resolution(b: &mut BytesMut, resolution: &Resolution) {
     match resolution {
         Resolution::NoneNeeded => b.put_u8(0),
         Resolution::Siblings => b.put_u8(1),
-        Resolution::Resolved { plugin, epoch } => {
-            b.put_u8(2);
+        Resolution::Resolved { plugin, epoch, report } => {
+            b.put_u8(if report.is_some() { 4 } else { 2 });
             b.put_slice(&plugin.0);
             b.varint(*epoch);
+            if let Some(report) = report {
+                put_report(b, report);
+            }
         }
         Resolution::Unresolved { reason, plugin, epoch } => {
             b.put_u8(3);
@@ -521,7 +541,11 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
     Ok(match r.u8("resolution")? {
         0 => Resolution::NoneNeeded,
         1 => Resolution::Siblings,
-        2 => Resolution::Resolved { plugin: PluginHash(r.array("plugin")?), epoch: r.varint("epoch")? },
+        kind @ (2 | 4) => Resolution::Resolved {
+            plugin: PluginHash(r.array("plugin")?),
+            epoch: r.varint("epoch")?,
+            report: if kind == 4 { Some(Box::new(read_report(r)?)) } else { None },
+        },
         3 => Resolution::Unresolved {
             reason: r.string("reason")?,
             plugin: PluginHash(r.array("plugin")?),

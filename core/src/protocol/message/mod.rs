@@ -663,4 +663,5 @@ pub mod tombstone_gc;
 pub(crate) mod transfer;
 pub use agreement::{ConsensusMessage, Copied};
 pub(crate) mod forward;
+pub(crate) mod merge;
 use forward::{put_outcome, put_request, read_outcome, read_request};

@@ -142,6 +142,7 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.varint(u64::from(*limit_per_s));
             b.varint(u64::from(*retry_after_ms));
         }
+        Problem::BaseNeeded => b.put_u8(28),
         Problem::Late => b.put_u8(15),
         Problem::RequestIdReused => b.put_u8(16),
         Problem::NotServing { node } => {
@@ -207,6 +208,7 @@ pub(super) fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         14 => {
             Problem::KeyTooHot { limit_per_s: r.varint_u32("limit")?, retry_after_ms: r.varint_u32("retry")? }
         }
+        28 => Problem::BaseNeeded,
         15 => Problem::Late,
         16 => Problem::RequestIdReused,
         _ => return Err(Malformed("problem")),

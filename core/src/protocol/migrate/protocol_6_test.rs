@@ -73,6 +73,7 @@ fn a_log_entry_has_its_inputs_bases_and_answer() {
         plugin: Some(UNION),
         epoch: 2,
         answer: Answer::Value { value: "a b".into(), content_type: None },
+        report: None,
     };
     assert_eq!(entry.rows(), [(fixture("part-key"), fixture("entry")), (fixture("index-key"), "key".into())]);
     let id = EntryId::of_sort_key(key::parts(&fixture("index-key")).1).unwrap();

@@ -1,17 +1,20 @@
 //! Writes resolutions to their keyspace's conflict log, as ordinary puts.
 //!
 //! A write-back waits until its entry is complete, and is dropped if that fails (R21). A resolution that is only
-//! shown to a reader is logged in the background, and counted as a miss if that fails.
+//! shown to a reader is logged in the background, and counted as a miss if that fails. A merge at write waits
+//! for its entry, and is stored either way.
 
 use super::{Action, Coordinator};
 use crate::cluster::view;
 use crate::model::plugin::PluginAnswer;
 
 use crate::base::id::{Millis, OpId, RequestId};
+use crate::base::key;
 use crate::base::mutant::mutant;
-use crate::cluster::conflict::{Conflict, LogEntry};
+use crate::cluster::conflict::{Conflict, EntryId, LogEntry};
 use crate::model::catalog::KeyspaceEntry;
-use crate::model::request::{Basis, Level, Operation, Request, Sloppiness};
+use crate::model::request::{Basis, Level, MergeOptions, Operation, Request, Sloppiness};
+use crate::model::version::KeyState;
 use crate::request_path::admitted::{PreReadResult, Resolved};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
@@ -39,9 +42,17 @@ pub(super) struct LogWriter {
     spent: (u64, usize),
 }
 
+/// What an entry is written for.
+enum Purpose {
+    Read(Box<Resolved>, Fingerprint),
+    Merge(OpId, Option<EntryId>),
+}
+
 struct Writing {
-    resolved: Box<Resolved>,
-    fingerprint: Fingerprint,
+    purpose: Purpose,
+    /// The name of the log's keyspace.
+    log: String,
+    level: Level,
     /// The keys and values that remain to be written. The last is next.
     rows: Vec<(Bytes, Bytes)>,
     deadline: Millis,
@@ -58,6 +69,15 @@ impl Resolved {
         self.answer.clone().is_some_and(|answer| {
             matches!(view::resolved_value(answer, &[]), Ok(_) | Err(PluginAnswer::Delete))
         })
+    }
+
+    /// Returns whether the keyspace logs only what may have discarded something, and this resolution has not.
+    fn is_exempt(&self) -> bool {
+        let KeyState::Causal(siblings) = &self.read.state else { return false };
+        let report = self.answer.as_ref().and_then(PluginAnswer::report);
+        self.read.target.entry.settings.merge_at_write
+            && siblings.values().count() == siblings.len()
+            && report.is_some_and(|report| !report.may_have_discarded())
     }
 
     fn fingerprint(&self) -> Fingerprint {
@@ -78,13 +98,17 @@ impl Resolved {
             Some(Ok(answer)) => (target.entry.settings.policy.plugin().map(|plugin| plugin.hash), answer),
             _ => (None, conflict.answer_without_plugin()),
         };
-        Some(LogEntry { conflict, plugin, epoch: target.entry.epoch, answer })
+        let report = self.answer.as_ref().and_then(PluginAnswer::report).cloned();
+        Some(LogEntry { conflict, plugin, epoch: target.entry.epoch, answer, report })
     }
 }
 
 impl Coordinator {
     /// Starts writing the entry of a resolution.
     pub(crate) fn log_resolution(&mut self, ctx: &mut StepContext, resolved: Box<Resolved>) {
+        if resolved.is_exempt() {
+            return self.write_back(*resolved);
+        }
         let (log, fingerprint) = (&mut self.conflict_log, resolved.fingerprint());
         let is_needed = match resolved.is_write_back {
             true => resolved.is_settled_by_plugin(),
@@ -109,16 +133,39 @@ impl Coordinator {
         }
         let retention_ms = resolved.read.target.entry.settings.conflict_log_ms.unwrap_or(0);
         log.recent.insert(fingerprint, ctx.now.after(retention_ms / 2));
-        self.write_next_row(ctx, Writing { resolved, fingerprint, rows, deadline: ctx.now });
+        let log = KeyspaceEntry::log_name(&resolved.read.target.entry.name);
+        let purpose = Purpose::Read(resolved, fingerprint);
+        self.write_next_row(ctx, Writing { purpose, log, level: Level::Keyspace, rows, deadline: ctx.now });
+    }
+
+    /// Starts writing the entry that a put waits for. It needs no rate limit, because it slows down its client.
+    pub(crate) fn log_merge(
+        &mut self,
+        ctx: &mut StepContext,
+        write: OpId,
+        keyspace: &str,
+        level: Level,
+        entry: &LogEntry,
+    ) {
+        let rows = entry.rows();
+        let id = rows.last().and_then(|(index_key, _)| EntryId::of_sort_key(key::parts(index_key).1));
+        let (purpose, log) = (Purpose::Merge(write, id), KeyspaceEntry::log_name(keyspace));
+        self.write_next_row(ctx, Writing { purpose, log, level, rows, deadline: ctx.now });
+    }
+
+    fn write_back(&mut self, resolved: Resolved) {
+        if let Resolved { read, answer: Some(answer), is_write_back: true } = resolved {
+            self.actions.push(Action::WriteBack(read, answer));
+        }
     }
 
     fn write_next_row(&mut self, ctx: &mut StepContext, mut writing: Writing) {
         let Some((key, value)) = writing.rows.pop() else {
             ctx.counters.resolutions_logged += 1;
-            if let Resolved { read, answer: Some(answer), is_write_back: true } = *writing.resolved {
-                self.actions.push(Action::WriteBack(read, answer));
-            }
-            return;
+            return match writing.purpose {
+                Purpose::Read(resolved, _) => self.write_back(*resolved),
+                Purpose::Merge(write, id) => self.actions.push(Action::MergeLogged(write, id)),
+            };
         };
         let (op, deadline) = (ctx.op(), ctx.now.after(ctx.config.timeout_ms));
         let request_id = RequestId((u128::from(ctx.random()) << 64 | u128::from(op.0)).to_be_bytes());
@@ -129,10 +176,12 @@ impl Coordinator {
             request_id,
             ttl_ms: None,
             base: None,
+            merge: MergeOptions::default(),
         };
-        let log = KeyspaceEntry::log_name(&writing.resolved.read.target.entry.name);
-        let request =
-            Request { sloppiness: Sloppiness::Sloppy, ..Request::strict(log, key, Level::Keyspace, put) };
+        let request = Request {
+            sloppiness: Sloppiness::Sloppy,
+            ..Request::strict(writing.log.clone(), key, writing.level, put)
+        };
         ctx.set_timer(deadline, Timer::ConflictLog(op));
         self.conflict_log.writing.insert(op, Writing { deadline, ..writing });
         self.actions.push(Action::Coordinate { origin: Origin::ConflictLog(op), request, deadline });
@@ -145,8 +194,13 @@ impl Coordinator {
         if is_ok {
             return self.write_next_row(ctx, writing);
         }
-        self.conflict_log.recent.remove(&writing.fingerprint);
-        self.not_logged(ctx, &writing.resolved);
+        match writing.purpose {
+            Purpose::Read(resolved, fingerprint) => {
+                self.conflict_log.recent.remove(&fingerprint);
+                self.not_logged(ctx, &resolved);
+            }
+            Purpose::Merge(write, _) => self.actions.push(Action::MergeLogged(write, None)),
+        }
     }
 
     fn not_logged(&mut self, ctx: &mut StepContext, resolved: &Resolved) {

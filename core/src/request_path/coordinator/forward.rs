@@ -26,6 +26,61 @@ pub(super) struct Forwarding {
     needed: u32,
     /// The keyspace's durability, which is reported in the reply to a write.
     durability: Durability,
+    /// The request, if this node can coordinate it should the other one be unable to.
+    fallback: Option<Box<Request>>,
+}
+
+/// Which primary coordinates a write to a keyspace that merges at write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Routing {
+    FirstPrimary,
+    AnyPrimary,
+}
+
+/// Returns the primary to which this one should leave a write, if any.
+///
+/// One coordinator for a key in each datacenter means that concurrent puts are merged before their clients are
+/// answered. It is an optimization: the versions of two coordinators are joined later (R22).
+pub(super) fn first_primary(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    admitted: &Admitted,
+    request: &Request,
+    routing: Routing,
+) -> Option<NodeId> {
+    if routing == Routing::AnyPrimary
+        || !request.operation.is_write()
+        || !matches!(admitted.origin, Origin::Client { .. })
+        || !cluster_view.merges_at_write(&admitted.target.entry)
+    {
+        return None;
+    }
+    // The first primary may look healthy and yet finish nothing, for example because its disk hangs.
+    if request.retry_of_ms_ago.is_some_and(|ago_ms| ago_ms >= ctx.config.timeout_ms) {
+        return None;
+    }
+    let until_ms = cluster_view.membership.running_ms_at(ctx.now, admitted.deadline);
+    let mut earlier = admitted.required.primaries.iter().copied().take_while(|node| *node != ctx.config.node);
+    earlier.find(|node| {
+        cluster_view.is_up(*node)
+            && !cluster_view.is_remote(*node)
+            && cluster_view.speaks(*node, request.operation.protocol())
+            && cluster_view.membership.uptime_at(*node, until_ms).is_some()
+    })
+}
+
+/// Returns whether a write had no effect, for a reason that another primary may not have.
+fn is_fault_of_node(outcome: &Outcome) -> bool {
+    let Outcome::Failed(problem) = outcome else { return false };
+    matches!(
+        problem,
+        Problem::DiskFull { .. }
+            | Problem::Storage { .. }
+            | Problem::ClockSkew { .. }
+            | Problem::NotEnoughReplicas { .. }
+            | Problem::UnknownKeyspace { .. }
+            | Problem::UnknownSeal
+    )
 }
 
 /// Returns the nodes that could coordinate a request, best first, or `None` if this node should.
@@ -85,6 +140,7 @@ impl Coordinator {
         admitted: &Admitted,
         mut request: Request,
         candidates: &[NodeId],
+        fallback: Option<Box<Request>>,
     ) -> Result<(), Problem> {
         let Admitted { origin, deadline, .. } = *admitted;
         let needed = admitted.required.needed;
@@ -116,7 +172,7 @@ impl Coordinator {
         let op = ctx.op();
         request.until = until;
         let durability = admitted.target.entry.settings.durability;
-        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability });
+        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability, fallback });
         ctx.set_timer(deadline, Timer::Forward(op));
         ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
         Ok(())
@@ -160,6 +216,13 @@ impl Coordinator {
             "nothing is forwarded twice under one plan"
         );
         ctx.clear_timer(forwarding.deadline, Timer::Forward(op));
+        if let Some(request) = forwarding.fallback.filter(|_| is_fault_of_node(&outcome)) {
+            let (origin, deadline) = (forwarding.origin, forwarding.deadline);
+            match self.route(ctx, cluster_view, origin, *request, deadline, Routing::AnyPrimary) {
+                Ok(()) => return,
+                Err(problem) => outcome = Outcome::Failed(problem),
+            }
+        }
         if let Outcome::Wrote(reply) = &mut outcome {
             reply.durability = forwarding.durability;
         }

@@ -26,13 +26,14 @@ use crate::base::id::{Millis, OpId};
 use crate::base::key;
 use crate::base::mutant::mutant;
 use crate::base::ring::ReplicationFactor;
+use crate::cluster::conflict::EntryId;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
-    Level, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId,
+    Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId,
 };
 use crate::model::target::Target;
 use crate::model::version::{Context, Kind};
@@ -42,7 +43,7 @@ use crate::request_path::origin::Origin;
 use crate::runtime::step::load;
 use crate::runtime::step::{Actions, StepContext};
 use crate::services::scan::ScanRequest;
-use forward::Forwarding;
+use forward::{Forwarding, Routing};
 use std::collections::BTreeMap;
 
 /// The retry delay for a request that cannot be served just now.
@@ -64,6 +65,8 @@ pub(crate) enum Action {
     WriteBack(PreReadResult, PluginAnswer),
     /// A resolution could not be logged, so its conflict stays for now.
     WriteBackPostponed,
+    /// The entry that a put waits for has been logged under this id, or could not be.
+    MergeLogged(OpId, Option<EntryId>),
 }
 
 /// Admits and routes client requests, and tracks forwarded requests and scan pages.
@@ -110,7 +113,8 @@ impl Coordinator {
         request: Request,
         deadline: Millis,
     ) {
-        if let Err(problem) = self.route(ctx, cluster_view, origin, request, deadline) {
+        if let Err(problem) = self.route(ctx, cluster_view, origin, request, deadline, Routing::FirstPrimary)
+        {
             self.refuse(ctx, cluster_view, origin, problem);
         }
     }
@@ -122,6 +126,7 @@ impl Coordinator {
         origin: Origin,
         mut request: Request,
         deadline: Millis,
+        routing: Routing,
     ) -> Result<(), Problem> {
         let Some(entry) = cluster_view.metadata_service.by_name(&request.keyspace) else {
             return Err(cluster_view.metadata_service.unknown_keyspace_problem(
@@ -134,6 +139,15 @@ impl Coordinator {
         if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
+        }
+        if let Operation::Put { merge, .. } = &mut request.operation
+            && !cluster_view.merges_at_write(&entry)
+        {
+            if merge.patch.is_some() {
+                let reason = "a patch needs a keyspace that merges at write, such as a new one with the policy json-merge";
+                return Err(Problem::InvalidArgument { field: "keyspace", reason: reason.into() });
+            }
+            *merge = MergeOptions::default();
         }
         if cluster_view.metadata_service.catalog().protocol() < Protocol::V7 {
             request.level = request.level.in_one_datacenter();
@@ -184,8 +198,14 @@ impl Coordinator {
             _ => {}
         }
         match forward::candidates(cluster_view, &admitted, request.operation.is_write())? {
-            Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates),
-            None => self.admit(ctx, cluster_view, admitted, request),
+            Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates, None),
+            None => match forward::first_primary(ctx, cluster_view, &admitted, &request, routing) {
+                Some(first) => {
+                    let fallback = Some(Box::new(request.clone()));
+                    self.forward(ctx, cluster_view, &admitted, request, &[first], fallback)
+                }
+                None => self.admit(ctx, cluster_view, admitted, request),
+            },
         }
     }
 
@@ -230,7 +250,7 @@ impl Coordinator {
         let mut at_least = Context::default();
         for token in tokens.iter().filter(|_| !mutant!(ctx, SessionIgnored)) {
             let context = cluster_view.verify_context_token(target, token)?;
-            at_least.seen.join(&context.seen);
+            at_least.seen.join(&context.required());
             at_least.stamp = at_least.stamp.max(context.stamp);
         }
         if matches!(goal, Goal::Query { .. }) && target.entry.settings.policy.kind() != Kind::Lattice {

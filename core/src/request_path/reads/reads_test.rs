@@ -31,6 +31,7 @@ fn put(bytes: usize) -> Operation {
         request_id: RequestId([9; 16]),
         ttl_ms: None,
         base: None,
+        merge: Default::default(),
     }
 }
 

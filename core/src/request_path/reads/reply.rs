@@ -10,7 +10,8 @@ use super::{Action, Awaits, Read, Reads, Task, view_cache};
 use crate::base::id::{OpId, Ticket};
 use crate::base::mutant::{MutantSource, mutant};
 use crate::cluster::view::{self, View, ViewStep};
-use crate::model::plugin::{Base, PluginAnswer, PluginCall};
+use crate::model::catalog::Protocol;
+use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
     GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
 };
@@ -19,7 +20,7 @@ use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::{Goal, Resolved};
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
+use crate::runtime::plugin_calls::{count_report, key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
@@ -79,9 +80,9 @@ impl Reads {
             (&mut call, read.target.entry.settings.ancestors)
             && let KeyState::Causal(state) = read.live().as_ref()
         {
-            *bases = three_way::bases(state, siblings, ctx.active_mutant());
+            *bases = three_way::bases(&read.target.entry.settings, state, siblings, ctx.active_mutant());
             ctx.counters.bases += bases.len() as u64;
-            ctx.counters.bases_lost += bases.iter().filter(|base| **base == Base::Lost).count() as u64;
+            ctx.counters.bases_lost += bases.iter().filter(|base| base.is_lost()).count() as u64;
         }
         ctx.counters.views += 1;
         self.call_plugin(ctx, op, call);
@@ -100,11 +101,19 @@ impl Reads {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         ticket: Ticket,
-        answer: PluginAnswer,
+        mut answer: PluginAnswer,
     ) {
-        if let Some(Task(op)) = self.tasks.remove(ticket) {
-            self.view_done(ctx, cluster_view, op, answer);
+        let Some(Task(op)) = self.tasks.remove(ticket) else { return };
+        if let Some(report) = answer.report() {
+            count_report(ctx, report);
         }
+        // Earlier releases cannot decode a reply or a log entry that has a report.
+        if let PluginAnswer::Keep { report, .. } = &mut answer
+            && cluster_view.metadata_service.catalog().protocol() < Protocol::V8
+        {
+            *report = None;
+        }
+        self.view_done(ctx, cluster_view, op, answer);
     }
 
     /// Continues with the plugin's result, which may be fresh, cached or a timeout.

@@ -76,6 +76,7 @@ fn put_now(cluster: &mut Cluster, node: usize, value: &'static str) -> Option<Ou
         request_id: RequestId(u128::from(ticket.0).to_be_bytes()),
         ttl_ms: None,
         base: None,
+        merge: Default::default(),
     };
     send(cluster, node, ticket, Level::Keyspace, operation);
     cluster.outcomes.remove(&ticket)

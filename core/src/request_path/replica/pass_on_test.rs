@@ -62,6 +62,7 @@ fn every_replica_acknowledges_a_superseded_write_whose_key_is_being_collected() 
                 request_id,
                 ttl_ms,
                 base: None,
+                merge: Default::default(),
             },
         };
         assert!(matches!(cluster.request(0, Level::All, successor), Outcome::Wrote(_)));

@@ -3,7 +3,7 @@
 //! The candidates are the value that the client had, and all values in the coordinator's state that lie within
 //! the client's lineage. They are kept in this order until the space is used up:
 //!
-//! 1. The parent.
+//! 1. The parent and, if the keyspace merges at write, the values that replay needs (see `pins`).
 //! 2. The common ancestor with each sibling that the write leaves live.
 //! 3. For each primary that has been silent, the values from when it was last heard. It may be accepting writes
 //!    that descend from one of them.
@@ -11,6 +11,7 @@
 //!
 //! A put never waits or fails for lack of an ancestor.
 
+use super::pins::{self, PINNED_BYTES_MAX, REPAIR_MS_MAX, REPLICATION_MS_MAX};
 use super::shown_values::ShownValues;
 use super::{Change, Write};
 use crate::base::id::{Dot, Millis};
@@ -18,7 +19,8 @@ use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::model::version::{
-    Ancestor, Ancestry, DotSet, Lineage, PAST_ENTRIES_MAX, Parent, Past, Shown, Siblings,
+    Ancestor, Ancestry, DotSet, EDITS_MAX, Edits, Lineage, PAST_ENTRIES_MAX, Parent, Past, Pin, Shown,
+    Siblings, StoredEdit,
 };
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
@@ -28,13 +30,15 @@ use std::collections::BTreeMap;
 /// The deltas of a version may take as many bytes as its value, and at least this many. The first is kept even
 /// if it is larger.
 const DELTA_BYTES_MIN: usize = 4 << 10;
+/// The maximum number of ancestors, apart from pinned ones. Releases before 0.1.3 read no more.
+const UNPINNED_MAX: usize = 100;
 /// No more deltas are computed once this many have not fitted.
 const MISFITS_MAX: usize = 2;
 /// How many writes may have reached a primary after its last message.
 const IN_FLIGHT: usize = 2;
 
 /// The index of a [`Past`], and of an ancestor in it.
-type Place = (usize, usize);
+pub(super) type Place = (usize, usize);
 
 impl Write {
     /// Returns the ancestry of the version that this write adds to `siblings`, if the keyspace keeps ancestors.
@@ -87,14 +91,39 @@ impl Write {
                 stamp: newest.map_or(issued.stamp, |newest| newest.stamp),
                 content_type: newest.and_then(|newest| newest.content_type.clone()),
                 has_value: parent.is_some(),
+                edit: None,
+                pin: None,
             };
             candidates.retain(|(other, _)| other.lineage != read);
             candidates.push((ancestor.clone(), (pasts.len(), 0)));
             pasts.push(Past::alone(ancestor, parent));
         }
 
+        let mut own = Ancestor {
+            lineage,
+            dot: None,
+            stamp: issued.stamp,
+            content_type: None,
+            has_value: true,
+            edit: None,
+            pin: None,
+        };
+        let mut edits = Edits::default();
+        if self.target.entry.settings.merge_at_write {
+            let is_replaced = |past: &&Past| past.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
+            let inherited: Vec<&Edits> = pasts.iter().filter(is_replaced).map(|past| &past.edits).collect();
+            let id = self.merge.as_ref().and_then(|merge| merge.edit);
+            let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
+            edits = Edits::join(&inherited, id.map(|id| (id, wall)), limit);
+            own.edit = id.map(|id| StoredEdit { id, previous: issued.previous });
+            let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
+            let settled_at = is_last.then(|| self.settled_at(ctx, membership));
+            pins::set(&mut candidates, &pasts, &read, Pin { at: wall, by: issued.dot }, settled_at);
+        }
+
         let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();
         let mut order = read.latest_within(&lineages);
+        order.extend(pins::kept(candidates.iter().map(|(ancestor, _)| ancestor)));
         for ((dot, _), past) in unexpired().zip(&pasts) {
             if !seen.contains(*dot)
                 && let Some(common) = read.intersection(&past.ancestors()[0].lineage)
@@ -110,12 +139,28 @@ impl Write {
             order.extend((end.saturating_sub(count)..end).rev());
         }
 
-        let own = Ancestor { lineage, dot: None, stamp: issued.stamp, content_type: None, has_value: true };
-        let past = keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
+        let mut past =
+            keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
+        past.edits = edits;
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();
         Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() } }))
+    }
+
+    /// Returns a time before which all primaries must have received the key's writes. A message alone does not
+    /// show that: after a network partition, heartbeats arrive long before the data.
+    fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+        let mut heard_at = membership.wall_time(ctx.now);
+        let mut is_repaired = true;
+        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
+            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
+            is_repaired &= membership.heard_for_ms(*node) >= REPAIR_MS_MAX;
+        }
+        if mutant!(ctx, UnpinsOnHeartbeat) {
+            return heard_at;
+        }
+        if is_repaired { Millis(heard_at.0.saturating_sub(REPLICATION_MS_MAX)) } else { Millis(0) }
     }
 }
 
@@ -149,7 +194,12 @@ fn within(pasts: &[Past], lineage: &Lineage) -> Vec<(Ancestor, Place)> {
     }
     let labelled = |(lineage, (ancestor, place)): (&Lineage, (&Ancestor, Place))| {
         (
-            Ancestor { lineage: lineage.clone(), content_type: ancestor.content_type.clone(), ..*ancestor },
+            Ancestor {
+                lineage: lineage.clone(),
+                content_type: ancestor.content_type.clone(),
+                pin: None,
+                ..*ancestor
+            },
             place,
         )
     };
@@ -167,14 +217,19 @@ fn keep(
     value_bytes: usize,
 ) -> Past {
     let (mut bytes_left, mut misfits) = (value_bytes.max(DELTA_BYTES_MIN), 0);
+    let mut pinned_bytes_left = PINNED_BYTES_MAX;
     // Where each ancestor in `past` came from.
     let mut places: Vec<Option<Place>> = vec![None];
     let mut is_tried = vec![false; candidates.len()];
     for candidate in order {
-        if std::mem::replace(&mut is_tried[candidate], true) || places.len() > PAST_ENTRIES_MAX {
+        let (ancestor, place @ (version, index)) = &candidates[candidate];
+        let (bytes_left, entries_max) = match ancestor.pin {
+            Some(_) => (&mut pinned_bytes_left, PAST_ENTRIES_MAX),
+            None => (&mut bytes_left, UNPINNED_MAX),
+        };
+        if std::mem::replace(&mut is_tried[candidate], true) || places.len() > entries_max {
             continue;
         }
-        let (ancestor, place @ (version, index)) = &candidates[candidate];
         let reused = pasts[*version].delta(*index).and_then(|(reference, delta)| {
             let reference = places.iter().position(|place| *place == Some((*version, *reference)))?;
             Some((reference, delta.clone()))
@@ -182,7 +237,7 @@ fn keep(
         let (delta, value) = match reused {
             Some(delta) => (Some(delta), None),
             None if !ancestor.has_value => (None, None),
-            None if misfits >= MISFITS_MAX || bytes_left == 0 => continue,
+            None if misfits >= MISFITS_MAX || *bytes_left == 0 => continue,
             None => {
                 let Some(value) = pasts[*version].value(*index) else { continue };
                 let Some(delta) = past.delta_to(nearest(&past, ancestor), &value) else { continue };
@@ -190,11 +245,11 @@ fn keep(
             }
         };
         let bytes = delta.as_ref().map_or(0, |(_, delta)| delta.len());
-        if bytes > bytes_left && places.len() > 1 {
+        if bytes > *bytes_left && places.len() > 1 {
             misfits += 1;
             continue;
         }
-        bytes_left = bytes_left.saturating_sub(bytes);
+        *bytes_left = bytes_left.saturating_sub(bytes);
         past.push(ancestor.clone(), delta, value);
         places.push(Some(*place));
     }

@@ -33,7 +33,7 @@ fn three_way(call: &PluginCall) -> Option<MockReply> {
         let [left, right] = [left, right].map(|side| words(side.content.as_ref().unwrap()));
         let stays = |word: &&String| !base.contains(*word) || (left.contains(*word) && right.contains(*word));
         let value = text(left.union(&right).filter(stays).cloned().collect()).into();
-        Ok(PluginAnswer::Keep { value, content_type: None })
+        Ok(PluginAnswer::Keep { value, content_type: None, report: None })
     };
     Some(MockReply::Answer(fold(siblings, bases, &mut merge).unwrap()))
 }
@@ -91,7 +91,15 @@ fn put_with_base(cluster: &mut Cluster, node: usize, value: &str, basis: Basis, 
     let request_id =
         RequestId(*blake3::hash(format!("{value}/{base}").as_bytes()).as_bytes().first_chunk().unwrap());
     let (value, base) = (value.to_owned().into(), Some(base.to_owned().into()));
-    let put = Operation::Put { value, content_type: None, basis, request_id, ttl_ms: None, base };
+    let put = Operation::Put {
+        value,
+        content_type: None,
+        basis,
+        request_id,
+        ttl_ms: None,
+        base,
+        merge: Default::default(),
+    };
     cluster.request(node, Level::All, put)
 }
 

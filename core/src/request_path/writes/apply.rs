@@ -2,6 +2,7 @@
 //!
 //! Operations and checkpoints need the plugin, and continue in `operation`.
 
+use super::merge::Admission;
 use super::shown_values::ShownValues;
 use super::{AppliedWrite, Awaits, Change, DotIssuer, LastDots, LocalRegisters, Write, Writes};
 use crate::base::id::{Dot, Millis, OpId};
@@ -45,19 +46,29 @@ impl Writes {
             write.target.storage_key, draft.target.storage_key,
             "a write is applied to its own key's draft"
         );
-        let applied = match write.first_attempt(ctx, &issuer.cluster_view(), state) {
-            Ok(Some(issued)) => {
+        let admission = match write.first_attempt(ctx, &issuer.cluster_view(), state) {
+            Ok(Some(issued)) => Ok(Admission::Resend(issued)),
+            Ok(None) if write.merge.is_none() => Ok(Admission::Store),
+            Ok(None) => self.admit_to_merge(ctx, &issuer.cluster_view(), state, op),
+            Err(problem) => Err(problem),
+        };
+        let Some(write) = self.writes.get_mut(&op) else { return Applied::Done };
+        let applied = match admission {
+            Ok(Admission::Wait) => return Applied::Done,
+            Ok(Admission::Resend(issued)) => {
+                write.change = Change::Retry(issued);
                 self.apply_retry(ctx, &issuer.cluster_view(), draft, op, issued);
                 Ok(Applied::Done)
             }
-            Ok(None) if state.kind() == Kind::Lww => {
+            Ok(Admission::Store) if state.kind() == Kind::Lww => {
                 write.apply_to_register(ctx, issuer, &mut self.local_registers, draft, op)
             }
-            Ok(None) => {
+            Ok(Admission::Store) => {
                 write.apply(ctx, issuer, (&mut self.last_dots, &self.shown_values), draft, op, applying)
             }
             Err(problem) => Err(problem),
         };
+        self.merge_applied(ctx, op);
         applied.unwrap_or_else(|problem| {
             self.refuse(ctx, &issuer.cluster_view(), op, problem);
             Applied::Done
@@ -78,6 +89,7 @@ impl Writes {
             // The first attempt was replicated but not stored here, so its outcome is unknown.
             let applied_write = AppliedWrite { issued, seen: DotSet::new(), parent: None, siblings: 0 };
             write.awaits = Awaits::Replicas { applied_write, replication: None };
+            self.leave_merge_queue(ctx, op);
             return self.give_up(ctx, cluster_view, op);
         }
         let mut seen = write.seen();
@@ -170,15 +182,7 @@ impl Write {
     ) -> Result<Applied, Problem> {
         let Some(state) = draft.state() else { return Ok(Applied::Done) };
         let wall = issuer.membership.wall_time(ctx.now);
-        // The key may have changed since the pre-read checked the condition.
-        if let (Some(condition), Some(context)) = (self.condition, &self.context)
-            && !mutant!(ctx, ConditionReadOnce)
-            && !condition.holds(wall, context, state)
-        {
-            return Err(Problem::Changed {
-                context: issuer.cluster_view().context_token_for_state(&draft.target, state, wall),
-            });
-        }
+        self.recheck_condition(ctx, &issuer.cluster_view(), state)?;
         let (known, seen) = (state.seen(), self.seen());
         match draft.destination {
             Destination::Object => issuer.membership.observe(ctx, &seen, &known),

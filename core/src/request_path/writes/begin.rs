@@ -4,7 +4,7 @@
 //! configured to reject it (R7).
 
 use super::change::{check_base, context_of, expiry};
-use super::{Awaits, Change, Condition, RETRY_AFTER_MS, Task, Write, Writes};
+use super::{Awaits, Change, Condition, Merge, RETRY_AFTER_MS, Task, Write, Writes};
 use crate::base::id::{ActorId, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::catalog::OnUnvalidated;
@@ -52,6 +52,7 @@ impl Write {
             context,
             condition: None,
             change,
+            merge: None,
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             unvalidated: None,
@@ -97,7 +98,7 @@ impl Writes {
         request: Request,
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
-            Operation::Put { value, content_type, basis, request_id, ttl_ms, base } => {
+            Operation::Put { value, content_type, basis, request_id, ttl_ms, base, .. } => {
                 let expires_at =
                     expiry(cluster_view.membership.wall_time(ctx.now), &admitted.target, ttl_ms)?;
                 (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at, base })
@@ -114,7 +115,12 @@ impl Writes {
             | Operation::Import { .. }
             | Operation::GetOutcome(_) => return Ok(()),
         };
-        let context = context_of(cluster_view, &admitted.target, &basis, &change)?;
+        let is_patch = matches!(&request.operation, Operation::Put { merge, .. } if merge.patch.is_some());
+        let context = match basis {
+            Basis::Unsaid if is_patch => None,
+            Basis::Blind if is_patch => return Err(Problem::ContextRequired),
+            _ => context_of(cluster_view, &admitted.target, &basis, &change)?,
+        };
         check_base(context.as_ref(), &change)?;
         ctx.counters.writes += 1;
         let mut write = Write {
@@ -123,6 +129,7 @@ impl Writes {
             condition: Condition::of(&basis, context.as_ref()),
             ..Write::new(ctx, cluster_view, admitted, context, change)
         };
+        write.merge = Merge::of(ctx, cluster_view, &write);
         let earlier = self.recent.get(recent_id(request_id, &write.target.storage_key));
         match earlier.filter(|_| !mutant!(ctx, RetryGetsNewDot)) {
             Some(earlier) if earlier.fingerprint() != write.fingerprint => {
@@ -223,12 +230,13 @@ impl Writes {
         self.local_registers.track(&write);
         if let Change::Put { value, receipt: None, .. } = &write.change
             && let Some(plugin) = write.target.entry.settings.policy.plugin()
+            && !write.is_patch()
         {
             let until = ctx.now.after((write.deadline.since(ctx.now) / 3).clamp(1, VALIDATION_MS_MAX));
             ctx.set_timer(until, Timer::Validate(op));
             write.awaits = Awaits::Validation(until);
             let call = PluginCall::Validate { key: key_info(&write.target), value: value.clone() };
-            let ticket = self.tasks.ticket(ctx, Task(op));
+            let ticket = self.tasks.ticket(ctx, Task::Validate(op));
             ctx.effects.push(Effect::Plugin { ticket, plugin: plugin.hash, call });
             self.writes.insert(op, Box::new(write));
         } else {
@@ -237,7 +245,7 @@ impl Writes {
         }
     }
 
-    /// Handles the result of validating a put's value.
+    /// Handles the result of a put's plugin call.
     pub(crate) fn plugin_done(
         &mut self,
         ctx: &mut StepContext,
@@ -245,8 +253,10 @@ impl Writes {
         ticket: Ticket,
         answer: PluginAnswer,
     ) {
-        if let Some(Task(op)) = self.tasks.remove(ticket) {
-            self.validated(ctx, cluster_view, op, answer);
+        match self.tasks.remove(ticket) {
+            Some(Task::Validate(op)) => self.validated(ctx, cluster_view, op, answer),
+            Some(Task::Merge(op)) => self.merge_answered(ctx, cluster_view, (op, ticket), answer),
+            None => {}
         }
     }
 
@@ -271,23 +281,37 @@ impl Writes {
         let Awaits::Validation(until) = write.awaits else { return };
         write.awaits = Awaits::Key;
         ctx.clear_timer(until, Timer::Validate(op));
+        match write.accept_validation(ctx, answer) {
+            Ok(()) => self.pre_read_or_store(ctx, cluster_view, op),
+            Err(problem) => self.refuse(ctx, cluster_view, op, problem),
+        }
+    }
+}
+
+impl Write {
+    /// Records the result of validating the value. Fails if the put must be refused.
+    pub(super) fn accept_validation(
+        &mut self,
+        ctx: &mut StepContext,
+        answer: PluginAnswer,
+    ) -> Result<(), Problem> {
         match answer {
             PluginAnswer::Valid => {}
             PluginAnswer::Rejected { kind, message } => {
-                return self.refuse(ctx, cluster_view, op, Problem::InvalidValue { kind, reason: message });
+                return Err(Problem::InvalidValue { kind, reason: message });
             }
             // A plugin failure does not reject the write (R7), unless the keyspace is configured that way.
             other => {
                 let reason = reason(other);
-                plugin_failed(ctx, &write.target.entry, format!("validate: {reason}"));
-                if write.target.entry.settings.on_unvalidated == OnUnvalidated::Refuse {
+                plugin_failed(ctx, &self.target.entry, format!("validate: {reason}"));
+                if self.target.entry.settings.on_unvalidated == OnUnvalidated::Refuse {
                     let reason = format!("the value could not be validated: {reason}");
-                    return self.refuse(ctx, cluster_view, op, Problem::Unresolved { reason });
+                    return Err(Problem::Unresolved { reason });
                 }
                 ctx.counters.unvalidated += 1;
-                write.unvalidated = Some(reason);
+                self.unvalidated = Some(reason);
             }
         }
-        self.pre_read_or_store(ctx, cluster_view, op);
+        Ok(())
     }
 }

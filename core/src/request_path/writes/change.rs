@@ -114,6 +114,8 @@ pub(super) fn check_base(context: Option<&Context>, change: &Change) -> Result<(
     let Change::Put { base: Some(base), .. } = change else { return Ok(()) };
     let reason = match context.and_then(|context| context.parent.as_ref()).map(|parent| parent.shown) {
         Some(shown) if shown == Shown::of(Some(base)) => return Ok(()),
+        // The base is the client's own resolution of the siblings that it read.
+        Some(Shown::Unknown) if context.is_some_and(|context| context.merges_at_write) => return Ok(()),
         Some(Shown::Value(_)) => "is not the value that was returned with the context",
         _ => "needs the context of a get that returned exactly one value and set accepts_base",
     };

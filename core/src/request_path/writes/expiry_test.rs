@@ -16,7 +16,15 @@ fn put(cluster: &mut Cluster, value: &str, basis: Basis, ttl_ms: Option<u64>) ->
     cluster.request(
         0,
         Level::All,
-        Operation::Put { value, content_type: None, basis, request_id, ttl_ms, base: None },
+        Operation::Put {
+            value,
+            content_type: None,
+            basis,
+            request_id,
+            ttl_ms,
+            base: None,
+            merge: Default::default(),
+        },
     )
 }
 

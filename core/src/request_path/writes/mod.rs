@@ -21,8 +21,10 @@ mod condition;
 #[cfg(test)]
 mod expiry_test;
 mod issue;
+mod merge;
 mod operation;
 mod outcome;
+mod pins;
 mod pre_read;
 mod race;
 mod relay;
@@ -36,9 +38,10 @@ pub(crate) use issue::DotIssuer;
 
 use crate::base::id::{Millis, NodeId, OpId, RequestId};
 use crate::base::ring::Primaries;
+use crate::cluster::conflict::LogEntry;
 use crate::model::quorum::Need;
 use crate::model::recent::Recent;
-use crate::model::request::{Acks, Request};
+use crate::model::request::{Acks, Level, Request};
 use crate::model::target::Target;
 use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark};
 use crate::request_path::admitted::Admitted;
@@ -49,6 +52,7 @@ use bytes::Bytes;
 use change::Change;
 use condition::Condition;
 use issue::LastDots;
+use merge::{Merge, MergeQueues};
 use race::LocalRegisters;
 use replication::Replication;
 use shown_values::ShownValues;
@@ -68,6 +72,8 @@ pub(crate) enum Action {
     Store { write: OpId, target: Target, destination: Destination, needs_state: bool },
     /// Store markers of the local copy for these primaries, because no fallback replica has a hint for them.
     Mark(Target, Vec<NodeId>),
+    /// Write an entry to a keyspace's conflict log, then call [`Writes::merge_logged`].
+    Log { write: OpId, keyspace: String, level: Level, entry: Box<LogEntry> },
 }
 
 /// A client's write that must be routed again, because its key moved to other nodes before anything was
@@ -78,8 +84,11 @@ pub(crate) struct Displaced {
     pub(crate) deadline: Millis,
 }
 
-/// The put that a pending validation belongs to.
-struct Task(OpId);
+/// The put that a pending plugin call belongs to.
+enum Task {
+    Validate(OpId),
+    Merge(OpId),
+}
 
 impl crate::runtime::step::Task for Task {
     const COMPONENT: Component = Component::Writes;
@@ -94,6 +103,7 @@ pub(crate) struct Writes {
     recent: Recent,
     last_dots: LastDots,
     local_registers: LocalRegisters,
+    merge_queues: MergeQueues,
     tasks: Tasks<Task>,
     pub(crate) shown_values: ShownValues,
     pub(crate) write_backs: WriteBacks,
@@ -122,6 +132,8 @@ struct Write {
     /// The condition of a conditional write.
     condition: Option<Condition>,
     change: Change,
+    /// Set for a put that may have to be merged before it is stored.
+    merge: Option<Box<Merge>>,
     deadline: Millis,
     /// The deadline in node uptime. No dot is issued after it.
     until_ms: u64,
@@ -138,6 +150,8 @@ enum Awaits {
     Key,
     /// The plugin, which applies an operation.
     Plugin,
+    /// A stage of its merge, until this time.
+    Merge(Millis),
     /// Its quorum. The write has a dot, and `replication` is set once the state has been sent.
     Replicas { applied_write: AppliedWrite, replication: Option<OpId> },
     /// The read that counts the siblings of a conditional write after it has met its quorum (see `race`).

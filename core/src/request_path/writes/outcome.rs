@@ -27,6 +27,7 @@ impl Writes {
         op: OpId,
         problem: Problem,
     ) {
+        self.leave_merge_queue(ctx, op);
         let Some(write) = self.remove(op) else { return };
         assert!(!write.has_dot(), "a write that has a dot is never refused");
         if let Change::Retry(issued) = write.change {
@@ -72,7 +73,9 @@ impl Writes {
             Awaits::Plugin => {
                 Problem::Unresolved { reason: "no answer before the request's deadline".into() }
             }
-            Awaits::Validation(_) | Awaits::Key => Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS },
+            Awaits::Validation(_) | Awaits::Merge(_) | Awaits::Key => {
+                Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }
+            }
         };
         self.refuse(ctx, cluster_view, op, problem);
     }
@@ -91,7 +94,7 @@ impl Writes {
                 (applied_write, acks.unwrap_or_else(|| write.no_acks()))
             }
             Awaits::SiblingCount { applied_write, acks } => (applied_write, acks.clone()),
-            Awaits::Validation(_) | Awaits::Key | Awaits::Plugin => return,
+            Awaits::Validation(_) | Awaits::Merge(_) | Awaits::Key | Awaits::Plugin => return,
         };
         ctx.counters.uncertain += 1;
         write.remember(cluster_view, &mut self.recent, applied_write.issued);
@@ -123,6 +126,7 @@ impl Writes {
             siblings: applied_write.siblings,
             unvalidated: write.unvalidated.take(),
             durability: write.target.entry.settings.durability,
+            merge: write.merge.as_mut().and_then(|merge| merge.result.take()).map(Box::new),
         };
         write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
     }
@@ -157,15 +161,19 @@ impl Write {
         let seen = squeezed(&applied_write.seen, [applied_write.issued.dot].into_iter(), SPANS_MAX);
         let stamp = is_register.then_some(applied_write.issued.stamp);
         let saw_deleted = matches!(self.request, Some(Request { operation: Operation::Delete { .. }, .. }));
-        let context = Context { seen, stamp, parent: applied_write.parent.clone(), saw_deleted };
+        let (parent, requires) =
+            (applied_write.parent.clone(), self.merge.as_ref().and_then(|merge| merge.requires));
+        let context = Context { seen, stamp, parent, saw_deleted, requires, ..Context::default() };
         cluster_view.context_token(&self.target, &context)
     }
 
     /// Clears the write's timers and replies to all of its origins.
     fn end(&self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, outcome: Outcome) {
         ctx.clear_timer(self.deadline, Timer::Write(op));
-        if let Awaits::Validation(until) = self.awaits {
-            ctx.clear_timer(until, Timer::Validate(op));
+        match self.awaits {
+            Awaits::Validation(until) => ctx.clear_timer(until, Timer::Validate(op)),
+            Awaits::Merge(until) => ctx.clear_timer(until, Timer::Merge(op)),
+            _ => {}
         }
         for (origin, outcome) in self.origins.iter().zip(std::iter::repeat_n(outcome, self.origins.len())) {
             origin.answer(ctx, cluster_view, outcome);

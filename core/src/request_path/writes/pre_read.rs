@@ -1,9 +1,10 @@
-//! The three kinds of write that first read their key from other replicas.
+//! The kinds of write that first read their key from other replicas.
 //!
 //! - An operation with a context reads until the replicas together cover that context. An operation that
 //!   refers to what its client saw, such as removing from a set, is therefore never applied to a state that
 //!   lacks it. If the reachable replicas do not cover the context, it fails as `Stale`.
 //! - A conditional write reads R primaries (see `condition`).
+//! - A put that is merged at write reads if this node lacks what its client saw (see `merge`).
 //! - An `lww` write reads while any timestamp in the cluster is far ahead, and takes a timestamp above what
 //!   it finds. Otherwise it could be acknowledged and have no effect, and a briefly skewed clock could make a
 //!   key unwritable.
@@ -47,6 +48,8 @@ impl Writes {
             KeyState::Lww(register) => {
                 write.order_after(cluster_view.membership.wall_time(ctx.now), register)
             }
+            // A put that cannot catch up is stored as a sibling.
+            _ if write.merge.is_some() => Ok(()),
             _ => pre_read.caught_up.clone(),
         });
         if let Err(problem) = may_go_on {
@@ -119,7 +122,7 @@ impl Write {
         }
     }
 
-    fn store(&self, ctx: &StepContext, op: OpId) -> Action {
+    pub(super) fn store(&self, ctx: &StepContext, op: OpId) -> Action {
         let needs_state =
             self.target.entry.settings.policy != Policy::Lww || matches!(self.change, Change::Retry(_));
         Action::Store {

@@ -127,7 +127,9 @@ impl Writes {
         };
         // Versions with equal bytes count separately: two clients that take a lock often write the same value.
         let concurrent = found.iter().filter(|(dot, version)| {
-            !applied_write.seen.contains(*dot) && !version.is_expired(pre_read.viewed_at)
+            *dot != applied_write.issued.dot
+                && !applied_write.seen.contains(*dot)
+                && !version.is_expired(pre_read.viewed_at)
         });
         applied_write.siblings = applied_write.siblings.max(1 + concurrent.count() as u32);
         self.succeed(ctx, cluster_view, op);

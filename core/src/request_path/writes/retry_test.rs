@@ -22,6 +22,7 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
         request_id: ID,
         ttl_ms: None,
         base: None,
+        merge: Default::default(),
     };
     let request = Request {
         keyspace: "k".to_owned(),

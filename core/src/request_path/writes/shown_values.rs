@@ -1,14 +1,14 @@
-//! The plugin results that this node recently gave to clients, by their hash.
+//! The values that clients may still be editing, by their hash.
 //!
-//! Such a value is stored nowhere, but the client's next put descends from it. A put that carries no base finds
-//! it here, and keeps it as an ancestor.
+//! These are the plugin results that this node gave to readers and, in keyspaces that merge at write, the values
+//! that it was sent or has stored. A put that carries no base finds it here.
 
 use crate::model::version::Shown;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The oldest values are dropped beyond this size.
-const BYTES_MAX: usize = 8 << 20;
+const BYTES_MAX: usize = 16 << 20;
 /// The approximate overhead of an entry.
 const ENTRY_BYTES: usize = 128;
 
@@ -21,12 +21,13 @@ pub(crate) struct ShownValues {
 }
 
 impl ShownValues {
-    pub(crate) fn insert(&mut self, shown: Shown, value: Bytes) {
+    pub(crate) fn insert(&mut self, shown: Shown, value: &[u8]) {
         if self.values.contains_key(&shown) {
             return;
         }
         self.bytes += value.len() + ENTRY_BYTES;
-        self.values.insert(shown, value);
+        // A slice would keep the whole buffer alive in which the value arrived.
+        self.values.insert(shown, Bytes::copy_from_slice(value));
         self.order.push_back(shown);
         while self.bytes > BYTES_MAX
             && let Some(oldest) = self.order.pop_front().and_then(|oldest| self.values.remove(&oldest))

@@ -144,6 +144,7 @@ mod tests {
             request_id: RequestId([0; 16]),
             ttl_ms: None,
             base: None,
+            merge: Default::default(),
         };
         let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
         assert!(cost(&get) < cost(&put(0)));

@@ -13,6 +13,8 @@ pub(crate) enum Timer {
     Plugin(OpId),
     /// The validation of a put timed out.
     Validate(OpId),
+    /// A stage of a merge at write times out.
+    Merge(OpId),
     /// A write timed out.
     Write(OpId),
     /// A read timed out.

@@ -36,6 +36,7 @@ impl Cluster {
                 request_id,
                 ttl_ms: None,
                 base: None,
+                merge: Default::default(),
             },
         };
         self.queue.push_back((node, Event::Client { ticket, request }));

@@ -183,6 +183,7 @@ fn what_has_expired_counts_until_it_is_collected_also_where_storage_let_go_of_it
         request_id,
         ttl_ms: Some(1_000),
         base: None,
+        merge: Default::default(),
     };
     assert!(matches!(at(&mut cluster, KEYS).request(0, Level::All, put), Outcome::Wrote(_)));
     let place = storage_key::object(KeyspaceEntry::id_of("k"), &cluster.key);

@@ -165,6 +165,7 @@ fn put(value: &'static str) -> Operation {
         request_id: RequestId([7; 16]),
         ttl_ms: None,
         base: None,
+        merge: Default::default(),
     }
 }
 

@@ -73,6 +73,7 @@ fn what_was_deleted_or_has_expired_is_not_listed_and_a_key_with_a_value_beside_a
         request_id: crate::base::id::RequestId([8; 16]),
         ttl_ms: Some(1_000),
         base: None,
+        merge: Default::default(),
     };
     assert!(matches!(cluster.request(0, Level::All, put), Outcome::Wrote(_)));
     assert_eq!(sorted(cluster.list(2, Level::Quorum, 16).unwrap()), all_but(&[3]));
@@ -285,6 +286,7 @@ fn a_key_on_which_replicas_differ_is_shown_as_a_get_shows_it() {
                 request_id: RequestId([node as u8 + 1; 16]),
                 ttl_ms: None,
                 base: None,
+                merge: Default::default(),
             },
         );
     }
@@ -406,6 +408,7 @@ fn an_item_says_all_that_a_get_of_its_key_says() {
             request_id: RequestId([9; 16]),
             ttl_ms: Some(60_000),
             base: None,
+            merge: Default::default(),
         };
         assert!(matches!(cluster.request(0, Level::All, put), Outcome::Wrote(_)));
         cluster.key = "q".into();

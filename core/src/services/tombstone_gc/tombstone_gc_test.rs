@@ -443,6 +443,7 @@ fn many_keys_are_collected_in_few_rounds() {
             request_id,
             ttl_ms: Some(10),
             base: None,
+            merge: Default::default(),
         };
         cluster.queue.push_back((0, Event::Client { ticket, request: request(operation) }));
         cluster.run();

@@ -63,6 +63,7 @@ fn put(value: &'static str, ttl_ms: Option<u64>, id: u8) -> Operation {
         request_id: RequestId([id; 16]),
         ttl_ms,
         base: None,
+        merge: Default::default(),
     }
 }
 

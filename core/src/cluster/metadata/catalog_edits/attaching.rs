@@ -60,12 +60,15 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
         || entries.plugins.values().any(|entry| entry.world == World::ThreeWay);
     let needs_v6 = entries.keyspaces.values().any(KeyspaceEntry::needs_v6);
     let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
+    let needs_v8 = entries.keyspaces.values().any(|entry| entry.settings.merge_at_write);
     let lacking = if needs_v7 && protocol < Protocol::V7 {
         "datacenters need protocol 7"
     } else if needs_v5 && protocol < Protocol::V5 {
         "ancestors and three-way plugins need protocol 5"
     } else if needs_v6 && protocol < Protocol::V6 {
         "conflict logs, leveled compaction and restores need protocol 6"
+    } else if needs_v8 && protocol < Protocol::V8 {
+        "merging at write needs protocol 8"
     } else {
         return Ok(());
     };

@@ -144,6 +144,7 @@ fn expiry_is_delivered_without_a_write() {
             request_id: RequestId([1; 16]),
             ttl_ms: Some(2_000),
             base: None,
+            merge: Default::default(),
         },
     );
     let ticket = park(&mut cluster, 0, &SortRange::only(b""));

@@ -92,6 +92,7 @@ pub(super) fn call_id(target: &Target, state: &KeyState, call: &PluginCall) -> O
 fn policy(hasher: &mut blake3::Hasher, entry: &KeyspaceEntry) -> Option<()> {
     hasher.update(&entry.settings.policy.plugin()?.hash.0);
     number(hasher, entry.epoch);
+    number(hasher, entry.settings.merge_at_write.into());
     number(hasher, entry.settings.plugin_config.len() as u64);
     hasher.update(&entry.settings.plugin_config);
     Some(())
@@ -121,8 +122,10 @@ impl ViewCache {
     pub(super) fn put(&mut self, id: CallId, answer: &PluginAnswer, bytes_max: usize) {
         let size = match answer {
             PluginAnswer::Value(value) => value.len(),
-            PluginAnswer::Keep { value, content_type } => {
-                value.len() + content_type.as_ref().map_or(0, Bytes::len)
+            PluginAnswer::Keep { value, content_type, report } => {
+                value.len()
+                    + report.as_ref().map_or(0, |report| report.size_bytes())
+                    + content_type.as_ref().map_or(0, Bytes::len)
             }
             PluginAnswer::Delete => 0,
             PluginAnswer::Unresolved(reason) => reason.len(),

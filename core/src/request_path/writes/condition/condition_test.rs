@@ -113,6 +113,7 @@ fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) 
                 request_id: RequestId(u128::from(ticket.0).to_be_bytes()),
                 ttl_ms: None,
                 base: None,
+                merge: Default::default(),
             },
         };
         cluster.queue.push_back((node, Event::Client { ticket, request }));

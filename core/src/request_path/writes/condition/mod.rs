@@ -18,10 +18,12 @@
 
 use super::Write;
 use crate::base::id::Millis;
+use crate::base::mutant::mutant;
 use crate::model::request::{Basis, Problem};
 use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Version};
 use crate::request_path::admitted::PreReadResult;
 use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::StepContext;
 
 #[cfg(test)]
 mod condition_test;
@@ -109,6 +111,21 @@ impl Write {
             context.stamp = context.stamp.max(deletes.stamp);
         }
         Ok(())
+    }
+
+    /// Checks the condition against the local state, which may have changed since the pre-read.
+    pub(super) fn recheck_condition(
+        &self,
+        ctx: &StepContext,
+        cluster_view: &ClusterView,
+        state: &KeyState,
+    ) -> Result<(), Problem> {
+        let (Some(condition), Some(context)) = (self.condition, &self.context) else { return Ok(()) };
+        let wall = cluster_view.membership.wall_time(ctx.now);
+        if condition.holds(wall, context, state) || mutant!(ctx, ConditionReadOnce) {
+            return Ok(());
+        }
+        Err(Problem::Changed { context: cluster_view.context_token_for_state(&self.target, state, wall) })
     }
 
     /// Returns whether a state records the write's first attempt.

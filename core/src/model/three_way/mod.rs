@@ -4,9 +4,12 @@
 //! its lineage *equals* the intersection of the two sides' lineages, so a base may be missing but is never wrong
 //! (R20). [`fold`] runs wherever plugins are called.
 
+mod replay;
+
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::plugin::{Base, PluginAnswer, PluginSibling};
+use crate::model::catalog::Settings;
+use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, Lineage, Past, Siblings};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -17,7 +20,18 @@ const INNER_CALLS_MAX: usize = 64;
 const RESTORED_BYTES_MAX: usize = 32 << 20;
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
-pub(crate) fn bases(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Vec<Base> {
+/// If the keyspace merges at write, the result is usually a single [`Base::Replay`] instead.
+pub(crate) fn bases(
+    settings: &Settings,
+    state: &Siblings,
+    shown: &[PluginSibling],
+    mutant: Option<Mutant>,
+) -> Vec<Base> {
+    if settings.merge_at_write
+        && let Some(replay) = replay::plan(state, shown, mutant)
+    {
+        return vec![replay];
+    }
     let pasts: Vec<Past> = state.iter().map(|(dot, version)| Past::of(*dot, version)).collect();
     let lineage_of = |sibling: &PluginSibling| {
         let versions = state.iter().zip(&pasts).filter(|((dot, _), _)| sibling.dots.contains(dot));
@@ -121,31 +135,41 @@ pub fn fold<E>(
     bases: &[Base],
     merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
 ) -> Result<PluginAnswer, E> {
+    if let [Base::Replay { siblings, bases }] = bases {
+        return fold(siblings, bases, merge);
+    }
     let Some((first, others)) = siblings.split_first() else { return Ok(PluginAnswer::Delete) };
     let mut left = first.clone();
+    let mut total = MergeReport::default();
     for (index, right) in others.iter().enumerate() {
         let base = match bases.get(index).unwrap_or(&Base::Lost) {
             Base::Merged { siblings, bases } => match fold(siblings, bases, merge)? {
-                PluginAnswer::Keep { value, content_type } => Base::Value { value, content_type },
+                PluginAnswer::Keep { value, content_type, .. } => Base::Value { value, content_type },
                 PluginAnswer::Delete => Base::None,
                 _ => Base::Lost,
             },
             base => base.clone(),
         };
         (left.content, left.content_type) = match merge(base, &left, right)? {
-            PluginAnswer::Keep { value, content_type } => {
+            PluginAnswer::Keep { value, content_type, report } => {
+                total.add(report.map_or_else(MergeReport::unknown, |report| *report));
                 (Some(value), content_type.or_else(|| agreed_type(&left, right)))
             }
-            PluginAnswer::Delete => (None, None),
+            PluginAnswer::Delete => {
+                total.is_unknown = true;
+                (None, None)
+            }
             other => return Ok(other),
         };
         left.dots.extend(&right.dots);
         left.dots.sort_unstable();
         left.stamp = left.stamp.max(right.stamp);
     }
-    Ok(left
-        .content
-        .map_or(PluginAnswer::Delete, |value| PluginAnswer::Keep { value, content_type: left.content_type }))
+    Ok(left.content.map_or(PluginAnswer::Delete, |value| PluginAnswer::Keep {
+        value,
+        content_type: left.content_type,
+        report: Some(Box::new(total)),
+    }))
 }
 
 /// Returns the content type of the sides that have a value, if it is the same.

@@ -1,0 +1,91 @@
+//! The edits that a version contains, by which a keyspace that merges at write recognizes a resent put.
+//!
+//! ```text
+//!   per edit, oldest first:  time in hundredths of a second, 5 B │ id, 7 B
+//! ```
+//!
+//! A put is identified by its value and its base, not by its request id. A device that lost a reply, and sends
+//! the same sync again days later, therefore needs to have stored no id.
+
+use super::Parent;
+use crate::base::id::{Millis, RequestId};
+use bytes::{Bytes, BytesMut};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// How many edits a version remembers.
+pub const EDITS_MAX: usize = 1_024;
+const TIME_BYTES: usize = 5;
+const TIME_UNIT_MS: u64 = 10;
+const ID_BYTES: usize = 7;
+
+type Entry = [u8; TIME_BYTES + ID_BYTES];
+
+/// Identifies an edit, whichever node coordinates it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EditId(pub(super) [u8; ID_BYTES]);
+
+impl EditId {
+    /// Identifies the put of a value with this fingerprint, by a client that had `parent`.
+    pub(crate) fn of_put(parent: Option<&Parent>, fingerprint: u64) -> EditId {
+        let mut lineage = BytesMut::new();
+        if let Some(parent) = parent {
+            parent.lineage.put(&mut lineage);
+        }
+        EditId::hash(&lineage, fingerprint)
+    }
+
+    /// Identifies a patch. Two equal patches are different edits unless they have the same request id.
+    pub(crate) fn of_patch(request_id: RequestId, fingerprint: u64) -> EditId {
+        EditId::hash(&request_id.0, fingerprint)
+    }
+
+    fn hash(bytes: &[u8], seed: u64) -> EditId {
+        let hash = xxh3_64_with_seed(bytes, seed).to_be_bytes();
+        EditId(std::array::from_fn(|at| hash[at]))
+    }
+}
+
+/// The newest edits that a version contains. They stay encoded, because most puts only append one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Edits(pub(super) Bytes);
+
+impl Edits {
+    /// Returns the newest `limit` edits of `inherited` and `new`.
+    pub(crate) fn join(inherited: &[&Edits], new: Option<(EditId, Millis)>, limit: usize) -> Edits {
+        let mut entries: Vec<Entry> = Vec::new();
+        for edits in inherited {
+            entries.reserve(edits.entries().len() + 1);
+            entries.extend_from_slice(edits.entries());
+        }
+        if inherited.len() > 1 {
+            entries.sort();
+            entries.dedup();
+        }
+        if let Some((id, at)) = new {
+            let mut entry = Entry::default();
+            entry[..TIME_BYTES].copy_from_slice(&encode_time(at));
+            entry[TIME_BYTES..].copy_from_slice(&id.0);
+            entries.push(entry);
+        }
+        let excess_bytes = entries.len().saturating_sub(limit) * size_of::<Entry>();
+        Edits(Bytes::from(entries.into_flattened()).slice(excess_bytes..))
+    }
+
+    pub(crate) fn contains(&self, id: EditId) -> bool {
+        self.entries().iter().any(|entry| entry[TIME_BYTES..] == id.0)
+    }
+
+    /// Returns whether an edit that was made at this time may have been evicted.
+    pub(crate) fn may_have_evicted(&self, at: Millis) -> bool {
+        self.entries().len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
+    }
+
+    fn entries(&self) -> &[Entry] {
+        self.0.as_chunks().0
+    }
+}
+
+fn encode_time(at: Millis) -> [u8; TIME_BYTES] {
+    let [_, _, _, time @ ..] = (at.0 / TIME_UNIT_MS).to_be_bytes();
+    time
+}

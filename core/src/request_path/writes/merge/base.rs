@@ -1,0 +1,65 @@
+//! Finds a put's base: the value that its client had before the edit.
+
+use super::{Change, Write};
+use crate::model::plugin::Base;
+use crate::model::version::{Parent, Past, Shown};
+use crate::request_path::writes::shown_values::ShownValues;
+use bytes::Bytes;
+
+impl Write {
+    /// Looks for the base in this node's cache and among the kept values, unless the put has it already.
+    pub(super) fn find_base(&mut self, shown_values: &mut ShownValues, pasts: &mut [Past]) {
+        let parent = self.context.as_ref().and_then(|context| context.parent.as_deref());
+        let (Change::Put { base, .. }, Some(parent)) = (&mut self.change, parent) else { return };
+        if base.is_none() {
+            *base = shown_values.get(parent.shown).cloned().or_else(|| kept_value(pasts, parent));
+        }
+        // Other clients may have read the same value.
+        if let (Some(base), Shown::Value(_)) = (base, parent.shown) {
+            shown_values.insert(parent.shown, base);
+        }
+    }
+
+    /// Takes this value as the base, if it is the one that the client's context names.
+    pub(super) fn offer_base(&mut self, shown: Shown, value: Option<&Bytes>) {
+        let is_named = self.parent().is_some_and(|parent| parent.shown == shown);
+        if let (Change::Put { base: base @ None, .. }, true) = (&mut self.change, is_named) {
+            *base = value.cloned();
+        }
+    }
+
+    pub(super) fn base(&self) -> Base {
+        if let Change::Put { base: Some(base), .. } = &self.change {
+            return Base::Value { value: base.clone(), content_type: None };
+        }
+        match self.parent() {
+            Some(Parent { shown: Shown::Nothing, .. }) => Base::None,
+            None if self.seen().is_empty() => Base::None,
+            _ => Base::Lost,
+        }
+    }
+
+    /// Returns whether the base is missing, and the client should be asked for it.
+    pub(super) fn must_ask_for_base(&self) -> bool {
+        let can_send = self.merge.as_ref().is_some_and(|merge| merge.options.can_send_base);
+        let has_one = matches!(self.parent(), Some(Parent { shown: Shown::Value(_), .. }));
+        self.base() == Base::Lost && (self.is_patch() || (can_send && has_one))
+    }
+
+    /// Returns whether the put stores its base again, for example to renew its expiry.
+    pub(super) fn repeats_base(&self) -> bool {
+        matches!(&self.change, Change::Put { value, base: Some(base), .. } if value == base)
+    }
+}
+
+fn kept_value(pasts: &mut [Past], parent: &Parent) -> Option<Bytes> {
+    for past in pasts {
+        if let Some(index) = past.ancestors().iter().position(|kept| kept.lineage == parent.lineage)
+            && let Some(value) = past.value(index)
+            && (parent.shown == Shown::Unknown || parent.shown == Shown::of(Some(&value)))
+        {
+            return Some(value);
+        }
+    }
+    None
+}
