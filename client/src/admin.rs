@@ -87,7 +87,8 @@ impl Admin {
         Admin { allow_unlawful_plugin: true, ..self.clone() }
     }
 
-    /// Creates a keyspace. Fails with [`Error::AlreadyExists`] if the name is taken.
+    /// Creates a keyspace, and [waits for its plugin](Admin::wait_until_prepared). Fails with
+    /// [`Error::AlreadyExists`] if the name is taken.
     pub async fn create_keyspace(
         &self,
         name: &str,
@@ -101,7 +102,7 @@ impl Admin {
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).create(request).await
         });
-        required_field(reply.await?.keyspace)
+        Ok(self.wait_until_prepared(required_field(reply.await?.keyspace)?).await)
     }
 
     /// Updates a keyspace's settings. Fields with their zero value are left unchanged, and the settings named

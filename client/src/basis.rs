@@ -26,7 +26,15 @@ impl Basis<'_> {
     /// Returns a put request with only the basis fields set.
     pub(crate) fn put(self) -> v1::PutRequest {
         let (context, blind, if_unchanged_since, if_absent) = self.fields();
-        v1::PutRequest { context, blind, if_unchanged_since, if_absent, ..v1::PutRequest::default() }
+        let mut put =
+            v1::PutRequest { context, blind, if_unchanged_since, if_absent, ..v1::PutRequest::default() };
+        if let Basis::Context(context) | Basis::Unchanged(context) = self
+            && let Some(details) = context.details()
+        {
+            put.base.clone_from(&details.base);
+            put.can_send_base = details.base_on_demand;
+        }
+        put
     }
 
     /// Returns a delete request with only the basis fields set. A delete has no `if_absent` condition.

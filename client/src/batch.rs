@@ -19,10 +19,11 @@ use crate::{
     limits::check_key,
     link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, traced, until_of},
     retry::{self, WriteAttempts},
-    uncertain::PendingWrite,
+    uncertain::{PendingWrite, WriteRequest},
 };
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
+use merganser_primitives::id::RequestId;
 use merganser_proto::v1::{
     self, get_outcome, pipeline_reply::Outcome, pipeline_request::Request, write_item, write_outcome,
 };
@@ -136,20 +137,40 @@ impl Keyspace {
     /// Performs many writes and returns one result per write, in order. This is not a transaction: each write
     /// succeeds or fails independently.
     pub async fn batch_write(&self, writes: impl IntoIterator<Item = Write>) -> Vec<Result<Written, Error>> {
-        let requests: Vec<_> = writes.into_iter().map(|write| self.write_request(write)).collect();
+        let requests = writes
+            .into_iter()
+            .map(|write| {
+                self.refuse_request_id("a batch")?;
+                self.write_request(write)
+            })
+            .collect();
+        self.send_batch(requests).await
+    }
+
+    /// Like [`Keyspace::batch_write`], with a chosen id for each write; see [`Keyspace::with_request_id`].
+    pub async fn batch_write_with_ids(
+        &self,
+        writes: impl IntoIterator<Item = (RequestId, Write)>,
+    ) -> Vec<Result<Written, Error>> {
+        let requests =
+            writes.into_iter().map(|(id, write)| self.with_request_id(id).write_request(write)).collect();
+        self.send_batch(requests).await
+    }
+
+    async fn send_batch(&self, requests: Vec<Result<Request, Error>>) -> Vec<Result<Written, Error>> {
         let sent: Vec<Option<Request>> = requests.iter().map(|request| request.clone().ok()).collect();
         let began = Instant::now();
         let outcomes = self.batch(requests).await.into_iter().zip(sent);
         outcomes
             .map(|(outcome, request)| match (outcome, request) {
                 (Ok(Outcome::Write(reply)), Some(request)) => {
-                    let written = Written::from_wire(reply, None);
+                    let written = Written::from_wire(reply, Some(&request), None);
                     self.update_session(&key_of(Some(&request)), &basis_of(&request), &written.context);
                     Ok(written)
                 }
                 (Ok(_), _) => Err(Error::protocol("unexpected reply type for a write")),
                 (Err(Error::Uncertain(mut facts)), Some(request)) => {
-                    let keyspace = self.to_ref();
+                    let (keyspace, request) = (self.to_ref(), WriteRequest::Plain(request));
                     facts.pending = Some(PendingWrite { keyspace, request, first_sent: began });
                     Err(Error::Uncertain(facts))
                 }
@@ -163,7 +184,6 @@ impl Keyspace {
     }
 
     fn write_request(&self, write: Write) -> Result<Request, Error> {
-        self.refuse_request_id("a batch")?;
         let request = match write {
             Write::Put { key, value, context } => {
                 Request::Put(self.put_request(&key, value, Basis::Context(&context))?)

@@ -12,13 +12,13 @@ use crate::{
     shared::Shared,
 };
 use futures::{StreamExt, stream::FuturesUnordered};
-use merganser_proto::v1::{pipeline_reply::Outcome, pipeline_request::Request};
+use merganser_proto::v1::{PatchRequest, pipeline_reply::Outcome, pipeline_request::Request};
 use rand::Rng;
 use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -155,13 +155,47 @@ impl Client {
         let hedged = !matches!(request, Request::Scan(_));
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
         let began = Instant::now();
+        let maybe_applied = &AtomicBool::new(sent_before.is_some());
         self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
             let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
                 mark_as_retry(&mut request, first.elapsed());
             }
-            async move { link.call(request, limit, self.traceparent()).await }
+            // This is set in advance, because an attempt that times out is dropped.
+            let was_maybe_applied = maybe_applied.swap(true, Ordering::Relaxed);
+            if was_maybe_applied && let Request::Put(put) = &mut request {
+                // The put could overlap with its own earlier attempt.
+                put.refuse_overlap = false;
+            }
+            async move {
+                let outcome = link.call(request, limit, self.traceparent()).await;
+                if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {
+                    maybe_applied.store(was_maybe_applied, Ordering::Relaxed);
+                }
+                outcome
+            }
+        })
+        .await
+    }
+
+    /// Like [`Client::request_counted`], for a patch.
+    pub(crate) async fn patch(
+        &self,
+        timeout: Duration,
+        patch: &PatchRequest,
+        attempts: &AtomicU32,
+        sent_before: Option<Instant>,
+    ) -> Result<Outcome, Error> {
+        let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged: false };
+        let began = Instant::now();
+        self.call_with_retries(Some((&patch.keyspace, &patch.key)), times, RetryMode::Write, |link, limit| {
+            let mut patch = PatchRequest { timeout_ms: timeout_ms(limit), ..patch.clone() };
+            let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
+            if let Some(first) = sent_before.or((!is_first).then_some(began)) {
+                patch.retry_of_ms_ago = ago_ms(first.elapsed());
+            }
+            async move { link.patch(patch, limit, self.traceparent()).await.map(Outcome::Write) }
         })
         .await
     }
@@ -381,14 +415,18 @@ pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
 /// Marks a retry with the time since its first attempt, so that an `lww` write is timestamped as of that
 /// attempt.
 fn mark_as_retry(request: &mut Request, ago: Duration) {
-    let ago_ms = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX).max(1);
     match request {
-        Request::Put(put) => put.retry_of_ms_ago = ago_ms,
-        Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms,
+        Request::Put(put) => put.retry_of_ms_ago = ago_ms(ago),
+        Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms(ago),
         Request::Apply(_)
         | Request::Get(_)
         | Request::Query(_)
         | Request::Scan(_)
         | Request::GetOutcome(_) => {}
     }
+}
+
+/// Converts the age of a first attempt for the wire, where 0 would mean that there was none.
+fn ago_ms(ago: Duration) -> u64 {
+    u64::try_from(ago.as_millis()).unwrap_or(u64::MAX).max(1)
 }

@@ -4,10 +4,14 @@
 //! then keeps the context that the write returns, so callers do not have to track contexts. It never merges
 //! siblings. This module has the data; `update` has the methods that can fail.
 
-use crate::{context::Context, keyspace_ref::KeyspaceRef, uncertain::Uncertain};
+use crate::{
+    context::{Context, Details},
+    keyspace_ref::KeyspaceRef,
+    uncertain::Uncertain,
+};
 use bytes::Bytes;
 use merganser_primitives::id::{ActorId, Dot};
-use merganser_proto::v1;
+use merganser_proto::v1::{self, pipeline_request::Request};
 
 /// Whether a key has a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,7 +148,7 @@ pub struct Written {
     /// The dot (unique id) of the write.
     pub dot: Option<Dot>,
     /// The context for the next write of this key. It covers this write and the versions that it was based
-    /// on.
+    /// on. After a [merge](Written::merge) it stands for the value that was sent, and does not cover the stored one.
     pub context: Context,
     /// The replicas that acknowledged the write.
     pub acks: v1::Acks,
@@ -152,7 +156,7 @@ pub struct Written {
     /// report it.
     pub durability: Option<v1::Durability>,
     /// The number of concurrent versions at the coordinator, including this one. More than 1 means that the
-    /// write raced with another.
+    /// write raced with another; a delete has then left a version that its context did not cover.
     pub siblings: u32,
     /// Why the plugin did not validate the value in time. The value is stored anyway, but a lattice merges it
     /// only after validation. Empty if the value was validated or the keyspace has no plugin.
@@ -164,10 +168,29 @@ pub struct Written {
 }
 
 impl Written {
-    pub(crate) fn from_wire(reply: v1::WriteReply, attempts: Option<u32>) -> Written {
+    /// Returns how this write was merged with others, and what that discarded, or `None` if it was not merged.
+    ///
+    /// After a merge, further puts need no read. A conditional write or a delete does, because the caller has
+    /// not seen the stored value.
+    pub fn merge(&self) -> Option<&v1::WriteMerge> {
+        self.context.details()?.merge.as_ref()
+    }
+
+    pub(crate) fn from_wire(
+        reply: v1::WriteReply,
+        request: Option<&Request>,
+        attempts: Option<u32>,
+    ) -> Written {
+        let mut details = Details { merge: reply.merge, ..Details::default() };
+        if reply.accepts_base
+            && let Some(Request::Put(put)) = request
+        {
+            details.base = Some(put.value.clone());
+            details.base_on_demand = put.can_send_base;
+        }
         Written {
             dot: reply.dot.map(dot_from_wire),
-            context: Context::from_bytes(reply.context),
+            context: Context::new(reply.context, details),
             acks: reply.acks.unwrap_or_default(),
             durability: reply.durability.and_then(|durability| durability.try_into().ok()),
             siblings: reply.siblings,
@@ -179,7 +202,7 @@ impl Written {
 
 impl From<v1::WriteReply> for Written {
     fn from(reply: v1::WriteReply) -> Written {
-        Written::from_wire(reply, None)
+        Written::from_wire(reply, None, None)
     }
 }
 
@@ -194,8 +217,8 @@ pub struct Entry {
     pub(crate) context: Context,
     pub(crate) resolution: Resolution,
     pub(crate) acks: v1::Acks,
-    /// When the value was read, if the keyspace accepts it as the base of the next put.
-    pub(crate) base_since: Option<tokio::time::Instant>,
+    pub(crate) report: Option<Box<v1::MergeReport>>,
+    pub(crate) merges_at_write: bool,
     /// The last write, if it was uncertain, and its value (`None` for a delete).
     pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,
 }
@@ -229,6 +252,16 @@ impl Entry {
     /// Returns how the read handled conflicting versions.
     pub fn resolution(&self) -> &Resolution {
         &self.resolution
+    }
+
+    /// Returns what a three-way plugin discarded, if it merged the value for this read.
+    pub fn report(&self) -> Option<&v1::MergeReport> {
+        self.report.as_deref()
+    }
+
+    /// Returns whether the keyspace merges concurrent puts when they are written.
+    pub fn merges_at_write(&self) -> bool {
+        self.merges_at_write
     }
 
     /// Returns the replicas that responded to the last read or write.

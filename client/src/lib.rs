@@ -36,7 +36,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `update`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `backups`, `plugin_files`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
@@ -54,6 +54,7 @@ mod builder;
 mod client;
 mod conflicts;
 mod context;
+mod document;
 mod entry;
 mod error;
 mod hedge;
@@ -68,6 +69,7 @@ mod outcome;
 mod pipeline;
 mod plugin_files;
 mod reach;
+mod readiness;
 mod retry;
 mod routing;
 mod scan;
@@ -90,9 +92,10 @@ pub use builder::Builder;
 pub use client::Client;
 pub use conflicts::Conflicts;
 pub use context::Context;
+pub use document::Document;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
-pub use keyspace::{Keyspace, Queried, QueryResult};
+pub use keyspace::{Keyspace, Patch, Queried, QueryResult};
 pub use level::{Level, Quorum, Strictness};
 pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use merganser_primitives::id::{ActorId, Dot, RequestId};

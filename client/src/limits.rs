@@ -8,6 +8,8 @@ use merganser_primitives::key;
 pub const KEY_BYTES_MAX: usize = 256;
 /// Maximum size of a value in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
+/// A node's limit on a request, less room for the fields that each attempt sets.
+pub(crate) const REQUEST_BYTES_MAX: usize = (2 << 20) - 1024;
 
 /// Rejects an empty or oversized key.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), Error> {

@@ -205,17 +205,42 @@ impl Link {
         traceparent: &str,
     ) -> Result<Outcome, Error> {
         let deadline = Instant::now() + limit;
-        let Some(until) = until_of(&mut request) else { return self.send(request, traceparent).await };
-        *until = Some(self.node_deadline(deadline).await?);
-        match self.send(request.clone(), traceparent).await {
-            // The node has restarted since it reported its clock, or that report was badly delayed.
-            Err(Error::Late) if self.forget_time().await => {
-                if let Some(until) = until_of(&mut request) {
-                    *until = Some(self.node_deadline(deadline).await?);
-                }
-                self.send(request, traceparent).await
+        // The node usually has the base, so it is withheld until the node asks for it.
+        let mut base = match &mut request {
+            Request::Put(put) if put.can_send_base => put.base.take(),
+            _ => None,
+        };
+        let mut was_late = false;
+        while let Some(until) = until_of(&mut request) {
+            *until = Some(self.node_deadline(deadline).await?);
+            match (self.send(request.clone(), traceparent).await, &mut request) {
+                // The node has restarted since it reported its clock, or that report was badly delayed.
+                (Err(Error::Late), _) if !was_late && self.forget_time().await => was_late = true,
+                (Err(Error::BaseNeeded), Request::Put(put)) if base.is_some() => put.base = base.take(),
+                (outcome, _) => return outcome,
             }
-            outcome => outcome,
+        }
+        self.send(request, traceparent).await
+    }
+
+    /// Like [`Link::call`], for a patch.
+    pub(crate) async fn patch(
+        &self,
+        mut patch: v1::PatchRequest,
+        limit: Duration,
+        traceparent: &str,
+    ) -> Result<v1::WriteReply, Error> {
+        let deadline = Instant::now() + limit;
+        let mut base = patch.base.take();
+        let mut was_late = false;
+        loop {
+            patch.until = Some(self.node_deadline(deadline).await?);
+            let reply = self.kv().patch(traced(patch.clone(), traceparent)).await;
+            match reply.map_err(|status| self.error(&status)) {
+                Err(Error::Late) if !was_late && self.forget_time().await => was_late = true,
+                Err(Error::BaseNeeded) if base.is_some() => patch.base = base.take(),
+                reply => return Ok(reply?.into_inner()),
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 use crate::{
     entry::{Written, dot_from_wire},
     error::Error,
-    keyspace::{Keyspace, key_of_write},
+    keyspace::Keyspace,
     limits::check_key,
     retry::WriteAttempts,
     uncertain::Uncertain,
@@ -71,10 +71,10 @@ impl Uncertain {
     /// `false` is not final: the write may still arrive from another replica. Fails if too few replicas
     /// respond, or for a lattice write to which no coordinator has responded.
     pub async fn is_visible(&self) -> Result<bool, Error> {
-        let Some((pending, id)) = self.pending.as_ref().zip(self.request_id()) else {
-            return Err(Error::Uncertain(Box::new(self.clone())));
-        };
-        let (keyspace, key) = (Keyspace::from_ref(&pending.keyspace), key_of_write(&pending.request)?);
+        let still_uncertain = || Error::Uncertain(Box::new(self.clone()));
+        let (pending, id) = self.pending.as_ref().zip(self.request_id()).ok_or_else(still_uncertain)?;
+        let (key, _) = pending.request.key_and_id().ok_or_else(still_uncertain)?;
+        let keyspace = Keyspace::from_ref(&pending.keyspace);
         if self.context.is_empty() {
             return Ok(keyspace.outcome(key, WriteId::Request(id)).await? != WriteEffect::Unknown);
         }

@@ -114,6 +114,11 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
         )
 }
 
+/// Returns whether a write's attempt that failed with `error` may have taken effect.
+pub(crate) fn has_unknown_effect(error: &Error) -> bool {
+    matches!(error, Error::Uncertain(_) | Error::Unavailable { sent: true, .. }) || is_internal(error)
+}
+
 /// Returns whether a node failed internally. In that case it may have partly applied a write.
 fn is_internal(error: &Error) -> bool {
     matches!(error, Error::Server { code, .. } if *code == Code::Internal as u32)

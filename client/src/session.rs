@@ -73,7 +73,8 @@ impl Session {
             // Too many concurrent writes: drop the oldest, which the next read then need not cover.
             known.remove(0);
         }
-        known.push(context.clone());
+        // A clone would keep the base in memory.
+        known.push(Context::from_bytes(context.to_wire()));
         if young.len() == KEYS_MIN {
             *old = mem::take(young);
         }

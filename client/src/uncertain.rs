@@ -1,8 +1,9 @@
 //! The data of a write whose outcome is unknown. `outcome` has the methods that retry and check it.
 
 use crate::{context::Context, keyspace_ref::KeyspaceRef};
+use bytes::Bytes;
 use merganser_primitives::id::{Dot, RequestId};
-use merganser_proto::v1::pipeline_request::Request;
+use merganser_proto::v1::{PatchRequest, pipeline_request::Request};
 use tokio::time::Instant;
 
 /// A write that may or may not take effect. It can be [retried](Uncertain::retry) or
@@ -27,7 +28,8 @@ impl Uncertain {
     /// Returns the write's request id, with which any process can look up its
     /// [outcome](crate::Keyspace::outcome).
     pub fn request_id(&self) -> Option<RequestId> {
-        self.pending.as_ref()?.request_id()
+        let (_, id) = self.pending.as_ref()?.request.key_and_id()?;
+        id[..].try_into().ok().map(RequestId)
     }
 }
 
@@ -35,19 +37,29 @@ impl Uncertain {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingWrite {
     pub(crate) keyspace: KeyspaceRef,
-    pub(crate) request: Request,
+    pub(crate) request: WriteRequest,
     /// When the write was first sent.
     pub(crate) first_sent: Instant,
 }
 
-impl PendingWrite {
-    fn request_id(&self) -> Option<RequestId> {
-        let id = match &self.request {
-            Request::Put(put) => &put.request_id,
-            Request::Delete(delete) => &delete.request_id,
-            Request::Apply(apply) => &apply.request_id,
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => return None,
-        };
-        id[..].try_into().ok().map(RequestId)
+/// The message of a write.
+#[derive(Clone, Debug)]
+pub(crate) enum WriteRequest {
+    /// A put, delete or operation.
+    Plain(Request),
+    /// A patch, which pipelines and batches cannot carry.
+    Patch(PatchRequest),
+}
+
+impl WriteRequest {
+    /// Returns the key and the request id, or `None` for a read.
+    pub(crate) fn key_and_id(&self) -> Option<(&Bytes, &Bytes)> {
+        match self {
+            WriteRequest::Patch(patch) => Some((&patch.key, &patch.request_id)),
+            WriteRequest::Plain(Request::Put(put)) => Some((&put.key, &put.request_id)),
+            WriteRequest::Plain(Request::Delete(delete)) => Some((&delete.key, &delete.request_id)),
+            WriteRequest::Plain(Request::Apply(apply)) => Some((&apply.key, &apply.request_id)),
+            WriteRequest::Plain(_) => None,
+        }
     }
 }

@@ -13,40 +13,65 @@ use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A put sends its base if the value was read longer ago than this, because later writes may have displaced it.
-const BASE_AGE: Duration = Duration::from_secs(1);
-/// How often an update calls its function at most.
-const ROUNDS_MAX: u32 = 20;
-/// Each round adds this to the longest pause. Pauses are random, so that racing updates drift apart.
-const PAUSE_STEP: Duration = Duration::from_millis(10);
+/// How often an update reads the key at most.
+const ROUNDS_MAX: u32 = 100;
+/// The longest pause doubles this often, starting from the duration of a round.
+const DOUBLINGS_MAX: u32 = 5;
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// What one round of an update writes.
+pub(crate) enum Round {
+    Edit(Bytes),
+    /// Replaces siblings, so that the next round has one value to edit.
+    Resolution(Bytes),
+}
 
 impl Keyspace {
     /// Replaces a key's values with what `change` makes of them. They are none for a missing key, and several
     /// if it has siblings. The value keeps its expiry and its content type, unless this handle sets them.
     ///
-    /// If another write comes in between, `change` is called again with the new values; after 20 rounds or the
-    /// timeout, this fails with [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], it is not a lock.
+    /// If another write comes in between, `change` is called again with the new values. In a keyspace that
+    /// merges at write, that happens only if both changed the same part of the value; see also
+    /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
+    /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is not a lock.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(Vec<Bytes>) -> Result<V, E>,
     ) -> Result<Written, E> {
+        self.update_in_rounds(key.as_ref(), "", |entry| Ok(Round::Edit(change(entry.values())?.into()))).await
+    }
+
+    pub(crate) async fn update_in_rounds<E: From<Error>>(
+        &self,
+        key: &[u8],
+        default_content_type: &str,
+        mut decide: impl FnMut(&Entry) -> Result<Round, E>,
+    ) -> Result<Written, E> {
         self.refuse_request_id("an update")?;
-        let began = Instant::now();
-        let mut round = 1;
-        loop {
-            let mut entry = self.get(key.as_ref()).await?;
-            let values = entry.live_versions().filter_map(|(sibling, _)| sibling.value().cloned()).collect();
-            let value: Bytes = change(values)?.into();
-            entry.keep_metadata();
-            match entry.put_if_unchanged(value).await {
-                Err(Error::Changed { .. }) if round < ROUNDS_MAX && began.elapsed() < self.timeout() => {}
-                written => return Ok(written?),
+        for number in 1..=ROUNDS_MAX {
+            let began = Instant::now();
+            let mut entry = self.get(key).await?;
+            entry.keep_metadata(default_content_type);
+            let round = decide(&entry)?;
+            match round {
+                Round::Edit(value) => match entry.put_edit(value).await {
+                    Err(Error::Changed { .. }) if number < ROUNDS_MAX => {}
+                    written => return Ok(written?),
+                },
+                Round::Resolution(value) => match entry.put_if_unchanged(value).await {
+                    Ok(_) => continue,
+                    // The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
+                    Err(Error::Changed { .. } | Error::Uncertain(_)) => {}
+                    Err(error) => return Err(error.into()),
+                },
             }
-            let pause = self.client().shared.random.lock().random_range(Duration::ZERO..PAUSE_STEP * round);
+            // Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
+            let longest = (began.elapsed() * (1 << number.min(DOUBLINGS_MAX))).min(PAUSE_MAX);
+            let pause = longest.mul_f64(self.client().shared.random.lock().random());
             tokio::time::sleep(pause).await;
-            round += 1;
         }
+        Err(Error::Unresolved { reason: format!("it still had siblings after {ROUNDS_MAX} rounds") }.into())
     }
 }
 
@@ -91,7 +116,8 @@ impl Entry {
         self.record_write(written, Some(value))
     }
 
-    /// Deletes all versions in this entry.
+    /// Deletes all versions in this entry. Any other version stays, such as the result of a merged put;
+    /// [`Written::siblings`] is then above 1.
     pub async fn delete(&mut self) -> Result<Written, Error> {
         let written = self.keyspace().delete(&self.key, &self.context).await;
         self.record_write(written, None)
@@ -111,15 +137,27 @@ impl Entry {
         Ok(())
     }
 
-    /// Sends a put, with the entry's value as its base if the node may not have that value.
     async fn put_on(&self, basis: Basis<'_>, value: Bytes) -> Result<Written, Error> {
         let keyspace = self.keyspace();
-        let mut put = keyspace.put_request(&self.key, value, basis)?;
-        let is_resolved = matches!(self.resolution, Resolution::Resolved { .. });
-        if self.base_since.is_some_and(|since| is_resolved || since.elapsed() > BASE_AGE) {
-            put.base = self.siblings.first().and_then(Sibling::value).cloned();
-        }
+        let put = keyspace.put_request(&self.key, value, basis)?;
         keyspace.send(Request::Put(put)).await
+    }
+
+    /// Sends the put of an update. Overlaps are defined only against a base, so a missing key or one with
+    /// siblings gets a condition instead.
+    async fn put_edit(&mut self, value: Bytes) -> Result<Written, Error> {
+        let keyspace = self.keyspace();
+        match keyspace.conditional_updates() {
+            None if self.merges_at_write && self.context.base().is_some() => {
+                keyspace.put_unless_overlapping(&self.key, value, &self.context).await
+            }
+            None | Some(true) => self.put_if_unchanged(value).await,
+            Some(false) => self.put(value).await,
+        }
+    }
+
+    pub(crate) fn values(&self) -> Vec<Bytes> {
+        self.live_versions().filter_map(|(sibling, _)| sibling.value().cloned()).collect()
     }
 
     /// Returns the versions without tombstones and quarantined operands.
@@ -130,9 +168,11 @@ impl Entry {
 
     /// Gives the next put this entry's expiry and content type, where the handle has none. Siblings combine as
     /// in a plugin's resolution: the latest expiry holds, and a content type only if they all have it.
-    fn keep_metadata(&mut self) {
-        let Some((first, mut latest)) = self.live_versions().next() else { return };
-        let mut content_type = first.content_type.as_str();
+    fn keep_metadata(&mut self, default_content_type: &str) {
+        let (mut content_type, mut latest) = match self.live_versions().next() {
+            Some((first, expiry)) => (first.content_type.as_str(), expiry),
+            None => ("", Expiry::Unknown),
+        };
         for (sibling, expiry) in self.live_versions() {
             if sibling.content_type != content_type {
                 content_type = "";
@@ -142,6 +182,9 @@ impl Entry {
                 (Expiry::Never, _) | (_, Expiry::Never) => Expiry::Never,
                 _ => Expiry::Unknown,
             };
+        }
+        if content_type.is_empty() {
+            content_type = default_content_type;
         }
         let mut keyspace = self.keyspace();
         if keyspace.content_type().is_empty() {
@@ -170,8 +213,7 @@ impl Entry {
         self.context = written.context.clone();
         self.acks = written.acks.clone();
         self.resolution = Resolution::NoneNeeded;
-        // Only a get says whether its context accepts a base.
-        self.base_since = None;
+        self.report = None;
         (self.state, self.siblings) = match value {
             Some(value) => (State::Found, vec![self.version(value, &written)]),
             None => (State::Deleted, Vec::new()),

@@ -314,6 +314,10 @@ impl kv_server::Kv for Node {
         self.write(Asked::Delete(request.into_inner()))
     }
 
+    async fn patch(&self, _: Request<v1::PatchRequest>) -> Result<Response<v1::WriteReply>, Status> {
+        Err(Status::unimplemented("the conformance suite covers patches"))
+    }
+
     async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::WriteReply>, Status> {
         self.write(Asked::Apply(request.into_inner()))
     }

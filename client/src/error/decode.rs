@@ -98,6 +98,7 @@ impl Error {
             Detail::KeyTooHot(d) => {
                 Error::KeyTooHot { retry_after: Duration::from_millis(d.retry_after_ms.into()) }
             }
+            Detail::BaseNeeded(_) => Error::BaseNeeded,
             Detail::Late(_) => Error::Late,
             Detail::MissingRight(d) => Error::MissingRight {
                 principal: d.principal,

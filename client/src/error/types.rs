@@ -100,6 +100,8 @@ pub enum Error {
     },
     /// A put or delete has no context and is not marked as blind.
     ContextRequired,
+    /// The node no longer has the value that a patch is based on; see [`Context::with_base`]. Nothing was changed.
+    BaseNeeded,
     /// The context was not issued by this cluster for this key.
     InvalidContext {
         /// True if the signature does not match; false if the context is malformed.

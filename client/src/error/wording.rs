@@ -19,6 +19,7 @@ impl Error {
             Error::Stale { .. } => "stale",
             Error::TooLarge { .. } => "too_large",
             Error::InvalidValue { .. } => "invalid_value",
+            Error::BaseNeeded => "base_needed",
             Error::ContextRequired => "context_required",
             Error::InvalidContext { .. } => "invalid_context",
             Error::UnknownSeal => "unknown_seal",
@@ -105,6 +106,7 @@ impl Error {
             Error::InvalidValue { kind, reason } => {
                 format!("rejected by the keyspace's plugin ({kind}): {reason}")
             }
+            Error::BaseNeeded => "the node no longer has the base of the write; nothing was changed".into(),
             Error::ContextRequired => "the write has no causal context".into(),
             Error::InvalidContext { forged: true } => {
                 "the context was not issued by this cluster for this key".into()
@@ -220,6 +222,7 @@ impl Error {
                 "for a write, send a value that the keyspace's plugin accepts; for a read, use a \
                  query that it accepts, or inspect the stored value"
             }
+            Error::BaseNeeded => "repeat the write with the value that was read with its context",
             Error::ContextRequired => {
                 "get the key and write with its context, or explicitly request a blind write"
             }

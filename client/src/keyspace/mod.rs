@@ -1,0 +1,274 @@
+//! The [`Keyspace`] handle and its options. The submodules have its calls on single keys.
+
+mod patches;
+mod reads;
+mod writes;
+
+pub use patches::Patch;
+pub use reads::{Queried, QueryResult};
+
+use crate::{
+    client::Client,
+    context::Context,
+    entry::Expiry,
+    error::Error,
+    keyspace_ref::{ErasedOptions, KeyspaceRef},
+    level::{Level, Quorum, Strictness},
+    session::Session,
+};
+use bytes::Bytes;
+use merganser_primitives::id::RequestId;
+use merganser_proto::v1;
+use std::{any::Any, fmt, sync::Arc, time::Duration};
+
+/// A handle for reading and writing one keyspace, created by [`Client::keyspace`]. It is cheap to clone. The
+/// `with_*` methods return a copy with different options.
+#[derive(Clone)]
+pub struct Keyspace {
+    options: Arc<Options>,
+}
+
+/// The client, name and options of a [`Keyspace`], which its clones and its entries share.
+#[derive(Clone)]
+struct Options {
+    client: Client,
+    name: String,
+    read: Level,
+    write: Level,
+    strictness: Strictness,
+    timeout: Duration,
+    content_type: String,
+    ttl: Option<Duration>,
+    /// Overrides `ttl`.
+    expiry: Expiry,
+    request_id: Option<RequestId>,
+    conditional_updates: Option<bool>,
+    session: Option<Arc<Session>>,
+}
+
+impl ErasedOptions for Options {}
+
+impl fmt::Debug for Keyspace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt(f)
+    }
+}
+
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keyspace")
+            .field("client", &self.client)
+            .field("name", &self.name)
+            .field("read", &self.read)
+            .field("write", &self.write)
+            .field("strictness", &self.strictness)
+            .field("timeout", &self.timeout)
+            .field("content_type", &self.content_type)
+            .field("ttl", &self.ttl)
+            .field("expiry", &self.expiry)
+            .field("request_id", &self.request_id)
+            .field("conditional_updates", &self.conditional_updates)
+            .field("session", &self.session)
+            .finish()
+    }
+}
+
+impl Client {
+    /// Returns a handle to a keyspace. Whether the keyspace exists is not checked until the first request.
+    pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
+        Keyspace::new(Options {
+            client: self.clone(),
+            name: name.into(),
+            read: Level::Keyspace,
+            write: Level::Keyspace,
+            strictness: Strictness::Keyspace,
+            timeout: self.shared.settings.timeout,
+            content_type: String::new(),
+            ttl: None,
+            expiry: Expiry::Unknown,
+            request_id: None,
+            conditional_updates: None,
+            session: None,
+        })
+    }
+
+    /// Returns an unused id for [`Keyspace::with_request_id`].
+    pub fn new_request_id(&self) -> RequestId {
+        RequestId(self.shared.request_id())
+    }
+}
+
+impl Keyspace {
+    fn new(options: Options) -> Keyspace {
+        Keyspace { options: Arc::new(options) }
+    }
+
+    fn clone_options(&self) -> Options {
+        Options::clone(&self.options)
+    }
+
+    /// Returns a reference to this handle, for an entry or an uncertain write to hold.
+    pub(crate) fn to_ref(&self) -> KeyspaceRef {
+        Arc::<Options>::clone(&self.options)
+    }
+
+    /// The inverse of [`Keyspace::to_ref`].
+    pub(crate) fn from_ref(keyspace: &KeyspaceRef) -> Keyspace {
+        let options: Arc<dyn Any + Send + Sync> = KeyspaceRef::clone(keyspace);
+        Keyspace { options: options.downcast().expect("only `Options` implements `ErasedOptions`") }
+    }
+
+    /// Returns the name of the keyspace.
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    /// Returns a handle with a new read-your-writes session.
+    ///
+    /// A read through this handle, its clones or its entries reflects everything that was previously read or
+    /// written through them, even at [`Quorum::One`]. The session tracks the last 8,192 keys. If the first
+    /// replicas to respond are behind, more replicas are read. If no reachable replica is up to date, the
+    /// read fails with [`Error::Stale`], which includes the data that is available.
+    ///
+    /// After the keyspace is truncated or restored from a backup, one request fails with
+    /// [`Error::InvalidContext`], and the session starts afresh.
+    #[must_use]
+    pub fn with_session(&self) -> Keyspace {
+        Keyspace::new(Options { session: Some(Arc::default()), ..self.clone_options() })
+    }
+
+    pub(crate) fn session(&self) -> Option<&Session> {
+        self.options.session.as_deref()
+    }
+
+    /// Returns the contexts that a read of `key` must cover in this session.
+    fn at_least(&self, key: &[u8]) -> Vec<Bytes> {
+        self.options.session.as_ref().map(|session| session.known(key)).unwrap_or_default()
+    }
+
+    /// Records the `context` of a reply in the session, if there is one. It supersedes the `covered`
+    /// contexts.
+    pub(crate) fn update_session(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
+        if let Some(session) = &self.options.session {
+            session.record(key, covered, context);
+        }
+    }
+
+    /// Tells the session, if there is one, that a request with the `sent` contexts failed.
+    pub(crate) fn record_failure(&self, key: &[u8], sent: &[Bytes], error: &Error) {
+        if let (Some(session), Error::InvalidContext { .. }) = (&self.options.session, error) {
+            session.record_invalid(key, sent);
+        }
+    }
+
+    /// Returns a handle that reads with the given quorum.
+    #[must_use]
+    pub fn with_read(&self, read: Quorum) -> Keyspace {
+        self.with_read_level(read.into())
+    }
+
+    /// Like [`Keyspace::with_read`], with the levels for several datacenters.
+    #[must_use]
+    pub fn with_read_level(&self, read: Level) -> Keyspace {
+        Keyspace::new(Options { read, ..self.clone_options() })
+    }
+
+    /// Returns a handle that uses strict or sloppy quorums.
+    #[must_use]
+    pub fn with_strictness(&self, strictness: Strictness) -> Keyspace {
+        Keyspace::new(Options { strictness, ..self.clone_options() })
+    }
+
+    /// Returns a handle whose puts expire after `ttl` and then read as deleted. With [`Duration::ZERO`] they
+    /// never expire, regardless of the keyspace's default TTL.
+    #[must_use]
+    pub fn with_ttl(&self, ttl: Duration) -> Keyspace {
+        Keyspace::new(Options { ttl: Some(ttl), expiry: Expiry::Unknown, ..self.clone_options() })
+    }
+
+    /// Like [`Keyspace::with_ttl`], with a point in time, such as one of [`crate::Entry::expiries`]. With
+    /// [`Expiry::Unknown`], the TTL of the handle or the keyspace applies.
+    #[must_use]
+    pub fn with_expiry(&self, expiry: Expiry) -> Keyspace {
+        Keyspace::new(Options { expiry, ..self.clone_options() })
+    }
+
+    pub(crate) fn sets_expiry(&self) -> bool {
+        self.options.ttl.is_some() || self.options.expiry != Expiry::Unknown
+    }
+
+    /// Returns a handle for one write, which `id` identifies; see [`Client::new_request_id`].
+    ///
+    /// Keep the id before you send the write. If the call is dropped or the process ends, any client can then
+    /// repeat the write with that id, and nodes that still know the id do not apply it twice. Updates and
+    /// batches make several different writes, so they fail with [`Error::InvalidArgument`] on this handle;
+    /// see [`Keyspace::batch_write_with_ids`].
+    #[must_use]
+    pub fn with_request_id(&self, id: RequestId) -> Keyspace {
+        Keyspace::new(Options { request_id: Some(id), ..self.clone_options() })
+    }
+
+    /// Fails if the caller chose an id. Nodes would take different writes with one id for retries.
+    pub(crate) fn refuse_request_id(&self, what: &str) -> Result<(), Error> {
+        if self.options.request_id.is_some() {
+            let reason = format!("it identifies one write, not {what}");
+            return Err(Error::InvalidArgument { field: "request_id".into(), reason });
+        }
+        Ok(())
+    }
+
+    /// Returns a handle that overrides when an [update](Keyspace::update) starts again.
+    ///
+    /// With `true`, it does so after any concurrent write, which protects a rule across fields, such as a total
+    /// of items. With `false`, it never does: the keyspace's policy settles a concurrent write, and may discard
+    /// a change.
+    #[must_use]
+    #[doc(alias = "if_unchanged")]
+    pub fn with_conditional_updates(&self, conditional: bool) -> Keyspace {
+        Keyspace::new(Options { conditional_updates: Some(conditional), ..self.clone_options() })
+    }
+
+    pub(crate) fn conditional_updates(&self) -> Option<bool> {
+        self.options.conditional_updates
+    }
+
+    /// Returns a handle that writes with the given quorum.
+    #[must_use]
+    pub fn with_write(&self, write: Quorum) -> Keyspace {
+        self.with_write_level(write.into())
+    }
+
+    /// Like [`Keyspace::with_write`], with the levels for several datacenters.
+    #[must_use]
+    pub fn with_write_level(&self, write: Level) -> Keyspace {
+        Keyspace::new(Options { write, ..self.clone_options() })
+    }
+
+    /// Returns a handle with a different timeout for each request, including its retries.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Keyspace {
+        Keyspace::new(Options { timeout, ..self.clone_options() })
+    }
+
+    /// Returns a handle whose puts store the given content type with the value.
+    #[must_use]
+    pub fn with_content_type(&self, content_type: impl Into<String>) -> Keyspace {
+        Keyspace::new(Options { content_type: content_type.into(), ..self.clone_options() })
+    }
+
+    pub(crate) fn content_type(&self) -> &str {
+        &self.options.content_type
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.options.client
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.options.timeout
+    }
+
+    pub(crate) fn read_to_wire(&self) -> Option<v1::Quorum> {
+        self.options.read.to_proto(self.options.strictness)
+    }
+}

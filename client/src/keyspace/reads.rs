@@ -1,0 +1,214 @@
+//! Gets and queries of single keys.
+
+use super::Keyspace;
+use crate::{
+    context::{Context, Details},
+    entry::{Entry, Expiry, Resolution, Sibling, State},
+    error::Error,
+    limits::check_key,
+};
+use bytes::Bytes;
+use merganser_primitives::id::AT_LEAST_MAX;
+use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The result of a [`Keyspace::query`].
+pub type QueryResult = Queried;
+
+/// The same type as [`QueryResult`], which is the preferred name.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Queried {
+    /// Whether the key has a value.
+    pub state: State,
+    /// The result, in the format that the plugin defines.
+    pub result: Bytes,
+    /// The context of the state that was queried.
+    pub context: Context,
+    /// [`Resolution::Unresolved`] if some operands of the key are not part of the queried state; the reason
+    /// lists them and says why.
+    pub resolution: Resolution,
+    /// The replicas that responded.
+    pub acks: v1::Acks,
+}
+
+impl Keyspace {
+    /// Reads a key, and resolves conflicts according to the keyspace's policy.
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Entry, Error> {
+        self.get_as(key.as_ref(), v1::Want::Resolved).await
+    }
+
+    /// Reads all versions of a key, including tombstones, without calling the plugin.
+    pub async fn get_siblings(&self, key: impl AsRef<[u8]>) -> Result<Entry, Error> {
+        self.get_as(key.as_ref(), v1::Want::Siblings).await
+    }
+
+    /// Like [`Keyspace::get`], but the result includes every write that `context` covers, or the read fails
+    /// with [`Error::Stale`]. A session ([`Keyspace::with_session`]) does this automatically.
+    pub async fn get_after(&self, key: impl AsRef<[u8]>, context: &Context) -> Result<Entry, Error> {
+        let mut get = self.get_request(key.as_ref(), v1::Want::Resolved);
+        if !context.is_empty() {
+            get.at_least.insert(0, context.to_wire());
+        }
+        get.at_least.truncate(AT_LEAST_MAX);
+        self.send_get(get).await
+    }
+
+    async fn get_as(&self, key: &[u8], want: v1::Want) -> Result<Entry, Error> {
+        self.send_get(self.get_request(key, want)).await
+    }
+
+    async fn send_get(&self, mut get: v1::GetRequest) -> Result<Entry, Error> {
+        check_key(&get.key)?;
+        let began = Instant::now();
+        match self.get_within(&get, self.options.timeout).await {
+            // A gRPC status cannot carry values, so read the available data separately.
+            Err(Error::Stale { missing, .. }) => {
+                get.at_least.clear();
+                let found = self.get_within(&get, self.options.timeout.saturating_sub(began.elapsed())).await;
+                Err(Error::Stale { missing, found: found.ok().map(Box::new) })
+            }
+            got => got,
+        }
+    }
+
+    async fn get_within(&self, get: &v1::GetRequest, timeout: Duration) -> Result<Entry, Error> {
+        self.entry_from_wire(get, self.get_reply(get, timeout).await?)
+    }
+
+    pub(crate) async fn get_reply(
+        &self,
+        get: &v1::GetRequest,
+        timeout: Duration,
+    ) -> Result<v1::GetReply, Error> {
+        let request = Request::Get(get.clone());
+        let outcome = self.options.client.request((&self.options.name, &get.key), timeout, &request).await;
+        match outcome.inspect_err(|error| self.record_failure(&get.key, &get.at_least, error))? {
+            Outcome::Get(reply) => Ok(reply),
+            _ => Err(Error::protocol("unexpected reply type for a get")),
+        }
+    }
+
+    /// Builds an entry from the reply to a get, and records it in the session.
+    pub(crate) fn entry_from_wire(
+        &self,
+        request: &v1::GetRequest,
+        reply: v1::GetReply,
+    ) -> Result<Entry, Error> {
+        check_session(&request.at_least, reply.heeds_at_least)?;
+        let entry = self.entry(request.key.clone(), reply)?;
+        self.update_session(&entry.key, &request.at_least, &entry.context);
+        Ok(entry)
+    }
+
+    pub(crate) fn entry(&self, key: Bytes, reply: v1::GetReply) -> Result<Entry, Error> {
+        let state = match reply.state() {
+            v1::State::NotFound => State::NotFound,
+            v1::State::Found => State::Found,
+            v1::State::Deleted => State::Deleted,
+        };
+        let expiries = reply.siblings.iter().map(Expiry::from_wire).collect();
+        let siblings: Option<Vec<Sibling>> = reply.siblings.into_iter().map(Sibling::from_wire).collect();
+        let siblings = siblings.ok_or_else(|| Error::protocol("sibling has no content"))?;
+        if state == State::Found && siblings.is_empty() {
+            return Err(Error::protocol("key is reported as found but has no value"));
+        }
+        let base = if reply.accepts_base { siblings.first().and_then(Sibling::value).cloned() } else { None };
+        let details = Details { base, base_on_demand: reply.merges_at_write, merge: None };
+        Ok(Entry {
+            keyspace: self.to_ref(),
+            key,
+            state,
+            siblings,
+            expiries,
+            context: Context::new(reply.context, details),
+            report: reply.resolution.as_ref().and_then(|resolution| resolution.report.clone()).map(Box::new),
+            resolution: Resolution::from_wire(reply.resolution),
+            acks: reply.acks.unwrap_or_default(),
+            merges_at_write: reply.merges_at_write,
+            uncertain: None,
+        })
+    }
+
+    pub(crate) fn get_request(&self, key: &[u8], want: v1::Want) -> v1::GetRequest {
+        v1::GetRequest {
+            keyspace: self.options.name.clone(),
+            key: Bytes::copy_from_slice(key),
+            read: self.read_to_wire(),
+            want: want as i32,
+            timeout_ms: 0,
+            at_least: self.at_least(key),
+            // The sort key, if any, is always sent as part of `key`.
+            sort_key: Bytes::new(),
+        }
+    }
+
+    /// Queries the state of a replicated type through its plugin. An empty `path` selects the whole state.
+    pub async fn query(&self, key: impl AsRef<[u8]>, path: impl Into<Bytes>) -> Result<QueryResult, Error> {
+        self.query_of(key, path.into(), Bytes::new()).await
+    }
+
+    /// Like [`Keyspace::query`], but the state includes every write that `context` covers, or the query fails
+    /// with [`Error::Stale`].
+    pub async fn query_after(
+        &self,
+        key: impl AsRef<[u8]>,
+        path: impl Into<Bytes>,
+        context: &Context,
+    ) -> Result<QueryResult, Error> {
+        self.query_of(key, path.into(), Bytes::copy_from_slice(context.as_bytes())).await
+    }
+
+    async fn query_of(
+        &self,
+        key: impl AsRef<[u8]>,
+        path: Bytes,
+        context: Bytes,
+    ) -> Result<QueryResult, Error> {
+        check_key(key.as_ref())?;
+        let mut query = v1::QueryRequest {
+            keyspace: self.options.name.clone(),
+            key: Bytes::copy_from_slice(key.as_ref()),
+            path,
+            read: self.read_to_wire(),
+            timeout_ms: 0,
+            context,
+            at_least: self.at_least(key.as_ref()),
+            sort_key: Bytes::new(),
+        };
+        // `context` counts toward the limit.
+        query.at_least.truncate(AT_LEAST_MAX - 1);
+        let (key, covered) = (query.key.clone(), query.at_least.clone());
+        let request = Request::Query(query);
+        let outcome =
+            self.options.client.request((&self.options.name, &key), self.options.timeout, &request).await;
+        let Outcome::Query(reply) =
+            outcome.inspect_err(|error| self.record_failure(&key, &covered, error))?
+        else {
+            return Err(Error::protocol("unexpected reply type for a query"));
+        };
+        check_session(&covered, reply.heeds_at_least)?;
+        let state = match reply.state() {
+            v1::State::NotFound => State::NotFound,
+            v1::State::Found => State::Found,
+            v1::State::Deleted => State::Deleted,
+        };
+        let context = Context::from_bytes(reply.context);
+        self.update_session(&key, &covered, &context);
+        Ok(QueryResult {
+            state,
+            result: reply.result,
+            context,
+            resolution: Resolution::from_wire(reply.resolution),
+            acks: reply.acks.unwrap_or_default(),
+        })
+    }
+}
+
+/// Fails if the node ignored the session's contexts, as nodes of earlier releases do.
+fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
+    match asked.is_empty() || is_supported {
+        true => Ok(()),
+        false => Err(Error::protocol("the node runs an earlier release that does not support sessions")),
+    }
+}
