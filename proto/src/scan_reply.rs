@@ -271,6 +271,7 @@ mod tests {
             acks: None,
             heeds_at_least: true,
             accepts_base: false,
+            merges_at_write: false,
         };
         ScanItem {
             key: item.key.to_vec().into(),

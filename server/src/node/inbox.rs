@@ -141,6 +141,8 @@ pub(crate) struct Snapshot {
     pub(crate) metadata_log: MetadataLogView,
     /// The members, and any membership change in progress.
     pub(crate) layout: Layout,
+    /// Whether the next change is the cluster's first, and finalizes it for the newest protocol.
+    pub(crate) is_new_cluster: bool,
     /// This node's progress in the membership change.
     pub(crate) transfer: TransferView,
     /// On a voter: the members that have not yet reported finishing their part of the change.

@@ -290,6 +290,10 @@ impl Backups for BackupsService {
         let v1::CreateKeyspaceRequest { name, settings, allow_unlawful_plugin } =
             keyspace.unwrap_or_default();
         let mut settings = settings.unwrap_or_default();
+        // A backup of an earlier release lacks this setting, and must not get the default of new keyspaces.
+        if settings.merge == i32::from(v1::Merge::Unspecified) {
+            settings.set_merge(v1::Merge::Read);
+        }
         if !can_keep_copies(&settings, &self.shared.directory.roster()) {
             settings.copies.clear();
         }

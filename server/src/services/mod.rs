@@ -15,6 +15,7 @@ pub(crate) mod kv;
 pub(crate) mod messages;
 pub(crate) mod monitoring;
 pub(crate) mod operations;
+mod plugin_config;
 pub(crate) mod plugins;
 pub(crate) mod principals;
 pub(crate) mod request_ids;

@@ -63,6 +63,11 @@ impl Driver {
                 }
                 self.spans.on_request(ticket, &asked, trace.as_ref());
                 self.state.clients.insert(ticket, (reply, asked));
+                if let Some(entry) = self.node.catalog().keyspaces.get(&request.keyspace)
+                    && let Some(plugin) = entry.settings.policy.plugin()
+                {
+                    self.state.compiling.on_request(ticket, plugin.hash);
+                }
                 self.handle(now, Event::Client { ticket, request });
             }
             Input::Admin { reply, since, .. } if self.is_unverified(since) => {
@@ -149,7 +154,10 @@ impl Driver {
             }
             Input::Damaged { ranges } => self.handle(now, Event::Damaged { ranges }),
             Input::PluginDone { ticket, answer } => self.handle(now, Event::PluginDone { ticket, answer }),
-            Input::PluginLoaded { hash, result } => self.handle(now, Event::PluginLoaded { hash, result }),
+            Input::PluginLoaded { hash, result } => {
+                self.state.compiling.finish(hash);
+                self.handle(now, Event::PluginLoaded { hash, result });
+            }
             Input::StorageStopped(error) => self.storage_stopped(error),
             Input::Stop { drain_ms } => self.begin_stop(now, drain_ms),
         }
@@ -228,7 +236,8 @@ impl Driver {
                         }
                         None => self.metrics.peer_messages_dropped.add(1),
                     },
-                    Effect::Reply { ticket, outcome } => {
+                    Effect::Reply { ticket, mut outcome } => {
+                        self.state.compiling.on_reply(ticket, &mut outcome);
                         if let Some((reply, asked)) = self.state.clients.remove(&ticket) {
                             let now = *replied_at.get_or_insert_with(Instant::now);
                             asked.finish(&outcome, now);
@@ -244,7 +253,10 @@ impl Driver {
                         again.extend(self.plugins.call(ticket, plugin, call));
                     }
                     Effect::LoadPlugin { hash, module } => self.plugins.load(hash, module),
-                    Effect::KeepPlugins { hashes } => self.plugins.keep(hashes),
+                    Effect::KeepPlugins { hashes } => {
+                        self.state.compiling.keep(&hashes);
+                        self.plugins.keep(hashes);
+                    }
                     Effect::RejoinEmpty { reason } => {
                         tracing::error!(?reason, "rejoin_empty");
                         self.state.rejoin_empty = Some(reason);

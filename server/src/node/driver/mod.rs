@@ -11,6 +11,7 @@
 //! messages to a peer share one frame. The driver never blocks, and leaves all replication decisions to core.
 
 mod bodies;
+mod compiling;
 mod encoder;
 mod iteration;
 mod links;
@@ -92,6 +93,8 @@ pub(crate) struct Driver {
 /// The driver's mutable state, including all work in flight. Starts empty.
 #[derive(Default)]
 pub(crate) struct LoopState {
+    compiling: compiling::Compiling,
+
     clients: HashMap<ClientTicket, (ReplyTo, RequestTimer)>,
     requests: Requests,
     operators: HashMap<ClientTicket, oneshot::Sender<AdminReply>>,

@@ -4,6 +4,7 @@ use super::Driver;
 use crate::node::inbox::Snapshot;
 use crate::observability::metrics::{self, metric};
 use merganser_core::base::id::Millis;
+use merganser_core::model::catalog::{Catalog, Protocol};
 
 impl Driver {
     pub(super) fn snapshot(&mut self, now: Millis) -> Snapshot {
@@ -39,6 +40,8 @@ impl Driver {
         members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
         Snapshot {
             layout,
+            is_new_cluster: *self.node.catalog() == Catalog::default()
+                && self.state.links.values().all(|link| link.protocol >= Protocol::NEWEST),
             transfer: self.node.transfer(now),
             unreported: self.node.awaited().unwrap_or_default(),
             stored_bytes: of_storage.table_bytes + of_storage.memtable_bytes,

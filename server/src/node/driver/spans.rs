@@ -172,6 +172,7 @@ impl Spans {
             PluginCall::Apply { .. } => "plugin apply",
             PluginCall::Retire { .. } => "plugin retire",
             PluginCall::Query { .. } => "plugin query",
+            PluginCall::Patch { .. } => "apply patch",
         };
         let attributes = || vec![KeyValue::new("merganser.plugin", plugin.to_string())];
         self.wait(within, End::Done(ticket), SpanKind::Internal, name, attributes);

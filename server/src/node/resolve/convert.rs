@@ -2,7 +2,7 @@
 
 use merganser_core::base::id::{NodeId, PluginHash};
 use merganser_core::model::catalog::{PluginEntry, Revision};
-use merganser_core::model::plugin::{self as core, PluginAnswer, PluginCall, PluginFacts};
+use merganser_core::model::plugin::{self as core, MergeReport, PluginAnswer, PluginCall, PluginFacts};
 use merganser_core::model::version::{Span, Stamp};
 use merganser_plugin_host::{self as host, Answer, BuiltIn, Call, Failure, Loaded};
 
@@ -25,6 +25,7 @@ pub(super) fn call(call: PluginCall) -> Call {
             Call::Retire { key: key_info(key), state, actors }
         }
         PluginCall::Query { key, state, path } => Call::Query { key: key_info(key), state, path },
+        PluginCall::Patch { .. } => unreachable!("the node applies patches itself"),
     }
 }
 
@@ -60,12 +61,12 @@ pub(super) fn content_type(text: Option<bytes::Bytes>) -> Option<String> {
     text.map(|text| String::from_utf8_lossy(&text).into_owned())
 }
 
-pub(super) fn answer(outcome: Result<Answer, Failure>) -> PluginAnswer {
+pub(super) fn answer(outcome: Result<Answer, Failure>, report: Option<Box<MergeReport>>) -> PluginAnswer {
     match outcome {
         Ok(Answer::Valid) => PluginAnswer::Valid,
         Ok(Answer::Value(value)) => PluginAnswer::Value(value),
         Ok(Answer::Keep { value, content_type }) => {
-            PluginAnswer::Keep { value, content_type: content_type.map(Into::into) }
+            PluginAnswer::Keep { value, content_type: content_type.map(Into::into), report }
         }
         Ok(Answer::Delete) => PluginAnswer::Delete,
         Ok(Answer::Unresolved(reason)) => PluginAnswer::Unresolved(reason),

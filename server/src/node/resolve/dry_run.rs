@@ -1,12 +1,12 @@
 //! Plugin calls whose answers are only reported, for explanations and dry runs.
 //!
-//! They run one at a time on low-priority threads, and bypass the lanes, circuit breakers, logs and metrics of
-//! real calls.
+//! They bypass the lanes, circuit breakers, logs and metrics of real calls.
 
 use super::convert;
 use super::three_way::Conflict;
 use merganser_core::model::plugin::{PluginAnswer, PluginCall};
 use merganser_plugin_host::{DryRun, Failure, Stats, World};
+use parking_lot::FairMutex;
 
 /// The result of [`call`].
 pub(crate) struct Called {
@@ -22,16 +22,28 @@ pub(crate) fn call(plugin: &DryRun, call: PluginCall) -> Result<Called, Failure>
     let call = convert::call(call);
     let mut input_id = None;
     let mut one = |call| {
-        let (answer, stats, id) = plugin.call(&call);
+        let (answer, stats, id, report) = plugin.call_with_report(&call);
         input_id = id;
-        (answer, stats)
+        (answer, stats, report)
     };
     let outcome = match conflict {
         Some(conflict) => conflict.merge(call.key(), plugin.limits(), one),
-        None => one(call),
+        None => {
+            let (answer, stats, _) = one(call);
+            (answer, stats, None)
+        }
     };
     match outcome {
-        (Err(failure @ Failure::Host(_)), _) => Err(failure),
-        (answer, stats) => Ok(Called { answer: convert::answer(answer), stats, input_id }),
+        (Err(failure @ Failure::Host(_)), ..) => Err(failure),
+        (answer, stats, report) => Ok(Called { answer: convert::answer(answer, report), stats, input_id }),
     }
+}
+
+/// Like [`call`], for a plugin or configuration that no keyspace uses yet. These calls take turns, which leaves one
+/// of the host's two slots to explanations however slow a candidate is.
+pub(crate) fn call_candidate(plugin: &DryRun, candidate_call: PluginCall) -> Result<Called, Failure> {
+    // Like the host, this belongs to the process.
+    static TURN: FairMutex<()> = FairMutex::new(());
+    let _turn = TURN.lock();
+    call(plugin, candidate_call)
 }

@@ -38,16 +38,26 @@ pub(super) struct Job {
     pub(super) is_probe: bool,
 }
 
-pub(super) struct Lanes {
-    state: Mutex<State>,
+/// A job whose input counts against the queue's bound.
+pub(super) trait Queued {
+    fn bytes(&self) -> usize;
+}
+
+impl Queued for Job {
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+pub(super) struct Lanes<J = Job> {
+    state: Mutex<State<J>>,
     arrived: Condvar,
     running_max: usize,
     bytes_max: usize,
 }
 
-#[derive(Default)]
-struct State {
-    lanes: BTreeMap<Lane, Waiting>,
+struct State<J> {
+    lanes: BTreeMap<Lane, Waiting<J>>,
     /// Lanes with queued jobs, in round-robin order.
     ready: VecDeque<Lane>,
     /// How long calls of each lane take on average, in microseconds.
@@ -58,31 +68,38 @@ struct State {
     closed: bool,
 }
 
-impl State {
+impl<J> State<J> {
     fn is_slow(&self, lane: &Lane) -> bool {
         self.paces.get(lane).is_some_and(|micros| *micros >= SLOW_MICROS)
     }
 }
 
-#[derive(Default)]
-struct Waiting {
-    jobs: VecDeque<Job>,
+struct Waiting<J> {
+    jobs: VecDeque<J>,
     running: usize,
     bytes: usize,
 }
 
 /// A call that a worker has taken. Call [`Lanes::done`] when it ends.
-pub(super) struct Taken {
+pub(super) struct Taken<J> {
     pub(super) lane: Lane,
-    pub(super) job: Job,
+    pub(super) job: J,
     /// Its lane was slow when it was taken.
     pub(super) slow: bool,
 }
 
-impl Lanes {
-    pub(super) fn new(workers: usize, bytes_max: usize) -> Lanes {
+impl<J: Queued> Lanes<J> {
+    pub(super) fn new(workers: usize, bytes_max: usize) -> Lanes<J> {
         let running_max = workers.saturating_sub(1).max(1);
-        Lanes { state: Mutex::default(), arrived: Condvar::new(), running_max, bytes_max }
+        let state = State {
+            lanes: BTreeMap::new(),
+            ready: VecDeque::new(),
+            paces: BTreeMap::new(),
+            slow_running: 0,
+            bytes: 0,
+            closed: false,
+        };
+        Lanes { state: Mutex::new(state), arrived: Condvar::new(), running_max, bytes_max }
     }
 
     /// Returns whether a call of this size fits in the queue. It always fits in an empty queue.
@@ -94,13 +111,17 @@ impl Lanes {
                 && (of_lane == 0 || of_lane + bytes <= self.bytes_max / 2))
     }
 
-    pub(super) fn push(&self, lane: Lane, job: Job) {
+    pub(super) fn push(&self, lane: Lane, job: J) {
         let mut state = self.state.lock();
         let is_worker_coming = self.startable(&state).is_some();
-        state.bytes += job.bytes;
-        let waiting = state.lanes.entry(lane.clone()).or_default();
+        state.bytes += job.bytes();
+        let waiting = state.lanes.entry(lane.clone()).or_insert_with(|| Waiting {
+            jobs: VecDeque::new(),
+            running: 0,
+            bytes: 0,
+        });
         let first = waiting.jobs.is_empty();
-        waiting.bytes += job.bytes;
+        waiting.bytes += job.bytes();
         waiting.jobs.push_back(job);
         if first {
             state.ready.push_back(lane);
@@ -110,7 +131,7 @@ impl Lanes {
         }
     }
 
-    fn wake_if_startable(&self, state: MutexGuard<State>) {
+    fn wake_if_startable(&self, state: MutexGuard<State<J>>) {
         if self.startable(&state).is_some() {
             drop(state);
             self.arrived.notify_one();
@@ -118,7 +139,7 @@ impl Lanes {
     }
 
     /// Waits for the next job, or returns `None` once closed. Call [`Lanes::done`] after running it.
-    pub(super) fn take(&self) -> Option<Taken> {
+    pub(super) fn take(&self) -> Option<Taken<J>> {
         let mut state = self.state.lock();
         loop {
             if state.closed {
@@ -140,25 +161,25 @@ impl Lanes {
     }
 
     /// Returns the position in `ready` of the first lane whose next call can start.
-    fn startable(&self, state: &State) -> Option<usize> {
+    fn startable(&self, state: &State<J>) -> Option<usize> {
         state.ready.iter().position(|lane| {
             state.lanes.get(lane).is_some_and(|waiting| waiting.running < self.running_max)
                 && (state.slow_running < self.running_max || !state.is_slow(lane))
         })
     }
 
-    fn next(&self, state: &mut State) -> Option<Taken> {
+    fn next(&self, state: &mut State<J>) -> Option<Taken<J>> {
         let lane = state.ready.remove(self.startable(state)?)?;
         let slow = state.is_slow(&lane);
         let waiting = state.lanes.get_mut(&lane)?;
         let job = waiting.jobs.pop_front()?;
         waiting.running += 1;
-        waiting.bytes -= job.bytes;
+        waiting.bytes -= job.bytes();
         if !waiting.jobs.is_empty() {
             state.ready.push_back(lane.clone());
         }
         state.slow_running += usize::from(slow);
-        state.bytes -= job.bytes;
+        state.bytes -= job.bytes();
         Some(Taken { lane, job, slow })
     }
 

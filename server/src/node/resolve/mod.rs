@@ -15,6 +15,7 @@ mod convert;
 pub(crate) mod dry_run;
 mod lanes;
 mod loads;
+pub(crate) mod patch;
 mod poison;
 mod priority;
 mod three_way;
@@ -58,6 +59,7 @@ pub(crate) type Lane = (String, PluginHash);
 pub(crate) struct Plugins {
     shared: Arc<Shared>,
     loader: mpsc::Sender<Load>,
+    patches: patch::Workers,
 }
 
 struct Shared {
@@ -106,7 +108,7 @@ impl Plugins {
         std::thread::Builder::new().name("plugin-load".into()).spawn(move || {
             loads::run(&loads, loads::RETRY_DELAY, |load| of_loader.load(load));
         })?;
-        Ok(Plugins { shared, loader })
+        Ok(Plugins { shared, loader, patches: patch::Workers::start(threads, queue_bytes_max, driver)? })
     }
 
     /// Queues a call, whose result arrives later as an input to the driver. If the call is refused, returns
@@ -116,6 +118,12 @@ impl Plugins {
             self.shared.metrics.plugin_calls_refused.add(1);
             Some(Event::PluginDone { ticket, answer: PluginAnswer::Failed(reason.into()) })
         };
+        if let PluginCall::Patch { key, format, document, patch } = call {
+            if self.patches.try_push((key.keyspace, plugin), patch::Job { ticket, format, document, patch }) {
+                return None;
+            }
+            return refused("too many patches are queued on this node");
+        }
         let conflict = Conflict::of(&call);
         let call = convert::call(call);
         let lane = (call.key().keyspace.clone(), plugin);
@@ -218,11 +226,16 @@ impl Shared {
         if !self.host.contains(&plugin) {
             self.load_built_in(&plugin);
         }
-        let (outcome, stats) = match job.conflict {
+        let (outcome, stats, report) = match job.conflict {
             Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
-                conflict.merge(job.call.key(), self.host.limits(), |call| self.host.call(&plugin, call))
+                conflict.merge(job.call.key(), self.host.limits(), |call| {
+                    self.host.call_with_report(&plugin, call)
+                })
             }
-            _ => self.host.call(&plugin, job.call),
+            _ => {
+                let (outcome, stats) = self.host.call(&plugin, job.call);
+                (outcome, stats, None)
+            }
         };
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
         let change = match self.record_outcome(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
@@ -242,7 +255,7 @@ impl Shared {
             self.metrics.plugin_breakers_tripped.add(1);
             tracing::warn!(%plugin, keyspace = lane.0, "plugin_breaker_tripped");
         }
-        let answer = convert::answer(outcome);
+        let answer = convert::answer(outcome, report);
         self.lanes.done(&lane, slow, stats.micros);
         // The keyspace may have been dropped while this call waited or ran.
         if !self.attached.lock().contains_key(&lane.0) {

@@ -1,9 +1,9 @@
 //! Resolves a conflict with a three-way plugin, which takes one call for each pair of values.
 
 use super::convert;
-use merganser_core::model::plugin::{Base, PluginAnswer, PluginCall, PluginSibling};
+use merganser_core::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall, PluginSibling};
 use merganser_core::model::three_way::fold;
-use merganser_plugin_host::{self as host, Answer, Call, Failure, KeyInfo, Limits, Stats};
+use merganser_plugin_host::{self as host, Answer, Call, Failure, KeyInfo, Limits, Report, Stats};
 
 /// Siblings and their common ancestors.
 pub(super) struct Conflict {
@@ -31,8 +31,8 @@ impl Conflict {
         &self,
         key: &KeyInfo,
         limits: &Limits,
-        mut call: impl FnMut(Call) -> (Result<Answer, Failure>, Stats),
-    ) -> (Result<Answer, Failure>, Stats) {
+        mut call: impl FnMut(Call) -> (Result<Answer, Failure>, Stats, Option<Report>),
+    ) -> (Result<Answer, Failure>, Stats, Option<Box<MergeReport>>) {
         let mut total = Stats::default();
         let mut merge = |base, left: &PluginSibling, right: &PluginSibling| {
             if u128::from(total.micros) > limits.wall.as_micros() {
@@ -43,23 +43,28 @@ impl Conflict {
                     host::Base::Value { value, content_type: convert::content_type(content_type) }
                 }
                 Base::None => host::Base::None,
-                Base::Lost | Base::Merged { .. } => host::Base::Lost,
+                Base::Lost | Base::Merged { .. } | Base::Replay { .. } => host::Base::Lost,
             };
             let [left, right] = [left, right].map(|side| convert::sibling(side.clone()));
-            let (answer, stats) = call(Call::ThreeWay { key: key.clone(), base, left, right });
+            let (answer, stats, report) = call(Call::ThreeWay { key: key.clone(), base, left, right });
             total.fuel += stats.fuel;
             total.micros += stats.micros;
             total.memory_bytes = total.memory_bytes.max(stats.memory_bytes);
-            answer.map(|answer| convert::answer(Ok(answer)))
+            let report = report.map(|Report { discarded, coincided }| {
+                Box::new(MergeReport { discarded, coincided, is_unknown: false })
+            });
+            answer.map(|answer| convert::answer(Ok(answer), report))
         };
+        let mut total_report = None;
         let answer = fold(&self.siblings, &self.bases, &mut merge).and_then(|answer| match answer {
-            PluginAnswer::Keep { value, content_type } => {
+            PluginAnswer::Keep { value, content_type, report } => {
+                total_report = report;
                 Ok(Answer::Keep { value, content_type: convert::content_type(content_type) })
             }
             PluginAnswer::Delete => Ok(Answer::Delete),
             PluginAnswer::Unresolved(reason) => Ok(Answer::Unresolved(reason)),
             _ => Err(Failure::BadAnswer("not a verdict".into())),
         });
-        (answer, total)
+        (answer, total, total_report)
     }
 }

@@ -406,6 +406,39 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         )),
     ),
     guide(
+        "`merges_unlogged`",
+        "0",
+        "A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off or \
+         too few of its replicas answered. Check `keyspace show` and `cluster status`.",
+        Some(alert(
+            "MergesUnlogged",
+            "increase(merganser_merges_unlogged_total[10m]) > 0",
+            "0m",
+            "warning",
+            "{{ $labels.node }} may have discarded edits without logging them.",
+        )),
+    ),
+    guide(
+        "`unmerged_puts`",
+        "rarely rises",
+        "Puts are stored as siblings, because the plugin fails or declines, or their clients send no base. Find \
+         the keys with `conflicts list`, and the reason with `explain`.",
+        Some(alert(
+            "PutsUnmerged",
+            "increase(merganser_unmerged_puts_total[5m]) > 0",
+            "30m",
+            "warning",
+            "{{ $labels.node }} keeps storing puts as siblings because it cannot merge them.",
+        )),
+    ),
+    guide(
+        "`merged_puts`, `merge_discards`, `merges_unreported`",
+        "few of the merges discard",
+        "Clients often change the same part of a value at once, or the plugin does not report discards. Each such \
+         merge at write adds four values to the conflict log. `conflicts log` shows them.",
+        None,
+    ),
+    guide(
         "`plugin_calls_refused`",
         "0",
         "A key is backing off after a failed plugin call, there are more conflicts than \

@@ -21,7 +21,8 @@ const KEYSPACES_MAX: usize = 100;
 const OTHERS: &str = "(others)";
 
 /// Values of the `kind` label.
-pub(crate) const KINDS: [&str; 8] = ["get", "put", "delete", "apply", "query", "scan", "import", "watch"];
+pub(crate) const KINDS: [&str; 9] =
+    ["get", "put", "delete", "apply", "query", "scan", "import", "watch", "patch"];
 const WATCH: usize = 7;
 /// Values of the `outcome` label.
 pub(crate) const OUTCOMES: [&str; 7] =
@@ -74,6 +75,7 @@ impl Requests {
         };
         let kind = match request.operation {
             Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Inspect => 0,
+            Operation::Put { merge, .. } if merge.patch.is_some() => 8,
             Operation::Put { .. } => 1,
             Operation::Delete { .. } => 2,
             Operation::Apply { .. } => 3,
@@ -155,6 +157,7 @@ fn class(problem: &Problem) -> usize {
         | Problem::TooLarge { .. }
         | Problem::InvalidValue { .. }
         | Problem::ContextRequired
+        | Problem::BaseNeeded
         | Problem::InvalidContext { .. }
         | Problem::UnknownKeyspace { .. }
         | Problem::RequestIdReused

@@ -1,50 +1,71 @@
 //! Computes what a policy or a candidate plugin answers, and says why. The functions block while a plugin runs.
 
-use super::{RETRY_AFTER_MS, messages};
+use super::messages;
 use crate::node::resolve::dry_run::{self, Called};
-use crate::services::messages::problem;
+use crate::services::messages::convert;
+use crate::services::plugin_config::{code, not_now};
 use bytes::Bytes;
-use merganser_core::base::id::PluginHash;
 use merganser_core::cluster::conflict::{Answer, Conflict, LogEntry};
-use merganser_core::model::catalog::{DeleteSemantics, KeyspaceEntry};
+use merganser_core::model::catalog::{DeleteSemantics, KeyspaceEntry, PluginRef};
 use merganser_core::model::plugin::{Base, KeyInfo, PluginAnswer, PluginCall};
 use merganser_core::model::request::SiblingView;
-use merganser_plugin_host::{self as host, DryRun, Host, Priority, Stats, World};
+use merganser_plugin_host::{DryRun, Host, Stats, World};
 use merganser_proto::v1::{PolicyAnswer, policy_answer::Kind};
 use std::sync::Arc;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// A plugin, and the settings with which it is called.
 pub(super) struct Plugin<'a> {
     pub(super) code: DryRun,
     pub(super) entry: &'a KeyspaceEntry,
+    pub(super) is_candidate: bool,
 }
 
-/// Returns the code of a plugin of the cluster. A built-in one is compiled if necessary.
-pub(super) fn code(host: &Arc<Host>, hash: PluginHash) -> Result<DryRun, Status> {
-    let hash = host::PluginHash(hash.0);
-    if let Some(built_in) =
-        host::built_in().iter().find(|plugin| plugin.hash == hash && !host.contains(&hash))
-    {
-        host.load_with(built_in.wasm, Priority::Caller).map_err(not_now)?;
+impl<'a> Plugin<'a> {
+    /// Returns the plugin that a keyspace uses.
+    pub(super) fn attached(
+        host: &Arc<Host>,
+        plugin: &PluginRef,
+        entry: &'a KeyspaceEntry,
+    ) -> Result<Plugin<'a>, Status> {
+        Ok(Plugin { code: code(host, plugin.hash)?, entry, is_candidate: false })
     }
-    host.dry_run(&hash).ok_or_else(|| {
-        let message = "this node has not compiled the plugin yet; retry later, or on another node";
-        problem::status(problem::new(Code::Unavailable, message.into(), None))
-    })
-}
 
-/// Returns the status for a failure that is the node's and not the plugin's.
-pub(super) fn not_now(error: impl std::fmt::Display) -> Status {
-    problem::overloaded(&format!("{error}; retry later"), RETRY_AFTER_MS)
-}
+    pub(super) fn is_three_way(&self) -> bool {
+        self.code.loaded().world == World::ThreeWay
+    }
 
-impl Plugin<'_> {
+    /// Returns whether the plugin needs a common ancestor that this conflict lacks.
+    pub(super) fn lacks_base(&self, conflict: &Conflict) -> bool {
+        self.is_three_way() && (conflict.bases.is_empty() || conflict.bases.iter().any(Base::is_lost))
+    }
+
+    /// Returns the failure for the first value of a conflict that the plugin would not accept in a put.
+    pub(super) fn validate(&self, conflict: &Conflict) -> Result<Option<PolicyAnswer>, Status> {
+        for (number, input) in (1..).zip(&conflict.inputs) {
+            let Some(value) = input.content.clone() else { continue };
+            let call = PluginCall::Validate { key: self.key_info(&conflict.key), value };
+            let (answer, _) = self.call(call, |answer| match answer {
+                PluginAnswer::Rejected { message: why, .. }
+                | PluginAnswer::Broke(why)
+                | PluginAnswer::Failed(why) => {
+                    without_value(Kind::Failed, format!("version {number} does not pass `validate`: {why}"))
+                }
+                _ => PolicyAnswer::default(),
+            })?;
+            if answer.kind() == Kind::Failed {
+                return Ok(Some(answer));
+            }
+        }
+        Ok(None)
+    }
+
     /// Runs a resolver or a three-way plugin on a conflict that has at least two siblings.
     pub(super) fn resolve(&self, conflict: &Conflict) -> Result<(PolicyAnswer, Stats), Status> {
         let (siblings, mut bases) = (conflict.siblings(), conflict.bases.clone());
-        bases.resize(siblings.len() - 1, Base::Lost);
-        let lacks_base = self.code.loaded().world == World::ThreeWay && bases.contains(&Base::Lost);
+        if bases.is_empty() {
+            bases.resize(siblings.len() - 1, Base::Lost);
+        }
         let call = PluginCall::Resolve { key: self.key_info(&conflict.key), siblings, bases };
         self.call(call, |answer| match answer {
             PluginAnswer::Unresolved(reason) => {
@@ -52,7 +73,7 @@ impl Plugin<'_> {
             }
             answer => match conflict.answer(answer) {
                 Ok(answer) => {
-                    let note = if lacks_base { ", without a common ancestor" } else { "" };
+                    let note = if self.lacks_base(conflict) { ", without a common ancestor" } else { "" };
                     of(&answer, plugin_reason(conflict, &answer) + note)
                 }
                 Err(reason) => without_value(Kind::Failed, reason),
@@ -79,9 +100,14 @@ impl Plugin<'_> {
         call: PluginCall,
         describe: impl FnOnce(PluginAnswer) -> PolicyAnswer,
     ) -> Result<(PolicyAnswer, Stats), Status> {
-        let Called { answer, stats, input_id } = dry_run::call(&self.code, call).map_err(not_now)?;
+        let run = if self.is_candidate { dry_run::call_candidate } else { dry_run::call };
+        let Called { answer, stats, input_id } = run(&self.code, call).map_err(not_now)?;
+        let report = answer.report().cloned().map(convert::report);
         let plugin_hash = Bytes::copy_from_slice(&self.code.loaded().hash.0);
-        Ok((PolicyAnswer { plugin_hash, input_id: input_id.unwrap_or_default(), ..describe(answer) }, stats))
+        Ok((
+            PolicyAnswer { plugin_hash, report, input_id: input_id.unwrap_or_default(), ..describe(answer) },
+            stats,
+        ))
     }
 
     fn key_info(&self, key: &Bytes) -> KeyInfo {
@@ -102,17 +128,16 @@ pub(super) fn of_policy(
     conflict: &Conflict,
 ) -> Result<PolicyAnswer, Status> {
     match (entry.settings.policy.plugin(), conflict.answer_without_plugin()) {
-        (Some(plugin), Answer::Siblings) => {
-            Ok(Plugin { code: code(host, plugin.hash)?, entry }.resolve(conflict)?.0)
-        }
+        (Some(plugin), Answer::Siblings) => Ok(Plugin::attached(host, plugin, entry)?.resolve(conflict)?.0),
         (_, answer) => Ok(of(&answer, policy_reason(&answer))),
     }
 }
 
-pub(super) fn of_entry(LogEntry { conflict, plugin, answer, .. }: &LogEntry) -> PolicyAnswer {
+pub(super) fn of_entry(LogEntry { conflict, plugin, answer, report, .. }: &LogEntry) -> PolicyAnswer {
     match plugin {
         Some(hash) => PolicyAnswer {
             plugin_hash: Bytes::copy_from_slice(&hash.0),
+            report: report.clone().map(convert::report),
             ..of(answer, plugin_reason(conflict, answer))
         },
         None => of(answer, policy_reason(answer)),

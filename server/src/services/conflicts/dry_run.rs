@@ -6,7 +6,7 @@
 use super::answers::{self, Plugin};
 use super::{Keyspace, RETRY_AFTER_MS, log, messages};
 use crate::services::messages::problem;
-use crate::services::plugins;
+use crate::services::{plugin_config, plugins};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use merganser_core::cluster::conflict::{Conflict, EntryId, LogEntry};
@@ -27,6 +27,7 @@ use tonic::Status;
 const PAGES_MAX: usize = 2;
 const PAGE_TIME: Duration = Duration::from_secs(2);
 const PAGE_FINDINGS: usize = 100;
+const PAGE_BYTES: usize = 2 << 20;
 /// The number of conflicts that are listed at once, and the number that are read at once.
 const LISTED: u32 = 64;
 const READ: usize = 8;
@@ -60,7 +61,7 @@ struct Position {
 
 enum Case {
     Open(Bytes, Box<Inspection>),
-    Logged(EntryId, LogEntry),
+    Logged(EntryId, Box<LogEntry>),
     Expired,
 }
 
@@ -97,6 +98,8 @@ impl DryRuns {
                 format!("must be a resolver or a three-way plugin, is a {}", loaded.world),
             ));
         }
+        let (candidate, entry) = (code.clone(), proposed.clone());
+        keyspace.compute(move || plugin_config::check(&candidate, &entry.name, &entry.settings)).await?;
         let plugin_hash = Bytes::copy_from_slice(&loaded.hash.0);
         let reply = v1::DryRunReply { plugin_hash, cost: Some(Default::default()), ..Default::default() };
         let mut page = Page {
@@ -132,7 +135,7 @@ impl DryRuns {
             Candidate::Plugin(plugin) => {
                 let view =
                     plugins::one(keyspace.shared(), requester, AdminRequest::GetPlugin { plugin }).await?;
-                return keyspace.compute(move || answers::code(&host, view.entry.hash)).await;
+                return keyspace.compute(move || plugin_config::code(&host, view.entry.hash)).await;
             }
         };
         requester.must(Right::Publish, "")?;
@@ -144,7 +147,7 @@ impl DryRuns {
         // This goes on if the client stops waiting, so that a module that compiles slowly is there on a retry.
         let compile = keyspace.compute(move || match host.stage(&module) {
             Ok(staged) => Ok(compiled.insert(staged.into_dry_run()).clone()),
-            Err(error) if error.is_transient() => Err(answers::not_now(error)),
+            Err(error) if error.is_transient() => Err(plugin_config::not_now(error)),
             Err(error) => Err(problem::invalid("module", error.to_string())),
         });
         let what = json!({ "keyspace": keyspace.entry.name, "hash": hash.to_string() });
@@ -215,13 +218,17 @@ impl Case {
 
     async fn logged(keyspace: &Keyspace<'_>, id: &Bytes) -> Result<Case, Status> {
         let Some(id) = EntryId::of_sort_key(id) else { return Ok(Case::Expired) };
-        Ok(log::read(keyspace, id, None).await?.map_or(Case::Expired, |entry| Case::Logged(id, entry)))
+        Ok(log::read(keyspace, id, None)
+            .await?
+            .map_or(Case::Expired, |entry| Case::Logged(id, Box::new(entry))))
     }
 }
 
 impl Page {
     fn is_full(&self) -> bool {
-        self.reply.findings.len() >= PAGE_FINDINGS || Instant::now() > self.until
+        self.reply.findings.len() >= PAGE_FINDINGS
+            || self.reply.encoded_len() > PAGE_BYTES
+            || Instant::now() > self.until
     }
 
     /// Tries cases until the page is full, but at least one. Returns how many it tried.
@@ -238,12 +245,14 @@ impl Page {
     }
 
     fn try_one(&mut self, case: Case) -> Result<(), Status> {
+        let candidate = Plugin { code: self.code.clone(), entry: &self.proposed, is_candidate: true };
         let needs_plugin = |conflict: &Conflict| conflict.siblings().len() > 1;
         let (mut before, conflict, entry_id) = match case {
             Case::Open(key, found) => {
                 let conflict = Conflict::of(&found.entry, key, &found.joined.live_at(found.viewed_at));
                 let Some(conflict) = conflict.filter(needs_plugin) else { return Ok(()) };
                 self.reply.open += 1;
+                self.reply.without_base += u32::from(candidate.lacks_base(&conflict));
                 (answers::of_policy(&self.host, &found.entry, &conflict)?, conflict, String::new())
             }
             Case::Logged(id, entry) if needs_plugin(&entry.conflict) => {
@@ -252,8 +261,12 @@ impl Page {
             }
             Case::Logged(..) | Case::Expired => return Ok(()),
         };
-        let (mut after, stats) =
-            Plugin { code: self.code.clone(), entry: &self.proposed }.resolve(&conflict)?;
+        let (mut after, stats) = candidate.resolve(&conflict)?;
+        if after.kind() != Kind::Failed
+            && let Some(rejection) = candidate.validate(&conflict)?
+        {
+            after = rejection;
+        }
         let cost = self.reply.cost.get_or_insert_default();
         (cost.fuel, cost.fuel_max) = (cost.fuel + stats.fuel, cost.fuel_max.max(stats.fuel));
         (cost.micros, cost.micros_max) = (cost.micros + stats.micros, cost.micros_max.max(stats.micros));

@@ -96,7 +96,7 @@ fn without_conflict(
         }
         ([], _) => answers::of(&Answer::Deleted, "the key was deleted or has expired"),
         ([_, _, ..], Policy::Lattice(plugin)) => {
-            let plugin = Plugin { code: answers::code(host, plugin.hash)?, entry: &found.entry };
+            let plugin = Plugin::attached(host, plugin, &found.entry)?;
             plugin.merge(key, valid.into_iter().map(|(value, _)| value).collect())?
         }
         ([(value, version), ..], policy) => {

@@ -6,6 +6,7 @@ use crate::services::sizes::REPLY_BYTES_MAX;
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key;
+use merganser_core::cluster::conflict::SUBMITTED;
 use merganser_core::model::plugin::Base;
 use merganser_core::model::request::{Inspection, OpenConflict, SiblingView};
 use merganser_proto::v1::{self, common_ancestor::Kind};
@@ -73,17 +74,27 @@ pub(super) fn versions(all: &[SiblingView], writers: &Writers) -> Vec<v1::KeyVer
             expires_at_ms: expires_at_ms.unwrap_or(0),
             receipt,
             apart,
+            submitted: view.dots == [SUBMITTED],
         }
     };
     all.iter().take(VERSIONS_MAX).map(version).collect()
 }
 
 pub(super) fn ancestors(bases: &[Base]) -> Vec<v1::CommonAncestor> {
+    // The value before a single step is an ordinary common ancestor.
+    if let [Base::Replay { bases: steps, .. }] = bases
+        && steps.len() == 1
+    {
+        return ancestors(steps);
+    }
     let ancestor = |base: &Base| {
         let (kind, contents) = match base {
             Base::Lost => (Kind::Lost, Vec::new()),
             Base::None => (Kind::None, Vec::new()),
             Base::Value { value, content_type } => (Kind::Value, vec![content(value, content_type)]),
+            Base::Replay { bases, .. } => {
+                (Kind::Replayed, ancestors(bases).into_iter().flat_map(|step| step.contents).collect())
+            }
             Base::Merged { siblings, .. } => {
                 let values =
                     siblings.iter().filter_map(|one| Some(content(one.content.as_ref()?, &one.content_type)));

@@ -7,6 +7,7 @@ mod answers;
 mod dry_run;
 mod explain;
 mod history;
+mod keep_later;
 mod keyspace;
 mod log;
 mod messages;
@@ -95,7 +96,12 @@ impl Conflicts for ConflictsService {
         let keyspace = self.admit(&call, &call.get_ref().keyspace, Some(Right::Write)).await?;
         let request = call.into_inner();
         let id = log::parse_id(&request.id)?;
-        let what = json!({ "keyspace": request.keyspace, "entry": log::id_text(id), "force": request.force });
+        let what = json!({
+            "keyspace": request.keyspace,
+            "entry": log::id_text(id),
+            "force": request.force,
+            "keep_later": request.keep_later,
+        });
         keyspace.requester().change(what, settle::undo(&keyspace, id, request)).await.map(Response::new)
     }
 

@@ -5,13 +5,15 @@
 //! value never outlives what its writer asked for unless the request says so.
 
 use super::keyspace::{Keyspace, unexpected};
-use super::{answers, log, messages};
+use super::{answers, keep_later, log, messages};
 use crate::services::messages::problem::problem_of;
 use crate::services::messages::{convert, problem};
 use bytes::Bytes;
 use merganser_core::base::id::{Dot, Millis, RequestId};
-use merganser_core::cluster::conflict::{self, Answer, EntryId, LogEntry};
-use merganser_core::model::request::{Basis, Inspection, Operation, Outcome, Problem, SiblingView};
+use merganser_core::cluster::conflict::{self, Answer, EntryId, LogEntry, SUBMITTED};
+use merganser_core::model::request::{
+    Basis, Inspection, MergeOptions, Operation, Outcome, Problem, SiblingView,
+};
 use merganser_core::model::version::{KeyState, Version};
 use merganser_proto::v1::{self, problem::Detail, resolve_request::Choice};
 use tonic::Status;
@@ -49,8 +51,20 @@ pub(super) async fn undo(
         if let Some(reply) = write.overtaken(&found) {
             return Ok(reply);
         }
-        if !request.force && write.first_attempt(&found).is_none() && was_written_since(&entry, input, &found)
-        {
+        let mut version = input.clone();
+        let is_outdated = was_written_since(&entry, input, &found);
+        if let Some(first) = write.first_attempt(&found) {
+            // Core recognizes a retry only if it has the same value.
+            let stored = conflict::versions(&found.entry, &write.key, &found.joined);
+            if let Some(stored) = stored.into_iter().find(|stored| stored.dots.contains(&first))
+                && request.keep_later
+            {
+                version = stored;
+            }
+        } else if is_outdated && request.keep_later {
+            let merged = keep_later::merge(keyspace, &entry, version, &found, request.force).await?;
+            version = merged.map_err(|why| changed(keyspace, &found, &format!("{why}; nothing was done")))?;
+        } else if is_outdated && !request.force {
             return Err(changed(
                 keyspace,
                 &found,
@@ -62,7 +76,7 @@ pub(super) async fn undo(
         } else {
             Basis::Unchanged(found.context.clone())
         };
-        match write.version(input, basis, found.viewed_at).await {
+        match write.version(&version, basis, found.viewed_at).await {
             Err(status)
                 if matches!(problem_of(&status).detail, Some(Detail::Changed(_)))
                     && restarts.next().is_some() => {}
@@ -94,8 +108,14 @@ fn was_written_since(entry: &LogEntry, chosen: &SiblingView, found: &Inspection)
     }
     let is_input = |dot: &Dot| entry.conflict.inputs.iter().any(|input| input.dots.contains(dot));
     let is_expired = |version: &Version| version.is_expired(found.viewed_at);
+    // The result of a merge at write is stored as an ordinary put, so only its value identifies it.
+    let is_merged_put = |version: &Version| {
+        is_input(&SUBMITTED)
+            && matches!(&entry.answer, Answer::Value { value, .. } if version.content.value() == Some(value))
+    };
     let is_expected = |(dot, version): &(Dot, Version)| {
         is_input(dot)
+            || is_merged_put(version)
             || version.receipt.as_ref().is_some_and(|receipt| receipt.merged_from.iter().all(is_input))
             || !is_expired(version)
                 && version.content.value() == chosen.content.as_ref()
@@ -155,7 +175,17 @@ pub(super) async fn resolve(
             } else {
                 write.ttl_ms
             };
-            write.send(Operation::Put { value, content_type, basis, request_id, ttl_ms, base: None }).await
+            write
+                .send(Operation::Put {
+                    value,
+                    content_type,
+                    basis,
+                    request_id,
+                    ttl_ms,
+                    base: None,
+                    merge: MergeOptions::default(),
+                })
+                .await
         }
         Some(Choice::Delete(true)) => write.send(Operation::Delete { basis, request_id }).await,
         Some(Choice::Delete(false)) | None => {
@@ -193,7 +223,16 @@ impl Write<'_> {
             return self.send(Operation::Delete { basis, request_id }).await;
         };
         let ttl_ms = Some(self.ttl_ms(version.expires_at, now)?);
-        self.send(Operation::Put { value, content_type, basis, request_id, ttl_ms, base: None }).await
+        self.send(Operation::Put {
+            value,
+            content_type,
+            basis,
+            request_id,
+            ttl_ms,
+            base: None,
+            merge: MergeOptions::default(),
+        })
+        .await
     }
 
     /// Returns the time to live of a put, where 0 means never.

@@ -11,8 +11,8 @@ use crate::services::request_ids::RequestIds;
 use merganser_core::model::catalog::Right;
 use merganser_core::model::request::{Problem, Request};
 use merganser_proto::v1::{
-    ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PutRequest, QueryRequest, ScanRequest,
-    WatchRequest,
+    ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PatchRequest, PutRequest, QueryRequest,
+    ScanRequest, WatchRequest,
 };
 
 pub(super) fn get(requester: &Requester, get: GetRequest) -> Result<Request, Problem> {
@@ -50,6 +50,17 @@ pub(super) fn put(
         Some(at_ms) => Some(at_ms.saturating_sub(clock.wall().0).max(1)),
     };
     convert::put(put, &ids)
+}
+
+pub(super) fn patch(
+    requester: &Requester,
+    patch: PatchRequest,
+    ids: &RequestIds,
+) -> Result<Request, Problem> {
+    let ids = ids.of_user(requester.user());
+    requester.may(Right::Write, &patch.keyspace)?;
+    requester.may(Right::Read, &patch.keyspace)?;
+    convert::patch(patch, &ids)
 }
 
 pub(super) fn delete(

@@ -267,6 +267,11 @@ impl Kv for KvService {
         .await
     }
 
+    async fn patch(&self, call: Call<v1::PatchRequest>) -> Result<Response<WriteReply>, Status> {
+        let headers = Headers::of(&call)?;
+        self.write(&headers, admit::patch(&headers.requester, call.into_inner(), &self.ids)).await
+    }
+
     async fn delete(&self, call: Call<DeleteRequest>) -> Result<Response<WriteReply>, Status> {
         let headers = Headers::of(&call)?;
         self.write(&headers, admit::delete(&headers.requester, call.into_inner(), &self.ids)).await

@@ -52,6 +52,7 @@ impl Advice {
             Detail::InvalidArgument(_) => refused("invalid_argument", Retry::No),
             Detail::Unresolved(_) => refused("unresolved", Retry::No),
             Detail::RequestIdReused(_) => refused("request_id_reused", Retry::No),
+            Detail::BaseNeeded(_) => refused("base_needed", Retry::No),
             Detail::Changed(_) => refused("changed", Retry::No),
             Detail::Conflict(_) => refused("conflict", Retry::No),
             Detail::LimitReached(_) => refused("limit_reached", Retry::No),

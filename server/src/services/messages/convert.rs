@@ -11,12 +11,13 @@ use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key::{self, SortRange};
 use merganser_core::base::uptime::Uptime;
 use merganser_core::model::catalog::KeyspaceEntry;
+use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
-    Acks, Basis, Counts, GetReply, Item, Level, LoneValues, Operation, OutcomeReply, Piece, Presence,
-    Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
-    Watch, WatchReply, WriteEffect, WriteId, WriteReply,
+    Acks, Basis, Counts, GetReply, Item, Level, LoneValues, MergeOptions, Operation, OutcomeReply, Piece,
+    Presence, Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView,
+    Sloppiness, Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
-use merganser_core::model::version::Stamp;
+use merganser_core::model::version::{Context, Stamp};
 use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::scan_reply::{self, EncodedItems};
 use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
@@ -55,6 +56,11 @@ pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Pro
         value: put.value,
         ttl_ms: put.ttl_ms,
         base: put.base,
+        merge: MergeOptions {
+            can_send_base: put.can_send_base,
+            refuse_overlap: put.refuse_overlap,
+            patch: None,
+        },
     };
     request(
         put.keyspace,
@@ -64,6 +70,28 @@ pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Pro
         (put.timeout_ms, put.until, put.retry_of_ms_ago),
         operation,
     )
+}
+
+pub(crate) fn patch(patch: v1::PatchRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
+    use v1::patch_request::Format;
+    let format = match patch.format() {
+        Format::MergePatch => PatchFormat::MergePatch,
+        Format::JsonPatch => PatchFormat::JsonPatch,
+        Format::Unspecified => {
+            return Err(invalid("format", "must be FORMAT_MERGE_PATCH or FORMAT_JSON_PATCH"));
+        }
+    };
+    let operation = Operation::Put {
+        basis: basis(patch.context, false, patch.if_unchanged_since, false)?,
+        request_id: ids.of(&patch.request_id)?,
+        content_type: Some(Bytes::from_static(b"application/json")),
+        value: patch.patch,
+        ttl_ms: patch.ttl_ms,
+        base: patch.base,
+        merge: MergeOptions { patch: Some(format), ..MergeOptions::default() },
+    };
+    let times = (patch.timeout_ms, patch.until, patch.retry_of_ms_ago);
+    request(patch.keyspace, whole_key(patch.key, &patch.sort_key)?, patch.write, "write", times, operation)
 }
 
 pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -269,7 +297,8 @@ fn got_of(reply: GetReply) -> v1::GetReply {
     v1::GetReply {
         state: state(reply.presence),
         siblings: reply.siblings.into_iter().map(sibling).collect(),
-        accepts_base: merganser_core::model::version::Context::names_value(&reply.context),
+        accepts_base: Context::names_value(&reply.context),
+        merges_at_write: Context::is_of_merging_keyspace(&reply.context),
         context: reply.context,
         resolution: Some(resolution(reply.resolution)),
         acks: None,
@@ -306,10 +335,14 @@ pub(crate) fn content_type(bytes: Option<Bytes>) -> String {
 
 fn resolution(from: Resolution) -> v1::Resolution {
     use resolution::Kind;
+    let mut merge_report = None;
     let (kind, reason, plugin) = match from {
         Resolution::NoneNeeded => (Kind::NoneNeeded, String::new(), None),
         Resolution::Siblings => (Kind::Siblings, String::new(), None),
-        Resolution::Resolved { plugin, epoch } => (Kind::Resolved, String::new(), Some((plugin, epoch))),
+        Resolution::Resolved { plugin, epoch, report: found } => {
+            merge_report = found.map(|found| report(*found));
+            (Kind::Resolved, String::new(), Some((plugin, epoch)))
+        }
         Resolution::Unresolved { reason, plugin, epoch } => (Kind::Unresolved, reason, Some((plugin, epoch))),
     };
     v1::Resolution {
@@ -317,12 +350,24 @@ fn resolution(from: Resolution) -> v1::Resolution {
         reason,
         plugin_hash: plugin.map_or_else(Bytes::new, |(hash, _)| Bytes::copy_from_slice(&hash.0)),
         policy_epoch: plugin.map_or(0, |(_, epoch)| epoch),
+        report: merge_report,
     }
+}
+
+pub(crate) fn report(MergeReport { discarded, coincided, is_unknown }: MergeReport) -> v1::MergeReport {
+    v1::MergeReport { discarded, coincided, unknown: is_unknown }
 }
 
 pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply {
     v1::WriteReply {
         dot: Some(dot(reply.dot)),
+        accepts_base: Context::names_value(&reply.context),
+        merge: reply.merge.map(|merge| v1::WriteMerge {
+            report: Some(report(merge.report)),
+            log_entry: merge.log_entry.map(hex::encode).unwrap_or_default(),
+            unlogged: merge.is_unlogged,
+            duplicate: merge.is_duplicate,
+        }),
         context: reply.context,
         acks: Some(acks(&reply.acks, directory)),
         siblings: reply.siblings,

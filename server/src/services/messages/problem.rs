@@ -102,6 +102,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         Problem::ContextRequired => {
             (Code::FailedPrecondition, Some(Detail::ContextRequired(v1::ContextRequired {})))
         }
+        Problem::BaseNeeded => (Code::FailedPrecondition, Some(Detail::BaseNeeded(v1::BaseNeeded {}))),
         Problem::InvalidContext { forged } => {
             let reason = if *forged { Reason::Forged } else { Reason::Malformed };
             (

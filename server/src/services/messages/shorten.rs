@@ -78,10 +78,24 @@ pub(crate) fn batch<T: Message>(items: &mut [T], bytes_max: usize, mut shrink: i
     }
 }
 
+/// Replaces several paths with the empty one, which stands for the whole value and so includes them.
+fn widen_paths(report: &mut v1::MergeReport) {
+    for paths in [&mut report.discarded, &mut report.coincided] {
+        if paths.len() > 1 {
+            *paths = vec![String::new()];
+        }
+    }
+}
+
 /// Fits the outcomes of writes into `bytes_max`. Each still says whether its write was done.
 pub(crate) fn writes(items: &mut [v1::WriteOutcome], bytes_max: usize) {
     batch(items, bytes_max, |item| match &mut item.outcome {
-        Some(write_outcome::Outcome::Reply(reply)) => text(&mut reply.unvalidated, TEXT_BYTES_MIN),
+        Some(write_outcome::Outcome::Reply(reply)) => {
+            text(&mut reply.unvalidated, TEXT_BYTES_MIN);
+            if let Some(report) = reply.merge.as_mut().and_then(|merge| merge.report.as_mut()) {
+                widen_paths(report);
+            }
+        }
         Some(write_outcome::Outcome::Problem(problem)) => texts(problem, TEXT_BYTES_MIN),
         None => {}
     });
@@ -98,6 +112,23 @@ mod tests {
     use crate::services::messages::problem;
     use crate::services::sizes::REPLY_BYTES_MAX;
     use tonic::Code;
+
+    #[test]
+    fn long_reports_still_report_a_discard() {
+        let wrote = |discarded| {
+            let merge = v1::WriteMerge {
+                report: Some(v1::MergeReport { discarded, ..Default::default() }),
+                ..Default::default()
+            };
+            let reply =
+                v1::WriteReply { merge: Some(merge), context: "context".into(), ..Default::default() };
+            v1::WriteOutcome { outcome: Some(write_outcome::Outcome::Reply(reply)) }
+        };
+        let mut items = vec![wrote(vec!["p".repeat(256); 64]); 1_000];
+        writes(&mut items, REPLY_BYTES_MAX);
+        assert_eq!(items[999], wrote(vec![String::new()]));
+        assert!(v1::BatchWriteReply { items }.encoded_len() <= REPLY_BYTES_MAX);
+    }
 
     #[test]
     fn a_text_keeps_both_ends_and_whole_characters() {

@@ -2,7 +2,8 @@
 //!
 //! The body has the fields of `merganser.v1.Problem`, and the headers repeat its advice as gRPC's trailers do.
 
-use super::{ids, json};
+use super::{documents, ids, json};
+use crate::node::resolve::patch;
 use crate::services::messages::problem::problem_of;
 use bytes::Bytes;
 use hyper::header::{ALLOW, ETAG, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -26,7 +27,8 @@ pub(super) const CROSS_ORIGIN: Refusal = ("cross_origin", StatusCode::FORBIDDEN)
 pub(super) const ACTIVE_USE: Refusal = ("active_use", StatusCode::FORBIDDEN);
 pub(super) const TOO_SLOW: Refusal = ("too_slow", StatusCode::REQUEST_TIMEOUT);
 pub(super) const UNSUPPORTED_ENCODING: Refusal = ("unsupported_encoding", StatusCode::UNSUPPORTED_MEDIA_TYPE);
-pub(super) const REFUSALS: [Refusal; 8] = [
+pub(super) const UNSUPPORTED_PATCH: Refusal = ("unsupported_patch", StatusCode::UNSUPPORTED_MEDIA_TYPE);
+pub(super) const REFUSALS: [Refusal; 9] = [
     KEY_NOT_FOUND,
     UNKNOWN_PATH,
     UNKNOWN_METHOD,
@@ -35,6 +37,7 @@ pub(super) const REFUSALS: [Refusal; 8] = [
     ACTIVE_USE,
     TOO_SLOW,
     UNSUPPORTED_ENCODING,
+    UNSUPPORTED_PATCH,
 ];
 
 /// The fields of `Problem` that the body lacks. It has `status` and `detail` instead, and never omits a context.
@@ -60,6 +63,9 @@ pub(super) fn response(status: &Status) -> Response<Bytes> {
     if let Some(Detail::ContextRequired(_)) = problem.detail {
         problem.message = CONTEXT_REQUIRED.into();
     }
+    if let Some(Detail::BaseNeeded(_)) = problem.detail {
+        problem.message.push_str(", as the part `base` of a multipart/form-data body, and add `?with_base`");
+    }
 
     let mut body = json::to_object("Problem", &problem);
     body.retain(|field, _| !OMITTED_FIELDS.contains(&field.as_str()));
@@ -75,7 +81,11 @@ pub(super) fn response(status: &Status) -> Response<Bytes> {
     *response.status_mut() = http_status;
     let headers = response.headers_mut();
     for (name, value) in given {
-        if name.as_str().starts_with("merganser-") || name == ALLOW || name == ETAG {
+        if name.as_str().starts_with("merganser-")
+            || name == ALLOW
+            || name == ETAG
+            || name == documents::ACCEPT_PATCH
+        {
             headers.insert(name, value.clone());
         }
     }
@@ -100,12 +110,13 @@ pub(super) fn response(status: &Status) -> Response<Bytes> {
 fn of_detail(detail: &Detail, retry: Retry) -> Option<StatusCode> {
     Some(match detail {
         Detail::Changed(_) => StatusCode::PRECONDITION_FAILED,
-        Detail::ContextRequired(_) => StatusCode::PRECONDITION_REQUIRED,
+        Detail::ContextRequired(_) | Detail::BaseNeeded(_) => StatusCode::PRECONDITION_REQUIRED,
         Detail::TooLarge(large)
-            if ["value", "operation", "module", "body"].contains(&large.what.as_str()) =>
+            if ["value", "patch", "operation", "module", "body"].contains(&large.what.as_str()) =>
         {
             StatusCode::PAYLOAD_TOO_LARGE
         }
+        Detail::InvalidValue(invalid) if invalid.kind == patch::CONFLICT => StatusCode::CONFLICT,
         Detail::InvalidValue(_) | Detail::RequestIdReused(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Detail::KeyTooHot(_) => StatusCode::TOO_MANY_REQUESTS,
         Detail::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,

@@ -1,21 +1,25 @@
 //! The routes of the Kv service. Values travel as raw bodies, and contexts in headers.
 
 use super::conditions::{self, Condition, Conditions};
+use super::documents::{self, CAN_SEND_BASE, Payload, REFUSE_OVERLAP};
 use super::ids::{self, Ids};
 use super::params::{Args, Kind, Param, Place, header, query, unquoted};
 use super::{Call, browser, failure, json, response, service_request};
 use crate::services::kv::KvService;
 use crate::services::messages::problem::invalid;
 use bytes::Bytes;
-use hyper::header::{CONTENT_TYPE, ETAG, HeaderName, HeaderValue};
+use hyper::header::{ETAG, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Response, StatusCode};
+use merganser_core::model::version::Context;
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv as _;
 use merganser_proto::v1::quorum::{self, Level, Strictness};
 use merganser_proto::v1::{self, State, Want, resolution, sibling};
 use std::hash::Hash;
 use tonic::Status;
+
+const PARTIAL_DELETE: &str = "the context did not cover every version, so the key may still have a value";
 
 static CONTEXT_HEADER: HeaderName = HeaderName::from_static("merganser-context");
 
@@ -123,6 +127,7 @@ pub(super) enum Action {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Write {
     Put,
+    Patch,
     Delete,
     Apply,
 }
@@ -238,6 +243,7 @@ async fn get(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<B
     if only.is_none() {
         *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
     }
+    documents::describe(response.headers_mut(), &reply);
     add_context(response.headers_mut(), &reply.context);
     add_caveats(response.headers_mut(), reply.acks.as_ref(), reply.resolution.as_ref());
     conditions::read(&args, &reply.context, reply.resolution.as_ref(), response)
@@ -293,6 +299,8 @@ async fn write(kind: Write, kv: &KvService, ids: &Ids, call: Call) -> Result<Res
     let Call { head, args, body } = call;
     let key = key(&args)?;
     let id = request_id(&args, ids, (args.text(KEYSPACE), &key, args.bytes(SORT_KEY)))?;
+    let body =
+        Payload::of(&args, &head.headers, body, if kind == Write::Patch { "patch" } else { "value" }).await?;
     let write = KeyWrite { kind, kv, args, key, body, id };
     let written = match Conditions::of(&write.args)? {
         None => write.send(head, None).await,
@@ -305,7 +313,22 @@ async fn write(kind: Write, kv: &KvService, ids: &Ids, call: Call) -> Result<Res
             Box::pin(conditions.write(|| write.read(head.clone()), send)).await
         }
     };
-    write_response(&write.id, written)
+    let differs = written.as_ref().is_ok_and(|written| may_differ_from_sent(kind, written.get_ref()));
+    let mut response = write_response(&write.id, written)?;
+    if differs {
+        // An entity tag would claim that the client has the stored representation (RFC 9110, section 9.3.4).
+        response.headers_mut().remove(ETAG);
+        if kind == Write::Delete {
+            response.headers_mut().insert(metadata::WARNING, HeaderValue::from_static(PARTIAL_DELETE));
+        }
+    }
+    Ok(response)
+}
+
+/// Returns whether a key that merges at write may now read as something that this write's client did not send.
+fn may_differ_from_sent(kind: Write, reply: &v1::WriteReply) -> bool {
+    Context::is_of_merging_keyspace(&reply.context)
+        && (kind == Write::Patch || reply.merge.is_some() || reply.siblings > 1)
 }
 
 /// A write of one key. Its conditions may need several calls of the service.
@@ -314,7 +337,7 @@ struct KeyWrite<'a> {
     kv: &'a KvService,
     args: Args,
     key: Bytes,
-    body: Bytes,
+    body: Payload,
     id: Bytes,
 }
 
@@ -355,13 +378,15 @@ impl KeyWrite<'_> {
         // `until` stays unset, so the node derives it, and refuses a write that may have waited through a pause.
         match self.kind {
             Write::Put => {
-                let content_type = head.headers.get(CONTENT_TYPE).map_or(Ok(""), HeaderValue::to_str);
                 let put = v1::PutRequest {
                     keyspace,
                     key,
                     sort_key,
-                    value: self.body.clone(),
-                    content_type: content_type.map_err(|_| invalid("Content-Type", "must be ASCII"))?.into(),
+                    value: self.body.bytes.clone(),
+                    content_type: self.body.content_type()?.into(),
+                    base: self.body.base.clone(),
+                    can_send_base: args.flag(CAN_SEND_BASE),
+                    refuse_overlap: args.flag(REFUSE_OVERLAP),
                     ttl_ms: args.number(TTL),
                     expires_at_ms: args.number(EXPIRES_AT),
                     context,
@@ -375,6 +400,25 @@ impl KeyWrite<'_> {
                     ..Default::default()
                 };
                 kv.put(service_request(head, put)).await
+            }
+            Write::Patch => {
+                let patch = v1::PatchRequest {
+                    keyspace,
+                    key,
+                    sort_key,
+                    patch: self.body.bytes.clone(),
+                    format: self.body.patch_format()?.into(),
+                    base: self.body.base.clone(),
+                    ttl_ms: args.number(TTL),
+                    context,
+                    if_unchanged_since,
+                    write,
+                    timeout_ms,
+                    request_id,
+                    retry_of_ms_ago,
+                    until: None,
+                };
+                kv.patch(service_request(head, patch)).await
             }
             // Either the condition fails, or there is nothing to delete.
             Write::Delete if if_absent => {
@@ -403,7 +447,7 @@ impl KeyWrite<'_> {
                     keyspace,
                     key,
                     sort_key,
-                    op: self.body.clone(),
+                    op: self.body.bytes.clone(),
                     context,
                     write,
                     timeout_ms,

@@ -18,6 +18,7 @@ mod conflicts;
 mod connection;
 mod console;
 mod cors;
+mod documents;
 mod failure;
 mod ids;
 mod json;
@@ -156,7 +157,7 @@ impl Api {
             head.extensions.insert(requester);
         }
         let args = Args::parse(route.path, route.params, &head)?;
-        let (body, _reserved) = self.buffers.receive(&head.headers, body, route.body.limit()).await?;
+        let (body, _reserved) = self.buffers.receive(&head.headers, body, route.body.limit(&args)).await?;
         let call = Call { head, args, body };
         let response = match route.action {
             Action::Key(action) => keys::run(action, &self.services.kv, &self.ids, call).await?,

@@ -3,7 +3,7 @@
 use super::json::{self, Field, HEX_SUFFIX};
 use super::params::{Kind, Param, Place, QUORUM_LEVELS};
 use super::routes::{self, Body, Reply, Route};
-use super::{browser, failure, watch};
+use super::{browser, documents, failure, watch};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
@@ -49,6 +49,16 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     });
     match route.body {
         Body::None => {}
+        Body::Raw(_, bytes_max) if route.method == "PATCH" => {
+            operation["requestBody"] = json!({
+                "description": format!("The patch, of at most {bytes_max} bytes."),
+                "required": true,
+                "content": {
+                    documents::MERGE_PATCH: { "schema": {} },
+                    documents::JSON_PATCH: { "schema": { "type": "array", "items": { "type": "object" } } },
+                },
+            });
+        }
         Body::Raw(what, bytes_max) => {
             operation["requestBody"] = json!({
                 "description": format!("The {what}, of at most {bytes_max} bytes and with any content type."),
@@ -72,6 +82,13 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
             let schema = json!({ "type": "object", "properties": properties, "additionalProperties": false });
             operation["requestBody"] = json!({ "content": { json::CONTENT_TYPE: { "schema": schema } } });
         }
+    }
+    if let Body::Raw(what, _) = route.body
+        && route.params.iter().any(|param| param.name == documents::WITH_BASE.name)
+    {
+        let parts = json!({ what: binary()["schema"], "base": binary()["schema"] });
+        operation["requestBody"]["content"]["multipart/form-data"] =
+            json!({ "schema": { "type": "object", "properties": parts, "required": [what, "base"] } });
     }
     operation
 }
@@ -132,6 +149,10 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
     let mut responses = match route.reply {
         Reply::Value => {
             let mut value = read.clone();
+            value["Merganser-Discarded"] =
+                header("What the merge for this read discarded: a JSON array of paths, or `unknown`.");
+            value["Merganser-Accepts-Base"] = header("`true` if a write may send this value as its base.");
+            value["Accept-Patch"] = header("The patch formats, if the keyspace merges at write.");
             value["Merganser-Expires-At-Ms"] = header("The Unix time, in milliseconds, at which it expires.");
             json!({
                 "200": {
@@ -157,6 +178,8 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
         }),
         Reply::Written => {
             let mut written = context;
+            written["ETag"] =
+                header("The context in quotes, for `If-Match`. Absent after a merge or a patch.");
             written["Merganser-Request-Id"] = header("The id of the write.");
             written["Merganser-Warning"] =
                 header("The write succeeded, but the client should change something.");
@@ -186,8 +209,14 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
             responses["304"] =
                 json!({ "description": "The key matches `If-None-Match`.", "headers": headers });
         } else {
-            responses["428"] = error("The write has no context or condition, and is not `blind`.");
+            responses["428"] =
+                error("The write needs a context, a condition or `blind`; or it needs its base.");
         }
+    }
+    if route.method == "PATCH" {
+        responses["409"] =
+            error("The key is unresolved, a `test` failed, or the patch does not fit the document.");
+        responses["415"] = error("The content type is not that of a patch.");
     }
     responses["default"] = error("A failure. `effect` and `retry` say what to do.");
     responses

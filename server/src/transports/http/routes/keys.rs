@@ -2,6 +2,7 @@
 
 use super::{Action, Body, Reply, Route};
 use crate::transports::http::conditions::{IF_MATCH, IF_NONE_MATCH};
+use crate::transports::http::documents::{CAN_SEND_BASE, REFUSE_OVERLAP, WITH_BASE};
 use crate::transports::http::keys::{self, Action as Key, Write};
 use crate::transports::http::keys::{
     AT_LEAST, BLIND, CONTEXT, IDEMPOTENCY_KEY, KEY, KEY_HEX, KEYSPACE, QUORUMS, READ, RETRY_OF, SORT_KEY,
@@ -59,6 +60,9 @@ pub(super) const ROUTES: &[Route] = &[
             BLIND,
             keys::TTL,
             keys::EXPIRES_AT,
+            CAN_SEND_BASE,
+            WITH_BASE,
+            REFUSE_OVERLAP,
             IDEMPOTENCY_KEY,
             RETRY_OF,
             WRITE,
@@ -66,6 +70,31 @@ pub(super) const ROUTES: &[Route] = &[
             TIMEOUT,
         ],
         body: Body::Raw("value", VALUE_BYTES_MAX),
+        reply: Reply::Written,
+    },
+    Route {
+        method: "PATCH",
+        path: KEY_PATH,
+        id: "patch",
+        summary: "Edits a JSON document in a keyspace that merges at write. It keeps its expiry by default.",
+        rpc: Some("/merganser.v1.Kv/Patch"),
+        action: Action::Key(Key::Write(Write::Patch)),
+        params: &[
+            KEYSPACE,
+            KEY,
+            KEY_HEX,
+            SORT_KEY,
+            CONTEXT,
+            IF_MATCH,
+            WITH_BASE,
+            keys::TTL,
+            IDEMPOTENCY_KEY,
+            RETRY_OF,
+            WRITE,
+            QUORUMS,
+            TIMEOUT,
+        ],
+        body: Body::Raw("patch", VALUE_BYTES_MAX),
         reply: Reply::Written,
     },
     Route {

@@ -7,10 +7,12 @@ mod keys;
 use super::admin::Action as Admin;
 use super::body::Limit;
 use super::conflicts::Action as Conflict;
+use super::documents::WITH_BASE;
 use super::failure;
 use super::keys::Action as Key;
-use super::params::Param;
+use super::params::{Args, Param};
 use super::watch::Scope;
+use crate::services::sizes::CALL_BYTES_MAX;
 use hyper::Method;
 use hyper::header::ALLOW;
 use tonic::Status;
@@ -77,8 +79,9 @@ pub(super) enum Reply {
 }
 
 impl Body {
-    pub(super) fn limit(self) -> Limit {
+    pub(super) fn limit(self, args: &Args) -> Limit {
         match self {
+            Body::Raw(..) if args.flag(WITH_BASE) => Some(("body", CALL_BYTES_MAX)),
             Body::None => None,
             Body::Raw(what, bytes_max) => Some((what, bytes_max)),
             Body::Json(_, bytes_max) => Some(("body", bytes_max)),

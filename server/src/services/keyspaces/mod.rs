@@ -4,23 +4,24 @@
 //! plugin, which is pinned here by hash. Replies include warnings for the operator. Core checks that the
 //! settings are consistent.
 
+mod policy;
+
 use crate::cluster::access::Requester;
 use crate::cluster::roster::Roster;
 use crate::services::messages::problem::node_stopping;
 use crate::services::messages::{convert, copies, problem};
+use crate::services::plugin_config;
 use crate::services::shared::Shared;
 use bytes::Bytes;
 use merganser_core::base::ring::ReplicationFactor;
 use merganser_core::model::catalog::{
     ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
 };
-use merganser_core::model::plugin::World;
-use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
+use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView};
 use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::keyspaces_server::Keyspaces;
 use merganser_proto::v1::{self, KeyspaceReply, KeyspaceSettings};
 use serde_json::{Value, json};
-use std::time::Instant;
 use tonic::{Request, Response, Status};
 
 /// Implements `merganser.v1.Keyspaces`.
@@ -33,7 +34,12 @@ impl KeyspacesService {
         request: AdminRequest,
     ) -> Result<Vec<KeyspaceView>, Status> {
         match self.0.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
-            AdminReply::Keyspaces(views) => Ok(views),
+            AdminReply::Keyspaces(mut views) => {
+                for view in &mut views {
+                    self.show_effective_merge(&mut view.entry.settings).await;
+                }
+                Ok(views)
+            }
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
             _ => Err(Status::internal("unexpected reply from core")),
         }
@@ -55,41 +61,6 @@ impl KeyspacesService {
     ) -> Result<Response<KeyspaceReply>, Status> {
         let keyspace = self.to_proto(requester, self.view(requester, request).await?);
         Ok(Response::new(KeyspaceReply { keyspace: Some(keyspace) }))
-    }
-
-    async fn plugin(&self, plugin: &str) -> Result<PluginView, Status> {
-        let request = AdminRequest::GetPlugin { plugin: plugin.into() };
-        match self.0.driver.admin_request(request, Instant::now()).await.ok_or_else(node_stopping)? {
-            AdminReply::Plugins(mut views) => {
-                views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
-            }
-            AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("unexpected reply from core")),
-        }
-    }
-
-    /// Parses a policy, in any letter case: `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, or a
-    /// plugin's name. The name of its world may also precede a plugin.
-    async fn policy(&self, text: &str) -> Result<Policy, Status> {
-        let lower = text.to_ascii_lowercase();
-        let unknown = || {
-            let known = "siblings, lww, a plugin's name, resolver:<plugin> or lattice:<plugin>";
-            problem::invalid("policy", format!("{text:?} is not a policy; use {known}"))
-        };
-        let (resolves, entry) = match lower.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())) {
-            None if lower.trim() == "siblings" => return Ok(Policy::Siblings),
-            None if lower.trim() == "lww" => return Ok(Policy::Lww),
-            None => {
-                let entry = self.plugin(lower.trim()).await.map_err(|_| unknown())?.entry;
-                (entry.world.resolves(), entry)
-            }
-            Some((_, "")) => return Err(unknown()),
-            Some(("resolver" | "three-way", name)) => (true, self.plugin(name).await?.entry),
-            Some(("lattice" | "replicated-type", name)) => (false, self.plugin(name).await?.entry),
-            Some(_) => return Err(unknown()),
-        };
-        let plugin = PluginRef { name: entry.name, hash: entry.hash };
-        Ok(if resolves { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) })
     }
 
     /// Returns a change that contains only the fields that were set.
@@ -125,6 +96,12 @@ impl KeyspacesService {
             Ok(v1::Compaction::Leveled) => Some(Compaction::Leveled),
             Err(_) => return Err(problem::invalid("compaction", "has an unknown value")),
         };
+        let merge_at_write = match v1::Merge::try_from(given.merge) {
+            Ok(v1::Merge::Unspecified) => None,
+            Ok(v1::Merge::Read) => Some(false),
+            Ok(v1::Merge::Write) => Some(true),
+            Err(_) => return Err(problem::invalid("merge", "has an unknown value")),
+        };
         let write_back_delay_ms = match (given.write_back_never, given.write_back_delay_ms) {
             (true, Some(_)) => {
                 return Err(problem::invalid("write_back_never", "and write_back_delay_ms are both set"));
@@ -155,22 +132,27 @@ impl KeyspacesService {
             ancestors: given.ancestors,
             conflict_log_ms: given.conflict_log_ms.map(|ms| (ms != 0).then_some(ms)),
             compaction,
+            merge_at_write,
             ..Change::default()
         })
     }
 
     /// Returns the complete settings of a new keyspace.
     pub(super) async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
-        let change = self.change(given).await?;
+        let mut change = self.change(given).await?;
         let mut base = Settings::new(Policy::Siblings);
         if let Some(n) = change.copies.as_ref().map(ReplicationFactor::most).or(change.n) {
             // R and W that were not given follow N.
             (base.n, base.r, base.w) = (n, n / 2 + 1, n / 2 + 1);
         }
-        if let Some(Policy::Resolver(plugin)) = &change.policy
-            && self.plugin(&plugin.hash.to_string()).await?.entry.world == World::ThreeWay
-        {
+        if self.is_three_way(change.policy.as_ref().unwrap_or(&base.policy)).await? {
             base.ancestors = ANCESTORS_DEFAULT;
+            // Whoever configures write-back expects siblings to be stored.
+            if change.write_back_delay_ms.is_none() && self.has_protocol_8().await? {
+                change.merge_at_write.get_or_insert(true);
+            }
+        } else if change.merge_at_write == Some(true) {
+            return Err(policy::needs_three_way());
         }
         base.copies.clone_from(&change.copies);
         Ok(change.apply(base))
@@ -220,7 +202,10 @@ impl KeyspacesService {
             .await
             .ok_or_else(node_stopping)?
         {
-            AdminReply::Dropped(dropped) => {
+            AdminReply::Dropped(mut dropped) => {
+                for dropped in &mut dropped {
+                    self.show_effective_merge(&mut dropped.entry.settings).await;
+                }
                 let said = dropped.into_iter().map(|dropped| {
                     let view = KeyspaceView { entry: dropped.entry, ready: Vec::new(), waiting: Vec::new() };
                     v1::Keyspace { restorable_until_ms: dropped.until.0, ..self.to_proto(requester, view) }
@@ -266,6 +251,7 @@ pub(super) fn settings(settings: Settings) -> KeyspaceSettings {
         ttl_ms: Some(settings.ttl_ms.unwrap_or(0)),
         key_rate_max: settings.key_rate_max.unwrap_or(0),
         ancestors: Some(settings.ancestors),
+        merge: if settings.merge_at_write { v1::Merge::Write } else { v1::Merge::Read }.into(),
         conflict_log_ms: Some(settings.conflict_log_ms.unwrap_or(0)),
         compaction: match settings.compaction {
             Compaction::SizeTiered => v1::Compaction::SizeTiered,
@@ -356,6 +342,7 @@ pub(super) fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: 
         "ancestors": given.ancestors,
         "conflict_log_ms": given.conflict_log_ms.map(|ms| if ms == 0 { json!("off") } else { json!(ms) }),
         "compaction": given.compaction,
+        "merge": given.merge,
         "allow_unlawful_plugin": allow_unlawful_plugin,
     });
     let Value::Object(all) = all else { return all };
@@ -402,6 +389,7 @@ impl Keyspaces for KeyspacesService {
             json!({ "keyspace": name, "settings": audited_settings(&settings, allow_unlawful_plugin) });
         let change = async {
             let settings = self.initial_settings(settings).await?;
+            plugin_config::check_settings(&self.0.host, &name, &settings).await?;
             self.one(&requester, AdminRequest::CreateKeyspace { name, settings, allow_unlawful_plugin }).await
         };
         requester.change(what, change).await
@@ -447,6 +435,7 @@ impl Keyspaces for KeyspacesService {
             change.rollback = rollback;
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
+            self.check_update(&requester, &name, &change).await?;
             self.one(&requester, AdminRequest::UpdateKeyspace { name, change, if_revision }).await
         };
         requester.change(what, change).await

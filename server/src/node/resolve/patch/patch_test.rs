@@ -1,0 +1,94 @@
+use super::*;
+use PatchFormat::{JsonPatch, MergePatch};
+
+/// Returns the patched document, or the kind of failure.
+fn patched(format: PatchFormat, document: &str, patch: &str) -> String {
+    let document = (!document.is_empty()).then(|| Bytes::from(document.to_owned()));
+    match answer(format, document.as_ref(), &patch.to_owned().into()) {
+        PluginAnswer::Value(value) => String::from_utf8(value.into()).unwrap(),
+        PluginAnswer::Rejected { kind, .. } => kind,
+        other => format!("{other:?}"),
+    }
+}
+
+#[test]
+fn merge_patches() {
+    for (document, patch, expected) in [
+        (
+            r#"{"z":1.10,"\u0061":1e400,"m":0}"#,
+            r#"{"y":2.0,"m":1,"b":3}"#,
+            r#"{"z":1.10,"\u0061":1e400,"m":1,"y":2.0,"b":3}"#,
+        ),
+        (r#" { "a" : { "x" : 1 , "y" : [ 2 ] } } "#, r#"{"a":{"x":null}}"#, r#"{"a":{"y":[ 2 ]}}"#),
+        ("", r#"{"a":{"x":null},"b":[null]}"#, r#"{"a":{},"b":[null]}"#),
+        ("[1]", "{ }", "{}"),
+        ("{}", "[ ]", "[]"),
+        ("{}", r#"{"a":1,"a":2}"#, "malformed"),
+        ("{}", "{", "malformed"),
+        ("text", "{}", "conflict"),
+    ] {
+        assert_eq!(patched(MergePatch, document, patch), expected, "{patch}");
+    }
+}
+
+#[test]
+fn json_patches() {
+    for (operation, expected) in [
+        (r#""op":"add","path":"/z/-","value":3.0"#, r#"{"z":[1.0,2,3.0],"a/~":0}"#),
+        (r#""op":"add","path":"/z/0","value":null"#, r#"{"z":[null,1.0,2],"a/~":0}"#),
+        (r#""op":"remove","path":"/a~1~0""#, r#"{"z":[1.0,2]}"#),
+        (r#""op":"replace","path":"/z","value":1"#, r#"{"z":1,"a/~":0}"#),
+        (r#""op":"move","from":"/z/0","path":"/z/1""#, r#"{"z":[2,1.0],"a/~":0}"#),
+        (r#""op":"copy","from":"/z","path":"""#, "[1.0,2]"),
+        (r#""op":"add","path":"/z/3","value":1"#, "conflict"),
+        (r#""op":"remove","path":"/z/01""#, "conflict"),
+        (r#""op":"replace","path":"/y","value":1"#, "conflict"),
+        (r#""op":"move","from":"/z","path":"/z/0""#, "malformed"),
+        (r#""op":"remove","path":"z""#, "malformed"),
+        (r#""op":"remove","path":"/~2""#, "malformed"),
+        (r#""op":"add","path":"/y""#, "malformed"),
+    ] {
+        let patch = format!("[{{{operation}}}]");
+        assert_eq!(patched(JsonPatch, r#"{"z":[1.0,2],"a/~":0}"#, &patch), expected, "{patch}");
+    }
+    assert_eq!(patched(JsonPatch, "", "[]"), "conflict");
+}
+
+#[test]
+fn test_compares_exact_values() {
+    for (stored, tested, holds) in [
+        ("100", "1.00e+2", true),
+        ("0.05", "5E-2", true),
+        ("-0.0", "0", true),
+        (r#"{"a":"\u0062","c":[1]}"#, r#"{"c":[1.0],"a":"b"}"#, true),
+        ("9007199254740993", "9007199254740992", false),
+        ("-1", "1", false),
+        ("10", "1", false),
+        ("1", r#""1""#, false),
+        ("true", "false", false),
+        ("[1]", "[1,1]", false),
+    ] {
+        let result = patched(JsonPatch, stored, &format!(r#"[{{"op":"test","path":"","value":{tested}}}]"#));
+        assert_eq!(result != "conflict", holds, "{stored} {tested}");
+    }
+}
+
+#[test]
+fn growth_is_bounded() {
+    let doublings = |count| format!("[{}]", vec![r#"{"op":"copy","from":"","path":"/-"}"#; count].join(","));
+    assert!(patched(JsonPatch, "[0]", &doublings(19)).starts_with("TooLarge"));
+    assert_eq!(patched(JsonPatch, "[0]", &doublings(100)), "too-large");
+}
+
+#[test]
+fn depth_is_bounded() {
+    let deep = format!("{}0{}", r#"{"a":"#.repeat(1_000), "}".repeat(1_000));
+    assert_eq!(patched(MergePatch, &deep, "{}"), deep);
+    assert_eq!(patched(MergePatch, "{}", &deep), "too-large");
+    assert_eq!(
+        patched(JsonPatch, &deep, &format!(r#"[{{"op":"test","path":"","value":{deep}}}]"#)),
+        "too-large"
+    );
+    let remove = format!(r#"[{{"op":"remove","path":"{}"}}]"#, "/a".repeat(1_000));
+    assert_eq!(patched(JsonPatch, &deep, &remove), "too-large");
+}

@@ -1,0 +1,116 @@
+//! Finds the plugin that a policy names, and checks the settings that depend on it.
+
+use super::KeyspacesService;
+use crate::cluster::access::Requester;
+use crate::services::messages::problem::{self, node_stopping};
+use crate::services::plugin_config;
+use merganser_core::base::id::PluginHash;
+use merganser_core::model::catalog::{Change, PluginRef, Policy, Protocol, Settings};
+use merganser_core::model::plugin::World;
+use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest, PluginView};
+use merganser_plugin_host as host;
+use std::time::Instant;
+use tonic::Status;
+
+impl KeyspacesService {
+    async fn plugin(&self, plugin: &str) -> Result<PluginView, Status> {
+        let request = AdminRequest::GetPlugin { plugin: plugin.into() };
+        match self.0.driver.admin_request(request, Instant::now()).await.ok_or_else(node_stopping)? {
+            AdminReply::Plugins(mut views) => {
+                views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
+            }
+            AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
+            _ => Err(Status::internal("unexpected reply from core")),
+        }
+    }
+
+    /// Parses a policy, in any letter case: `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, or a
+    /// plugin's name. The name of its world may also precede a plugin.
+    pub(super) async fn policy(&self, text: &str) -> Result<Policy, Status> {
+        let lower = text.to_ascii_lowercase();
+        let unknown = || {
+            let known = "siblings, lww, a plugin's name, resolver:<plugin> or lattice:<plugin>";
+            problem::invalid("policy", format!("{text:?} is not a policy; use {known}"))
+        };
+        let (resolves, entry) = match lower.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())) {
+            None if lower.trim() == "siblings" => return Ok(Policy::Siblings),
+            None if lower.trim() == "lww" => return Ok(Policy::Lww),
+            None => {
+                let entry = self.plugin(lower.trim()).await.map_err(|_| unknown())?.entry;
+                (entry.world.resolves(), entry)
+            }
+            Some((_, "")) => return Err(unknown()),
+            Some(("resolver" | "three-way", name)) => (true, self.plugin(name).await?.entry),
+            Some(("lattice" | "replicated-type", name)) => (false, self.plugin(name).await?.entry),
+            Some(_) => return Err(unknown()),
+        };
+        let mut plugin = PluginRef { name: entry.name, hash: entry.hash };
+        // Nodes of earlier releases lack the newer built-in modules, and cannot fetch them.
+        if let Some(earlier) = host::built_in_before_protocol_8(host::PluginHash(plugin.hash.0))
+            && !self.has_protocol_8().await?
+        {
+            if !lower.trim_end().ends_with(&plugin.name) {
+                return Err(problem::admin_status(AdminProblem::Refused(format!(
+                    "this module of {} needs protocol 8; run `merganser cluster finalize` first",
+                    plugin.name
+                ))));
+            }
+            plugin.hash = PluginHash(earlier.0);
+        }
+        Ok(if resolves { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) })
+    }
+
+    /// Returns whether the cluster is finalized for protocol 8, or will be by its next change.
+    pub(super) async fn has_protocol_8(&self) -> Result<bool, Status> {
+        if self.0.directory.finalized.get() >= Protocol::V8 {
+            return Ok(true);
+        }
+        let is_new = self.0.driver.snapshot().await.ok_or_else(node_stopping)?.is_new_cluster;
+        // Another call may have made the first change meanwhile.
+        Ok(is_new || self.0.directory.finalized.get() >= Protocol::V8)
+    }
+
+    pub(super) async fn is_three_way(&self, policy: &Policy) -> Result<bool, Status> {
+        let Policy::Resolver(plugin) = policy else { return Ok(false) };
+        Ok(self.plugin(&plugin.hash.to_string()).await?.entry.world == World::ThreeWay)
+    }
+
+    /// Clears `merge_at_write` where it has no effect. The catalog keeps it under other policies, for a rollback.
+    pub(super) async fn show_effective_merge(&self, settings: &mut Settings) {
+        if settings.merge_at_write && matches!(self.is_three_way(&settings.policy).await, Ok(false)) {
+            settings.merge_at_write = false;
+        }
+    }
+
+    /// Refuses an update that does not suit the plugin which the keyspace would then have.
+    pub(super) async fn check_update(
+        &self,
+        requester: &Requester,
+        name: &str,
+        change: &Change,
+    ) -> Result<(), Status> {
+        let changes_plugin = change.policy.is_some() || change.plugin_config.is_some();
+        let asks_for_write = change.merge_at_write == Some(true);
+        if !changes_plugin && !asks_for_write {
+            return Ok(());
+        }
+        let mut entry = self.view(requester, AdminRequest::GetKeyspace { name: name.into() }).await?.entry;
+        if change.rollback
+            && let Some(previous) = entry.rollback_target()
+        {
+            entry.settings.policy = previous.policy;
+        }
+        let settings = change.apply(entry.settings);
+        if asks_for_write && !self.is_three_way(&settings.policy).await? {
+            return Err(needs_three_way());
+        }
+        if changes_plugin {
+            plugin_config::check_settings(&self.0.host, name, &settings).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn needs_three_way() -> Status {
+    problem::invalid("merge", "merging at write needs a three-way plugin, such as json-merge, as the policy")
+}

@@ -1,0 +1,173 @@
+//! Tests of documents that merge at write: patches, bases, reports and undo.
+
+use super::client::{Http, Reply, key, node};
+use crate::cluster::Cluster;
+use serde_json::{Value, json};
+
+const K: &str = "/v1/keyspaces/k";
+const MERGE_PATCH: (&str, &str) = ("content-type", "application/merge-patch+json");
+const JSON_PATCH: (&str, &str) = ("content-type", "application/json-patch+json; charset=utf-8");
+const FORM: (&str, &str) = ("content-type", "multipart/form-data; boundary=X");
+const BASE: &str = r#"{"title":"draft","rate":1.10,"items":["a","b"]}"#;
+
+/// Starts a node whose key `a` holds [`BASE`], and returns the reply to that put.
+async fn with_document() -> (Cluster, Http, Reply) {
+    let (cluster, http) = node("json-merge").await;
+    // A dry run waits for the plugin to be compiled.
+    dry_run(&http).await;
+    let created = http.send("PUT", &key("a?ttl_ms=3600000"), &[("if-none-match", "*")], BASE).await.is(200);
+    (cluster, http, created)
+}
+
+async fn dry_run(http: &Http) -> Value {
+    http.send("POST", &format!("{K}/conflicts/dry-run"), &[], r#"{"plugin":"json-merge"}"#)
+        .await
+        .is(200)
+        .json()
+}
+
+async fn set(http: &Http, members: Value) -> Reply {
+    http.send("PATCH", &key("a"), &[MERGE_PATCH], members.to_string()).await.is(200)
+}
+
+async fn put_title(http: &Http, path: &str, seen: &Reply, title: &str) -> Reply {
+    http.send("PUT", &key(path), &[("merganser-context", seen.context())], BASE.replace("draft", title)).await
+}
+
+async fn stored(http: &Http) -> Value {
+    http.get(&key("a")).await.is(200).json()
+}
+
+fn form(parts: &[(&str, &str)]) -> String {
+    let mut body = String::new();
+    for (name, text) in parts {
+        body += &format!("--X\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n");
+    }
+    body + "--X--\r\n"
+}
+
+#[tokio::test]
+async fn patches_change_only_what_they_name() {
+    let (_cluster, http, created) = with_document().await;
+    let before = http.get(&key("a")).await;
+    assert!(before.header("accept-patch").contains(MERGE_PATCH.1));
+    assert_eq!(set(&http, json!({ "title": "new" })).await.header("etag"), "");
+    for _ in 0..2 {
+        let insert = r#"[{"op":"add","path":"/items/0","value":"z"}]"#;
+        http.send("PATCH", &key("a"), &[JSON_PATCH, ("idempotency-key", "edit-1")], insert).await.is(200);
+    }
+    // The index refers to the document that this client has seen.
+    let remove = r#"[{"op":"remove","path":"/items/1"}]"#;
+    http.send("PATCH", &key("a"), &[JSON_PATCH, ("merganser-context", created.context())], remove)
+        .await
+        .is(200);
+    let after = http.get(&key("a")).await;
+    assert_eq!(after.body, r#"{"title":"new","rate":1.10,"items":["z","a"]}"#);
+    assert_eq!(after.header("merganser-expires-at-ms"), before.header("merganser-expires-at-ms"));
+    assert_eq!(http.get(&format!("{K}/scan")).await.json()["items"][0]["reply"]["merges_at_write"], true);
+}
+
+#[tokio::test]
+async fn refused_patches_change_nothing() {
+    let (_cluster, http, created) = with_document().await;
+    let (path, unchanged) = (key("a"), [MERGE_PATCH, ("if-match", created.header("etag"))]);
+    http.send("PATCH", &path, &unchanged, r#"{"title":"new"}"#).await.is(200);
+    http.send("PATCH", &path, &unchanged, r#"{"title":"late"}"#).await.refused(412, "changed");
+    let untyped = http.send("PATCH", &path, &[], "{}").await;
+    untyped.refused(415, "unsupported_patch");
+    assert!(untyped.header("accept-patch").contains(MERGE_PATCH.1));
+    http.send("PATCH", &path, &[JSON_PATCH], "{}").await.refused(422, "invalid_value");
+    let failing = r#"[{"op":"remove","path":"/title"},{"op":"test","path":"/rate","value":2}]"#;
+    http.send("PATCH", &path, &[JSON_PATCH], failing).await.refused(409, "invalid_value");
+    assert_eq!(stored(&http).await["title"], "new");
+    http.send("PATCH", K, &[], r#"{"merge":"read"}"#).await.is(200);
+    http.send("PATCH", &path, &[MERGE_PATCH], "{}").await.refused(400, "invalid_argument");
+}
+
+#[tokio::test]
+async fn patch_needs_both_rights() {
+    for right in ["read:k", "write:k"] {
+        let (cluster, _, token) = crate::rights::closed(&[right]).await;
+        let (http, bearer) = (Http::of(&cluster, None).await, format!("Bearer {token}"));
+        http.send("PATCH", &key("a"), &[MERGE_PATCH, ("authorization", &bearer)], "{}")
+            .await
+            .refused(403, "missing_right");
+    }
+}
+
+#[tokio::test]
+async fn missing_base_is_asked_for() {
+    let (mut cluster, http, created) = with_document().await;
+    for count in 1..=40 {
+        set(&http, json!({ "count": count })).await;
+    }
+    // This empties the node's cache of values.
+    cluster.stop_node(0);
+    cluster.start_node(0);
+    put_title(&http, "a?can_send_base", &created, "late").await.refused(428, "base_needed");
+
+    let (path, headers) = (key("a?with_base"), [FORM, ("merganser-context", created.context())]);
+    let edited = BASE.replace("draft", "late");
+    let (value, base) = (("value", edited.as_str()), ("base", BASE));
+    for bad in [form(&[value]), form(&[value, base, base]), form(&[value, ("base", "{}")]), "--X".into()] {
+        http.send("PUT", &path, &headers, bad).await.refused(400, "invalid_argument");
+    }
+    http.send("PUT", &path, &headers, form(&[base, value])).await.is(200);
+    assert_eq!(stored(&http).await["title"], "late");
+    assert_eq!(stored(&http).await["count"], 40);
+}
+
+#[tokio::test]
+async fn discard_is_reported_and_undone() {
+    let (_cluster, http, created) = with_document().await;
+    put_title(&http, "a", &created, "first").await.is(200);
+    put_title(&http, "a?refuse_overlap", &created, "second").await.refused(412, "changed");
+    let merge = put_title(&http, "a", &created, "second").await.is(200).json()["merge"].take();
+    assert_eq!(merge["report"]["discarded"], json!(["/title"]));
+    let path = format!("{K}/conflicts/log/{}", merge["log_entry"].as_str().unwrap());
+    let entry = http.get(&path).await.is(200).json();
+    assert_eq!(entry["answer"]["report"], merge["report"]);
+    assert_eq!(entry["inputs"][1]["submitted"], true);
+    let tried = dry_run(&http).await;
+    assert_eq!(tried["logged"], 1);
+    assert_eq!(tried["findings"], json!([]));
+
+    let (undo, keep_later) = (format!("{path}/undo"), r#"{"keep_later":true}"#);
+    http.send("POST", &undo, &[], "").await.is(200);
+    assert_eq!(stored(&http).await["title"], "first");
+    set(&http, json!({ "title": "third", "later": true })).await;
+    http.send("POST", &undo, &[], keep_later).await.refused(412, "changed");
+    set(&http, json!({ "title": "second" })).await;
+    http.send("POST", &undo, &[], "").await.refused(412, "changed");
+    for _ in 0..2 {
+        http.send("POST", &undo, &[("idempotency-key", "undo-1")], keep_later).await.is(200);
+    }
+    assert_eq!(stored(&http).await["title"], "first");
+    assert_eq!(stored(&http).await["later"], true);
+}
+
+#[tokio::test]
+async fn merged_put_claims_nothing_unseen() {
+    let (_cluster, http, created) = with_document().await;
+    set(&http, json!({ "unseen": true })).await;
+    let merged = put_title(&http, "a", &created, "mine").await.is(200);
+    assert_eq!(merged.header("etag"), "");
+    let deleted =
+        http.send("DELETE", &key("a"), &[("merganser-context", merged.context())], "").await.is(200);
+    assert!(deleted.header("merganser-warning").contains("may still have a value"));
+    assert_eq!(stored(&http).await["unseen"], true);
+}
+
+#[tokio::test]
+async fn replay_is_reported_and_explained() {
+    let (_cluster, http, _) = with_document().await;
+    http.send("PATCH", K, &[], r#"{"write_back_never":true}"#).await.is(200);
+    for value in [r#"{"é":1}"#, r#"{"é":2}"#] {
+        http.send("PUT", &key("a?blind"), &[], value).await.is(200);
+    }
+    let got = http.get(&key("a")).await.is(200);
+    assert_eq!(got.header("merganser-discarded"), r#"["/\u00e9"]"#);
+    let explained = http.get(&key("a/explain")).await.is(200).json();
+    assert_eq!(explained["ancestors"][0]["kind"], "replayed");
+    assert_eq!(explained["answer"]["content"]["value"].as_str().unwrap(), got.body);
+}
