@@ -3,18 +3,23 @@
 //! The file has one line, `merganser-context 1 <keyspace> <key> <context> <crc32>`, with keyspace, key and
 //! context in hex. Reading checks that the file is intact and belongs to the requested key. The cluster would
 //! also reject another key's context, but later and with a less helpful error.
+//!
+//! Version 2 has the context's base, also in hex, before the checksum. It is written only if there is a base.
 
 use crate::failure::Failure;
 use anyhow::{Context as _, Result};
-use merganser_client::Context;
+use merganser_client::{Context, VALUE_BYTES_MAX};
 use std::{io::Write, path::Path};
 
 const MAGIC: &str = "merganser-context";
 const VERSION: &str = "1";
+const VERSION_WITH_BASE: &str = "2";
+/// Fits the largest base in hex, even after a shell has converted the file to UTF-16.
+const FILE_BYTES_MAX: u64 = 5 * VALUE_BYTES_MAX as u64;
 
 /// Reads the context of this key.
 pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
-    let text = merganser_text::read(path, merganser_text::SMALL_FILE_BYTES_MAX).map_err(|error| {
+    let text = merganser_text::read(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::new(
             "context_file",
             format!("context file {}: {error}", path.display()),
@@ -34,24 +39,33 @@ pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
         return Err(damaged("its checksum does not match").into());
     }
     let parts: Vec<&str> = body.split(' ').collect();
-    let [MAGIC, VERSION, of_keyspace, of_key, context] = parts[..] else {
-        return Err(damaged("it is not a context file of this version").into());
+    let (of_keyspace, of_key, context, base) = match parts[..] {
+        [MAGIC, VERSION, keyspace, key, context] => (keyspace, key, context, None),
+        [MAGIC, VERSION_WITH_BASE, keyspace, key, context, base] => (keyspace, key, context, Some(base)),
+        _ => return Err(damaged("it is not a context file of this version").into()),
     };
     if of_keyspace != hex::encode(keyspace) || of_key != hex::encode(key) {
         return Err(damaged("it holds the context of another key").into());
     }
     let context = hex::decode(context).map_err(|_| damaged("its context is not hex"))?;
-    Ok(Context::from_bytes(context))
+    let context = Context::from_bytes(context);
+    let Some(base) = base else { return Ok(context) };
+    Ok(context.with_base(hex::decode(base).map_err(|_| damaged("its base is not hex"))?))
 }
 
 /// Replaces the file atomically.
 pub(crate) fn write(path: &Path, keyspace: &str, key: &[u8], context: &Context) -> Result<()> {
-    let body = format!(
-        "{MAGIC} {VERSION} {} {} {}",
+    let base = context.base().filter(|base| base.len() <= VALUE_BYTES_MAX);
+    let version = if base.is_some() { VERSION_WITH_BASE } else { VERSION };
+    let mut body = format!(
+        "{MAGIC} {version} {} {} {}",
         hex::encode(keyspace),
         hex::encode(key),
         hex::encode(context.as_bytes())
     );
+    if let Some(base) = base {
+        body += &format!(" {}", hex::encode(base));
+    }
     let line = format!("{body} {}\n", checksum(&body));
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let write = || {
@@ -77,6 +91,15 @@ mod tests {
         let path = directory.path().join("context");
         fs::write(&path, text).unwrap();
         read(&path, keyspace, key).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn base_is_kept() {
+        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        for base in [Vec::new(), vec![0xff; VALUE_BYTES_MAX]] {
+            write(&file, "docs", b"k", &Context::from_bytes("c").with_base(base.clone())).unwrap();
+            assert_eq!(read(&file, "docs", b"k").unwrap().base(), Some(&base.into()));
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The `merganser` program: a node, a client, and the tools around them.
 //!
 //! `command_line` defines the command line, and `failure` the exit codes. Most commands have a module of the same
-//! name. The exceptions are `kv` (get, put, del, apply, query), `scan` (scan, keys, count), `tree` (import,
+//! name. The exceptions are `kv` (get, put, patch, del, apply, query), `scan` (scan, keys, count), `tree` (import,
 //! export), `conflicts` (also explain), `watch_keys` (watch) and `reference` (completions, manual). A node's logic
 //! is not here, but in the `core` and `server` crates.
 
@@ -85,6 +85,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Plugin(args) => plugin::run(args, global, output).map_err(rights::needs_operator),
         Command::Get(args) => connect::block_on(kv::get(args, global, output)),
         Command::Put(args) => connect::block_on(kv::put(args, global, output)),
+        Command::Patch(args) => connect::block_on(kv::patch(args, global, output)),
         Command::Del(args) => connect::block_on(kv::del(args, global, output)),
         Command::Apply(args) => connect::block_on(kv::apply(args, global, output)),
         Command::Query(args) => connect::block_on(kv::query(args, global, output)),

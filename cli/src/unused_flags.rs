@@ -28,6 +28,7 @@ pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
         command,
         "get"
             | "put"
+            | "patch"
             | "del"
             | "apply"
             | "query"

@@ -25,6 +25,8 @@ struct Line {
     value: Option<Value>,
     value_hex: Option<String>,
     context: Option<String>,
+    base: Option<String>,
+    base_hex: Option<String>,
 }
 
 /// The request that one line describes.
@@ -58,7 +60,13 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
     };
     let whole = decode_key((line.key, line.key_hex), (line.sort, line.sort_hex))?;
     let context = line.context.map(|digits| decode("context", (None, Some(digits)))).transpose()?;
-    let context = context.map(Context::from_bytes);
+    let mut context = context.map(Context::from_bytes);
+    if line.base.is_some() || line.base_hex.is_some() {
+        let Some(given) = context.filter(|_| op == Op::Put) else {
+            return Err(invalid("base", "only a `put` with a context takes one"));
+        };
+        context = Some(given.with_base(decode("base", (line.base, line.base_hex))?));
+    }
     let value = match line.value {
         None => None,
         Some(Value::String(value)) => Some(value),
@@ -131,6 +139,7 @@ mod tests {
             "",
             r#"["get","a",null,null,null,null,null,null]"#,
             r#"{"op":"get"}"#,
+            r#"{"op":"put","key":"a","value":"b","base":"c"}"#,
             r#"{"op":"fly","key":"a"}"#,
             r#"{"op":"get","key":"a","key_hex":"61"}"#,
             r#"{"op":"get","key_hex":"6"}"#,

@@ -35,6 +35,8 @@ pub(crate) enum Command {
     Get(crate::kv::GetArgs),
     /// Store a value.
     Put(crate::kv::PutArgs),
+    /// Edit a JSON document with a JSON Merge Patch or a JSON Patch.
+    Patch(crate::kv::PatchArgs),
     /// Delete a key.
     Del(crate::kv::DelArgs),
     /// Apply an operation to a replicated data type (CRDT).

@@ -71,6 +71,7 @@ fn answer(answer: &proto::PolicyAnswer) -> Value {
         "kind": kind(answer.kind().as_str_name()),
         "content": answer.content.as_ref().map(content),
         "reason": answer.reason,
+        "report": answer.report.as_ref().map(crate::kv::report_json),
         "plugin_hash": unless_default(&hex::encode(&answer.plugin_hash)),
         "input_id": unless_default(&answer.input_id),
     })
@@ -85,6 +86,7 @@ fn version(version: &proto::KeyVersion) -> Value {
         "expires_at_ms": unless_default(&version.expires_at_ms),
         "receipt": version.receipt.as_ref().map(crate::kv::receipt_json),
         "apart": version.apart,
+        "submitted": version.submitted,
     })
 }
 

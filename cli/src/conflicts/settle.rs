@@ -25,6 +25,10 @@ pub(super) struct UndoArgs {
     /// Also replace what was written after the resolution, instead of failing with exit code 6.
     #[arg(long)]
     force: bool,
+    /// Keep the edits that were made after the resolution, by merging with the keyspace's three-way plugin. Fails
+    /// with exit code 6 if that may discard a change, unless --force is given too.
+    #[arg(long)]
+    keep_later: bool,
     #[command(flatten)]
     how: WriteArgs,
 }
@@ -87,15 +91,22 @@ pub(super) async fn undo(args: UndoArgs, conflicts: &Conflicts, output: Output) 
         id: args.entry.entry,
         input,
         force: args.force,
+        keep_later: args.keep_later,
         ttl_ms: args.how.ttl_ms(),
         write: args.how.quorum(),
         ..Default::default()
     };
     let failure = match conflicts.undo(request).await {
         Ok(reply) => return print_written(&reply.into(), output),
+        Err(Error::Changed { .. }) if args.keep_later => {
+            let what = "the undo cannot be merged with the later writes without loss; nothing was changed";
+            let hint = "print the value with `merganser conflicts show --pick`, and put what you need of it";
+            Failure::new("changed", what, hint).with_exit(Exit::Changed)
+        }
         Err(Error::Changed { .. }) => {
             let what = "the key was written or has expired since this resolution; nothing was changed";
-            let hint = "see what it holds with `merganser explain`, and add --force to replace that";
+            let hint = "see what it holds with `merganser explain`, and add --force to replace that, \
+                or --keep-later to merge with it";
             Failure::new("changed", what, hint).with_exit(Exit::Changed)
         }
         Err(Error::InvalidArgument { field, reason }) if field == "input" => {

@@ -30,7 +30,10 @@ pub(super) fn open_conflict(conflict: &proto::OpenConflict) -> String {
 }
 
 pub(super) fn entry_line(entry: &proto::ConflictEntry) -> String {
-    let reason = entry.answer.as_ref().map_or("", |answer| &answer.reason);
+    let mut reason = entry.answer.as_ref().map_or(String::new(), |answer| answer.reason.clone());
+    if let Some(paths) = entry.answer.as_ref().and_then(discarded) {
+        reason += &format!("; discarded: {paths}");
+    }
     format!(
         "{}  {}  {}  {} versions: {reason}",
         entry.id,
@@ -102,6 +105,9 @@ fn conflict(
         };
         rows.push(row("answer", answer.content.as_ref().map_or(vec![kind.into()], lines)));
         rows.push(row("reason", reason(answer)));
+        if let Some(paths) = discarded(answer) {
+            rows.push(row("discarded", [paths]));
+        }
         rows.extend(
             (!answer.plugin_hash.is_empty()).then(|| row("plugin", [hex::encode(&answer.plugin_hash)])),
         );
@@ -115,11 +121,16 @@ pub(crate) fn reason(answer: &proto::PolicyAnswer) -> Vec<String> {
     [answer.reason.clone()].into_iter().chain(replay).collect()
 }
 
+pub(crate) fn discarded(answer: &proto::PolicyAnswer) -> Option<String> {
+    crate::kv::discarded(answer.report.as_ref()?)
+}
+
 fn ancestor(ancestor: &proto::CommonAncestor) -> Vec<String> {
     let note = match ancestor.kind() {
         common_ancestor::Kind::Lost => Some("(no longer kept)"),
         common_ancestor::Kind::None => Some("(none: both sides created the key)"),
         common_ancestor::Kind::Merged => Some("(the merge of these values)"),
+        common_ancestor::Kind::Replayed => Some("(the value before each replayed step)"),
         common_ancestor::Kind::Value => None,
     };
     note.map(String::from).into_iter().chain(ancestor.contents.iter().map(value)).collect()
@@ -150,7 +161,7 @@ fn origin(version: &proto::KeyVersion) -> String {
     let parts = [
         Some(format!("{verb} {}", time(version.stamp.unwrap_or_default().millis))),
         (!version.writers.is_empty()).then(|| format!("on node {}", version.writers.join(" and "))),
-        Some(format!("dot {}", dots.join(" "))),
+        Some(if version.submitted { "merged at write".into() } else { format!("dot {}", dots.join(" ")) }),
         version.content.as_ref().map(|content| content.content_type.clone()),
         (version.expires_at_ms > 0).then(|| format!("expires {}", time(version.expires_at_ms))),
         Some(version.apart.clone()),

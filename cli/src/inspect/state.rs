@@ -8,7 +8,9 @@ use bytes::Bytes;
 use merganser_core::base::id::PluginHash;
 use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{Content, DotSet, Fragment, KeyState, ValidationStatus, Version, codec};
+use merganser_core::model::version::{
+    Content, DotSet, Era, Fragment, KeyState, ValidationStatus, Version, codec,
+};
 use merganser_core::protocol::event::Record;
 use merganser_storage::inspect::Entry;
 use serde_json::{Value, json};
@@ -181,11 +183,18 @@ fn version_json(dot: &str, version: &Version) -> Value {
             "policy_epoch": receipt.epoch,
         })),
         "ancestry": version.ancestry.as_ref().map(|ancestry| json!({
-            "era": ancestry.lineage.era.map(hex::encode),
+            "era": ancestry.lineage.era.map(era),
             "lineage": dots(&ancestry.lineage.dots),
             "past_bytes": ancestry.past.len(),
         })),
     })
+}
+
+fn era(era: Era) -> String {
+    match era {
+        Era::Hash(hash) => hex::encode(hash),
+        Era::Submitted { merge, value } => format!("value {value:016x}, merged into {merge}"),
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! The commands print the keyspace as the cluster stores it, and which nodes are ready to serve it. The
 //! cluster, not the CLI, validates the settings.
 
-mod readiness;
+mod notes;
 mod views;
 
 pub(crate) use views::copies;
@@ -17,7 +17,7 @@ use crate::{
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use merganser_client::proto::{
-    Compaction, DeleteSemantics, Durability, KeyspaceSettings, OnUnvalidated, Quorums,
+    Compaction, DeleteSemantics, Durability, KeyspaceSettings, Merge, OnUnvalidated, Quorums,
 };
 use merganser_client::{Error, KeyspaceUpdate};
 use std::path::PathBuf;
@@ -41,6 +41,7 @@ enum Action {
         settings: Settings,
     },
     /// Change the settings of a keyspace; settings that are not given stay as they are.
+    #[command(visible_alias = "update")]
     Set {
         name: String,
         #[command(flatten)]
@@ -121,6 +122,10 @@ struct Settings {
     /// lattice:PLUGIN [default: siblings].
     #[arg(long)]
     policy: Option<String>,
+    /// When a three-way plugin merges concurrent puts. `write` also starts a conflict log of 7 days [default: write
+    /// for a new keyspace with a three-way plugin and no write-back option].
+    #[arg(long, value_enum, value_name = "WHEN")]
+    merge: Option<MergeAt>,
     /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 16
     /// for a three-way plugin, otherwise 0].
     #[arg(long, value_name = "COUNT")]
@@ -163,12 +168,20 @@ struct Settings {
     #[arg(long, value_enum)]
     on_unvalidated: Option<Unvalidated>,
     /// Log each resolution with its inputs for this time, such as 7d, so that it can be undone. The log also keeps
-    /// values that were deleted since; `off` deletes it [default: off].
+    /// values that were deleted since; `off` deletes it [default: 7d with --merge write, otherwise off].
     #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log)]
     conflict_log: Option<std::time::Duration>,
     /// How the storage engine merges the keyspace's files [default: size-tiered].
     #[arg(long, value_enum)]
     compaction: Option<Strategy>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum MergeAt {
+    /// Merge each put with the current value, and store one version.
+    Write,
+    /// Store concurrent puts as siblings, and merge them when the key is read.
+    Read,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -254,6 +267,11 @@ impl Settings {
             ttl_ms: self.ttl.map(|ttl| u64::try_from(ttl.as_millis())).transpose()?,
             key_rate_max: self.key_rate_max.unwrap_or_default(),
             ancestors: self.ancestors,
+            merge: match self.merge {
+                None => Merge::Unspecified,
+                Some(MergeAt::Write) => Merge::Write,
+                Some(MergeAt::Read) => Merge::Read,
+            } as i32,
             conflict_log_ms: self.conflict_log.map(|kept| u64::try_from(kept.as_millis())).transpose()?,
             compaction: match self.compaction {
                 None => Compaction::Unspecified,
@@ -317,16 +335,21 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
                 Err(Error::AlreadyExists { .. }) if if_absent => {
                     let existing = admin.keyspace(&name).await?;
                     output.note(format!("{name} already exists, and keeps its settings"));
-                    let existing = readiness::wait(&admin, existing, global.timeout).await;
+                    let existing = admin.wait_until_prepared(existing).await;
                     return print_keyspace(&existing, output);
                 }
-                created => readiness::wait(&admin, created?, global.timeout).await,
+                created => {
+                    let created = created?;
+                    notes::conflict_log(&created, output);
+                    created
+                }
             }
         }
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
             let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
             let settings = settings.into_wire(false, output)?;
             let names_policy = !settings.policy.is_empty();
+            let starts_merging = settings.merge() == Merge::Write;
             // In a request an empty configuration means "unchanged".
             if names_config && settings.plugin_config.is_empty() {
                 reset.push("plugin_config".into());
@@ -334,13 +357,11 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
             let keyspace = admin.change_keyspace(&name, update).await?;
-            if let Some(settings) =
-                keyspace.settings.as_ref().filter(|it| names_policy && it.policy.starts_with("resolver:"))
-            {
-                output.note(match settings.write_back_never {
-                    true => "Reads now resolve existing conflicts. Write-back is off, so the siblings stay stored.",
-                    false => "Reads now resolve existing conflicts, and the nodes store the results in the background.",
-                });
+            if starts_merging {
+                notes::conflict_log(&keyspace, output);
+            }
+            if names_policy {
+                notes::existing_conflicts(&keyspace, global, output).await;
             }
             keyspace
         }

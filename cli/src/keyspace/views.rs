@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::Result;
 use merganser_client::proto::{
-    self, Compaction, Copies, DeleteSemantics, Durability, OnUnvalidated, Quorums,
+    self, Compaction, Copies, DeleteSemantics, Durability, Merge, OnUnvalidated, Quorums,
 };
 use merganser_core::base::ring::Datacenter;
 use serde_json::{Value, json};
@@ -96,6 +96,7 @@ fn show(keyspace: &proto::Keyspace) -> String {
             (false, Some(delay)) => format!("after {delay} ms"),
             (false, None) => "after the default time".into(),
         };
+        rows.push(("merge", format!("at {}", merge_name(settings.merge()))));
         rows.push(("write-back", write_back));
     }
     if !keyspace.previous_policy.is_empty() {
@@ -131,7 +132,7 @@ fn show(keyspace: &proto::Keyspace) -> String {
 }
 
 /// Formats a duration exactly, in the largest unit that divides it.
-fn duration(ms: u64) -> String {
+pub(super) fn duration(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let (unit_ms, unit) =
         units.into_iter().find(|(unit_ms, _)| ms.is_multiple_of(*unit_ms)).unwrap_or((1, "ms"));
@@ -143,6 +144,14 @@ fn compaction_name(compaction: Compaction) -> &'static str {
         // Earlier releases have only this strategy.
         Compaction::Unspecified | Compaction::SizeTiered => "size-tiered",
         Compaction::Leveled => "leveled",
+    }
+}
+
+fn merge_name(merge: Merge) -> &'static str {
+    match merge {
+        // Earlier releases merge only at read.
+        Merge::Unspecified | Merge::Read => "read",
+        Merge::Write => "write",
     }
 }
 
@@ -204,6 +213,7 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
         "key_rate_max": settings.key_rate_max,
         "on_unvalidated": unvalidated_name(settings.on_unvalidated()),
         "ancestors": settings.ancestors.unwrap_or(0),
+        "merge": merge_name(settings.merge()),
         "conflict_log_ms": settings.conflict_log_ms.unwrap_or(0),
         "compaction": compaction_name(settings.compaction()),
         "previous_policy": Some(&keyspace.previous_policy).filter(|policy| !policy.is_empty()),

@@ -41,6 +41,7 @@ struct Report {
     plugin_hash: String,
     open: u64,
     logged: u64,
+    without_base: u64,
     changed: Findings,
     failed: Findings,
     cost: proto::PluginCost,
@@ -101,6 +102,7 @@ impl Report {
         self.plugin_hash = hex::encode(&page.plugin_hash);
         self.open += u64::from(page.open);
         self.logged += u64::from(page.logged);
+        self.without_base += u64::from(page.without_base);
         let (total, cost) = (&mut self.cost, page.cost.unwrap_or_default());
         (total.fuel, total.fuel_max) = (total.fuel + cost.fuel, total.fuel_max.max(cost.fuel_max));
         (total.micros, total.micros_max) =
@@ -137,6 +139,9 @@ impl Report {
             changed.count,
             failed.count
         ));
+        if self.without_base > 0 {
+            lines.push(format!("{} of the open conflicts lack a common ancestor", self.without_base));
+        }
         lines.push(format!(
             "cost of one: {} µs and {} fuel on average; at most {} µs, {} fuel and {} of memory",
             cost.micros / self.tried(),
@@ -154,6 +159,7 @@ impl Report {
             "plugin_hash": self.plugin_hash,
             "open": self.open,
             "logged": self.logged,
+            "without_base": self.without_base,
             "unchanged": self.unchanged(),
             "changed": self.changed.count,
             "failed": self.failed.count,
@@ -184,6 +190,9 @@ impl Findings {
             ));
             let details = failure(finding).map_or_else(|| finding.diff.clone(), conflicts::text::reason);
             lines.extend(details.iter().map(|line| format!("    {line}")));
+            if let Some(paths) = finding.after.as_ref().and_then(conflicts::text::discarded) {
+                lines.push(format!("    discarded: {paths}"));
+            }
         }
         let more = self.count - self.shown.len() as u64;
         lines.extend((more > 0).then(|| format!("{more} more {verb}; raise --show to see them")));

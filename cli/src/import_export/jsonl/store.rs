@@ -149,6 +149,13 @@ fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Ve
             "the key has siblings, and an lww keyspace holds one value",
             "import into a keyspace that keeps siblings",
         )
+    } else if settings.ancestors() > 0 && record.versions.len() > 1 {
+        // The keyspace would record them as edits of what the key holds now, and a three-way merge would believe it.
+        (
+            "the key has siblings, and an export lacks their common ancestor",
+            "import into a keyspace with --policy siblings --ancestors 0, and change its settings afterwards; \
+             or copy the keyspace with `merganser backup`",
+        )
     } else if has_delete && !keeps_deletes(settings) {
         ("one of the key's siblings is a delete", "import into a keyspace with --delete plugin-decides")
     } else {
