@@ -103,6 +103,8 @@ impl Echo {
 fn write_reply() -> v1::WriteReply {
     let dot = v1::Dot { actor: u64::MAX, counter: 1 };
     v1::WriteReply {
+        accepts_base: false,
+        merge: None,
         durability: Some(v1::Durability::Sync.into()),
         dot: Some(dot),
         context: context(),
@@ -124,6 +126,7 @@ fn get_reply(value: Bytes) -> v1::GetReply {
         context: Bytes::new(),
     };
     v1::GetReply {
+        merges_at_write: false,
         state: v1::State::Found as i32,
         siblings: vec![sibling],
         context: context(),
@@ -201,6 +204,10 @@ impl Kv for Echo {
         &self,
         _: Request<v1::GetRequest>,
     ) -> Result<Response<Self::GetStreamStream>, Status> {
+        unsupported()
+    }
+
+    async fn patch(&self, _: Request<v1::PatchRequest>) -> Result<Response<v1::WriteReply>, Status> {
         unsupported()
     }
 

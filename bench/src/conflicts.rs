@@ -30,30 +30,59 @@ struct Case {
     request: Request,
     policy: &'static str,
     ancestors: Option<u32>,
+    merge: v1::Merge,
 }
 
 /// Each case is compared with the first that is a put if it is one, or a get.
-const CASES: [Case; 6] = [
-    Case { name: "get 100 B", request: Request::Get, policy: "siblings", ancestors: None },
+const CASES: [Case; 7] = [
+    Case {
+        name: "get 100 B",
+        request: Request::Get,
+        policy: "siblings",
+        ancestors: None,
+        merge: v1::Merge::Read,
+    },
     Case {
         name: "get of 2 siblings, resolver:lww",
         request: Request::GetConflict,
         policy: "resolver:lww",
         ancestors: None,
+        merge: v1::Merge::Read,
     },
     Case {
         name: "get of 2 siblings, json-merge",
         request: Request::GetConflict,
         policy: "json-merge",
         ancestors: None,
+        merge: v1::Merge::Read,
     },
-    Case { name: "put 10 KB", request: Request::Put, policy: "siblings", ancestors: None },
-    Case { name: "put with 16 ancestors", request: Request::Put, policy: "siblings", ancestors: Some(16) },
+    Case {
+        name: "put 10 KB",
+        request: Request::Put,
+        policy: "siblings",
+        ancestors: None,
+        merge: v1::Merge::Read,
+    },
+    Case {
+        name: "put with 16 ancestors",
+        request: Request::Put,
+        policy: "siblings",
+        ancestors: Some(16),
+        merge: v1::Merge::Read,
+    },
     Case {
         name: "put validated by json-merge",
         request: Request::Put,
         policy: "json-merge",
         ancestors: None,
+        merge: v1::Merge::Read,
+    },
+    Case {
+        name: "the same with --merge write",
+        request: Request::Put,
+        policy: "json-merge",
+        ancestors: None,
+        merge: v1::Merge::Write,
     },
 ];
 
@@ -140,6 +169,7 @@ async fn fill(cluster: &Cluster, name: &str, case: &Case) -> Result<(Keyspace, V
     let settings = v1::KeyspaceSettings {
         policy: case.policy.into(),
         ancestors: case.ancestors,
+        merge: case.merge.into(),
         write_back_never: true,
         ..Default::default()
     };

@@ -27,6 +27,7 @@ mod datacenters;
 mod disk;
 mod http;
 mod load;
+mod merges;
 mod metrics;
 mod noisy_neighbour;
 mod open_conflicts;
@@ -117,6 +118,13 @@ enum Command {
     },
     /// Compare the servers' CPU time for gets of conflicts and puts with ancestors with that for plain ones.
     Conflicts {
+        #[command(flatten)]
+        how: RunOptions,
+    },
+    /// Measure how many puts a second are merged into one contended document.
+    Merges {
+        #[command(flatten)]
+        merges: merges::Merges,
         #[command(flatten)]
         how: RunOptions,
     },
@@ -216,6 +224,9 @@ async fn run(command: Command) -> Result<()> {
             open_conflicts::run(&sizes, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Conflicts { how } => conflicts::run(&cluster::binary()?, &how.settings()?, how.json).await,
+        Command::Merges { merges, how } => {
+            merges::run(&merges, &cluster::binary()?, &how.settings()?, how.json).await
+        }
         Command::Watch { watches, how } => {
             watch::run(&watches, &cluster::binary()?, &how.settings()?, how.json).await
         }
