@@ -240,6 +240,10 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|_| Rejection::malformed("text is not UTF-8"))
     }
 
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Fails if any bytes remain.
     pub fn finish(self) -> Result<(), Rejection> {
         match self.0.is_empty() {

@@ -29,7 +29,7 @@ use crate::ids::{self, OpId, Run, minute_of};
 use crate::packed::Packed;
 use crate::spans::Spans;
 
-/// The most runs of ids that are kept for an actor's folded operations.
+/// How many of the newest runs of ids are kept for an actor's folded operations.
 pub const IDS_MAX: usize = 4096;
 /// How far unfolded operations may exceed their limit, so that folding happens in batches.
 const SLACK: usize = 32;
@@ -265,19 +265,20 @@ impl<T: Tally> History<T> {
                     Said::One(None, worth) => sum.add(&worth.clone().into()),
                     Said::One(Some((id, minute)), worth) if copies.binary_search(&(of, upto)).is_err() => {
                         sum.add(&worth.clone().into());
-                        ids.push(Run { first: *id, last: id.sequence, minute: *minute });
+                        ids.push(Run { first: *id, last: id.sequence, minute: *minute, age: 0 });
                     }
                     Said::One(Some(_), _) => {
                         self.cleared_of(of, after, upto).into_iter().for_each(|off| sum.add(off));
                     }
                     Said::Many(folded) => {
                         sum.add(&folded.sum);
-                        ids.extend(folded.ids.iter());
+                        ids::append(&mut ids, folded.ids.with_ages());
                     }
                 }
             }
             let mut ids = ids::joined(ids);
             ids::retain(&mut ids, horizon, &left, IDS_MAX);
+            ids::close_generation(&mut ids);
             larger.push((begin, end, Said::Many(Box::new(Folded { sum, ids: Packed::of(&ids) }))));
         }
         let spans = self.actors.entry(of).or_default();

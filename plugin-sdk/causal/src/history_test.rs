@@ -405,3 +405,21 @@ fn whatever_is_accepted_is_written_as_it_was_read() {
     }
     assert!(accepted > 1_000 && unchecked > 50, "{accepted} {unchecked}");
 }
+
+#[test]
+fn a_burst_keeps_the_newest_ids() {
+    let random_id = |n: usize| format!("request {n}").into_bytes();
+    // All in one minute, and spread over three.
+    for millis_apart in [0, 30] {
+        let mut node = Node::new(1);
+        for n in 0..IDS_MAX + 700 {
+            node.add(&random_id(n), n as u64 * millis_apart, 1);
+        }
+        assert_eq!(node.state.check(), Ok(()));
+        let mut other = Node { state: node.state, ..Node::new(2) };
+        for n in (700..IDS_MAX + 700).step_by(13) {
+            assert_eq!(other.add(&random_id(n), 0, 1), Outcome::Known, "{n}");
+        }
+        assert_eq!(other.add(&random_id(300), 0, 1), Outcome::New, "the state must stay bounded");
+    }
+}

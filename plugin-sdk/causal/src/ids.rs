@@ -2,8 +2,10 @@
 //!
 //! A 16-byte id is a client's session and a sequence number, both big-endian; any other id is hashed into a
 //! session of its own. For folded operations a state keeps *runs*: consecutive sequence numbers of one
-//! session, with the minute of their timestamps, so that they can expire.
+//! session, with the minute of their timestamps, so that they can expire. One minute can bring more runs than a
+//! state keeps, so runs are also grouped into *generations*, and the oldest generation is dropped first.
 
+use std::cmp::Reverse;
 use std::ops::Deref;
 
 use merganser_plugin_sdk::Rejection;
@@ -18,6 +20,9 @@ const MINUTE_MS: u64 = 60 * 1000;
 const RETENTION_MINUTES: usize = (RETENTION_MS / MINUTE_MS) as usize + 2;
 /// The latest minute that a state may contain, in the year 10889.
 pub(crate) const MINUTE_MAX: u64 = (1 << 48) / MINUTE_MS;
+
+/// How many runs complete a generation. A state exceeds its limit of runs by about this many.
+const GENERATION_RUNS: usize = 128;
 
 /// Returns the minute of a timestamp.
 pub(crate) fn minute_of(millis: u64) -> u64 {
@@ -79,6 +84,8 @@ pub(crate) struct Run {
     pub(crate) first: OpId,
     pub(crate) last: u64,
     pub(crate) minute: u64,
+    /// How many generations have begun since the run last grew.
+    pub(crate) age: u32,
 }
 
 impl Run {
@@ -103,6 +110,7 @@ pub(crate) fn joined(mut runs: Vec<Run>) -> Vec<Run> {
             run.first.sequence = run.first.sequence.max(last.last + 1);
             if run.first.sequence == last.last + 1 && run.minute == last.minute {
                 last.last = run.last;
+                last.age = last.age.min(run.age);
                 continue;
             }
         }
@@ -117,7 +125,36 @@ pub(crate) fn contains(runs: &[Run], id: OpId) -> bool {
     runs.get(at).is_some_and(|run| run.first <= id)
 }
 
-/// Drops runs before the [`horizon`], and the oldest beyond `most`, unless they contain one of the sorted `copies`.
+/// Appends the runs of later operations, which makes all others older than those.
+pub(crate) fn append(runs: &mut Vec<Run>, later: Vec<Run>) {
+    if runs.is_empty() {
+        *runs = later;
+    } else if let Some(oldest) = later.iter().map(|run| run.age).max() {
+        grow_older(runs, oldest.saturating_add(1));
+        runs.extend(later);
+    }
+}
+
+/// Begins a new generation if the newest is complete.
+pub(crate) fn close_generation(runs: &mut [Run]) {
+    if runs.len() < GENERATION_RUNS {
+        // So few runs need no order, and ages of zero take no space.
+        for run in runs {
+            run.age = 0;
+        }
+    } else if runs.iter().filter(|run| run.age == 0).count() >= GENERATION_RUNS {
+        grow_older(runs, 1);
+    }
+}
+
+fn grow_older(runs: &mut [Run], generations: u32) {
+    for run in runs {
+        run.age = run.age.saturating_add(generations);
+    }
+}
+
+/// Drops the runs before the [`horizon`], and those that at least `most` others are known to follow, unless they
+/// contain one of the sorted `copies`.
 pub(crate) fn retain(
     runs: &mut Vec<Run>,
     horizon: u64,
@@ -130,11 +167,11 @@ pub(crate) fn retain(
     };
     runs.retain(|run| run.minute >= horizon || has_copy(run));
     if runs.len() > most {
-        let mut minutes: Vec<u64> = runs.iter().map(|run| run.minute).collect();
-        minutes.sort_unstable();
-        let oldest = minutes[runs.len() - most];
-        // Drop the boundary minute entirely, so that which ids stay does not depend on their values.
-        runs.retain(|run| run.minute > oldest || has_copy(run));
+        let recency = |run: &Run| (run.minute, Reverse(run.age));
+        let mut recencies: Vec<_> = runs.iter().map(recency).collect();
+        let oldest = *recencies.select_nth_unstable(runs.len() - most).1;
+        // The order within a generation is unknown, so the one at the boundary stays whole.
+        runs.retain(|run| recency(run) >= oldest || has_copy(run));
     }
 }
 

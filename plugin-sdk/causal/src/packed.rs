@@ -4,7 +4,10 @@
 //!   sessions   count, then eight bytes for each, sorted
 //!   runs       for each session in turn: distance from the end of its previous run, length,
 //!              difference from the previous run's minute << 1 | whether the session has another run
+//!   ages       the age of each run, or nothing if all are zero
 //! ```
+//!
+//! The ages come last because the modules of release 0.1.2 have none, and stop reading after the runs.
 
 use std::cmp::Ordering;
 
@@ -51,6 +54,11 @@ impl Packed {
             writer.number64(zigzag(run.minute.wrapping_sub(minute) as i64) << 1 | u64::from(follows));
             (end, minute) = (if follows { run.last } else { 0 }, run.minute);
         }
+        if runs.iter().any(|run| run.age > 0) {
+            for run in runs {
+                writer.number64(run.age.into());
+            }
+        }
         Packed(writer.finish())
     }
 
@@ -70,6 +78,34 @@ impl Packed {
         Ok((reader.all_fixed64(count)?, reader))
     }
 
+    /// Returns the runs with their ages.
+    pub(crate) fn with_ages(&self) -> Vec<Run> {
+        let mut runs = Vec::new();
+        // Invalid bytes contain the runs that decode.
+        let _ = self.decode(&mut runs);
+        runs
+    }
+
+    fn decode(&self, runs: &mut Vec<Run>) -> Result<(), Rejection> {
+        let (sessions, reader) = self.parts()?;
+        let mut cursor = Cursor::new(sessions, reader);
+        while let Some(run) = cursor.next()? {
+            runs.push(run);
+        }
+        if cursor.reader.is_at_end() {
+            return Ok(());
+        }
+        for run in runs.iter_mut() {
+            let age = cursor.reader.number64()?;
+            run.age = age.try_into().map_err(|_| Rejection::malformed("the age of a run is out of range"))?;
+        }
+        if runs.iter().all(|run| run.age == 0) {
+            return Err(Rejection::malformed("ages that are all zero must be left out"));
+        }
+        cursor.reader.finish()
+    }
+
+    /// Returns the runs with an age of zero, which suffices for lookups.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Run> {
         let mut cursor = self.parts().ok().map(|(sessions, reader)| Cursor::new(sessions, reader));
         std::iter::from_fn(move || cursor.as_mut()?.next().ok()?)
@@ -89,14 +125,12 @@ impl Packed {
 
     /// Checks that the bytes are an encoding that [`Packed::of`] produces.
     pub(crate) fn check(&self) -> Result<(), Rejection> {
-        let (sessions, reader) = self.parts()?;
+        let (sessions, _) = self.parts()?;
         let is_sorted = sessions.is_sorted_by(|a, b| u64::from_le_bytes(*a) < u64::from_le_bytes(*b));
         if !is_sorted || (sessions.is_empty() && !self.0.is_empty()) {
             return Err(Rejection::malformed("sessions are missing or not in order"));
         }
-        let mut cursor = Cursor::new(sessions, reader);
-        while cursor.next()?.is_some() {}
-        cursor.reader.finish()
+        self.decode(&mut Vec::new())
     }
 }
 
@@ -132,6 +166,11 @@ impl<'a> Cursor<'a> {
         if head & 1 == 0 {
             (self.sessions, self.end) = (rest, None);
         }
-        Ok(Some(Run { first: OpId { session: u64::from_le_bytes(*session), sequence }, last, minute }))
+        Ok(Some(Run {
+            first: OpId { session: u64::from_le_bytes(*session), sequence },
+            last,
+            minute,
+            age: 0,
+        }))
     }
 }
