@@ -27,18 +27,29 @@ macro_rules! artifact {
     ($name:literal, $world:ident) => {
         ($name, World::$world, include_bytes!(concat!("../../plugins/artifacts/", $name, ".wasm")).as_slice())
     };
+    ($name:literal, $world:ident, $release:literal) => {{
+        let wasm = include_bytes!(concat!("../../plugins/artifacts/", $release, "/", $name, ".wasm"));
+        (concat!($name, "-", $release), World::$world, wasm.as_slice())
+    }};
 }
 
+/// Keyspaces pin their module by hash, and the catalog does not store built-in modules. So a released module
+/// stays here when it is replaced, named after the last release in which it was current.
 static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
     let artifacts = [
         artifact!("automerge", ReplicatedType),
         artifact!("json-merge", ThreeWay),
+        artifact!("json-merge", ThreeWay, "0.1.2"),
         artifact!("lww", Resolver),
         artifact!("lww-map", ReplicatedType),
+        artifact!("lww-map", ReplicatedType, "0.1.2"),
         artifact!("mv-register", Resolver),
         artifact!("or-set", ReplicatedType),
+        artifact!("or-set", ReplicatedType, "0.1.2"),
         artifact!("pn-counter", ReplicatedType),
+        artifact!("pn-counter", ReplicatedType, "0.1.2"),
         artifact!("text-merge", ThreeWay),
+        artifact!("text-merge", ThreeWay, "0.1.2"),
     ];
     let built_in = |(name, world, wasm)| BuiltIn { name, world, wasm, hash: PluginHash::of(wasm) };
     artifacts.into_iter().map(built_in).collect()
@@ -64,7 +75,16 @@ pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
     ]
 }
 
-/// Returns all built-in plugins, sorted by name.
+/// Returns all built-in plugins, including replaced ones such as `json-merge-0.1.2`, sorted by name.
 pub fn built_in() -> &'static [BuiltIn] {
     &BUILT_IN
+}
+
+/// Returns the module that a cluster below protocol 8 must use in place of this one, because its nodes may
+/// run a release that lacks it. Returns `None` if the module replaces no other.
+pub fn built_in_before_protocol_8(hash: PluginHash) -> Option<PluginHash> {
+    let current = built_in().iter().find(|plugin| plugin.hash == hash)?;
+    let replaced =
+        built_in().iter().find(|plugin| plugin.name.strip_suffix("-0.1.2") == Some(current.name))?;
+    Some(replaced.hash)
 }

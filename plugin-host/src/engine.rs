@@ -64,10 +64,13 @@ pub(crate) fn for_compiling() -> Result<Engine, Error> {
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
+/// The server tries candidate plugins one at a time, so the second slot keeps `explain` from waiting for them.
+pub(crate) const DRY_RUN_SLOTS: u32 = 2;
+
 /// Creates the engine that runs plugins of this size.
 pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
-    // Law checks and dry runs each have one instance of their own.
-    let calls = limits.concurrent_calls.max(1) + 2;
+    // Law checks and dry runs have instances of their own.
+    let calls = limits.concurrent_calls.max(1) + 1 + DRY_RUN_SLOTS;
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
         // The pool must fit anything that admission accepts, so that every admitted plugin can be called.

@@ -15,6 +15,7 @@ use crate::call::{Answer, Call};
 use crate::convert;
 use crate::error::Error;
 use crate::plugin::World;
+use crate::report::Report;
 use crate::revision::Revision;
 use crate::sandbox::Guest;
 
@@ -41,13 +42,15 @@ enum FirstVerdict {
     Unresolved(String),
 }
 
-/// The short name of the one interface that is not in the package `merganser:plugin`.
+/// The short names of the interfaces that are not in the package `merganser:plugin`.
 pub(crate) const THREE_WAY: &str = "three-way";
+pub(crate) const REPORTING: &str = "reporting";
 
 /// Returns the full name of an interface.
 pub(crate) fn interface_name(name: &str) -> String {
     match name {
         THREE_WAY => "merganser:three-way/merge@1.0.0".into(),
+        REPORTING => "merganser:report/reporting@1.0.0".into(),
         _ => format!("merganser:plugin/{name}@1.0.0"),
     }
 }
@@ -79,6 +82,7 @@ pub(crate) struct Exports {
     generate: Function,
     resolve: Function,
     three_way: Function,
+    take_report: Function,
     merge: Function,
     fingerprint: Function,
     apply: Function,
@@ -121,6 +125,7 @@ impl Exports {
             generate: index("plugin", "generate")?,
             resolve: index("resolve", "resolve")?,
             three_way: index(THREE_WAY, "merge")?,
+            take_report: index(REPORTING, "take-report")?,
             merge: index("merge", "merge")?,
             fingerprint: index("merge", "fingerprint")?,
             apply: index("operations", "apply")?,
@@ -158,7 +163,18 @@ impl Running<'_> {
     }
 
     /// Performs a call, which the plugin's world must support.
-    pub(crate) fn invoke(mut self, call: &Call) -> wasmtime::Result<Answer> {
+    pub(crate) fn invoke(mut self, call: &Call) -> wasmtime::Result<(Answer, Option<Report>)> {
+        let answer = self.answer(call)?;
+        let has_merged =
+            matches!((call, &answer), (Call::ThreeWay { .. }, Answer::Keep { .. } | Answer::Delete));
+        if !has_merged || self.exports.take_report.is_none() {
+            return Ok((answer, None));
+        }
+        let report: Option<Report> = self.call(self.exports.take_report, ())?;
+        Ok((answer, report.map(Report::bounded)))
+    }
+
+    fn answer(&mut self, call: &Call) -> wasmtime::Result<Answer> {
         let (exports, key) = (self.exports, convert::key(call.key()));
         match call {
             Call::Validate { value, .. } => {

@@ -17,10 +17,10 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wit_component::StringEncoding;
 
 use crate::error::Error;
-use crate::exports::{Exports, world_of};
+use crate::exports::{Exports, REPORTING, interface_name, world_of};
 use crate::log_rate::LogRate;
 use crate::plugin::World;
-use crate::revision::{Revision, THREE_WAY_WIT};
+use crate::revision::{REPORT_WIT, Revision, THREE_WAY_WIT};
 use crate::sandbox::{self, Guest};
 use crate::text::printable;
 
@@ -114,7 +114,7 @@ pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> 
 
     // The encoder is designed as a build tool, so a valid but unusual module may make it panic.
     let wrapped = catch_unwind(AssertUnwindSafe(|| {
-        embed_metadata(&mut bare, world, revision)?;
+        embed_metadata(&mut bare, world, &exports, revision)?;
         wit_component::ComponentEncoder::default().validate(true).module(&bare)?.encode()
     }));
     match wrapped {
@@ -126,20 +126,32 @@ pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> 
 
 /// Returns the world that a core module's exports imply.
 pub(crate) fn world_of_module(exports: &[impl AsRef<str>]) -> Result<World, Error> {
-    world_of(|interface| {
-        exports.iter().any(|name| name.as_ref().split_once('#').is_some_and(|(of, _)| of == interface))
-    })
+    world_of(|interface| has_interface(exports, interface))
+}
+
+fn has_interface(exports: &[impl AsRef<str>], interface: &str) -> bool {
+    exports.iter().any(|name| name.as_ref().split_once('#').is_some_and(|(of, _)| of == interface))
 }
 
 /// Appends the section that declares a core module's world and revision.
-pub(crate) fn embed_metadata(module: &mut Vec<u8>, world: World, revision: Revision) -> Result<(), Error> {
+pub(crate) fn embed_metadata(
+    module: &mut Vec<u8>,
+    world: World,
+    exports: &[impl AsRef<str>],
+    revision: Revision,
+) -> Result<(), Error> {
     let mut embed = || {
         let mut wit = wit_parser::Resolve::default();
         let mut package = wit.push_str("plugin.wit", revision.wit())?;
+        let mut name = world.name();
         if world == World::ThreeWay {
             package = wit.push_str("three-way.wit", THREE_WAY_WIT)?;
+            if has_interface(exports, &interface_name(REPORTING)) {
+                package = wit.push_str("report.wit", REPORT_WIT)?;
+                name = "reporting-three-way";
+            }
         }
-        let world = wit.select_world(&[package], Some(world.name()))?;
+        let world = wit.select_world(&[package], Some(name))?;
         wit_component::embed_component_metadata(module, &wit, world, StringEncoding::UTF8)
     };
     embed().map_err(malformed)

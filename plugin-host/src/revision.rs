@@ -13,7 +13,7 @@ use wit_component::StringEncoding;
 
 use crate::admission;
 use crate::error::Error;
-use crate::exports::{THREE_WAY, interface_name, world_of};
+use crate::exports::{REPORTING, THREE_WAY, interface_name, world_of};
 use crate::load::{REASON_BYTES_MAX, malformed};
 use crate::plugin::World;
 use crate::text::printable;
@@ -23,6 +23,9 @@ const PACKAGE: &str = "merganser:plugin/";
 
 /// The three-way package, which builds on the second revision.
 pub(crate) const THREE_WAY_WIT: &str = include_str!("../../plugin-sdk/wit-three-way/three-way.wit");
+
+/// The package with the optional report of a three-way merge.
+pub(crate) const REPORT_WIT: &str = include_str!("../../plugin-sdk/wit-report/report.wit");
 
 /// The SDK embeds seven metadata sections at most.
 const METADATA_SECTIONS_MAX: usize = 64;
@@ -48,7 +51,11 @@ impl Revision {
 
     /// Returns the functions of all worlds. Types are comparable only if they come from the same validator.
     fn functions(self, validator: &mut Validator) -> Result<Functions, Error> {
-        let three_way = if self == Revision::Second { "export merganser:three-way/merge@1.0.0;" } else { "" };
+        let three_way = if self == Revision::Second {
+            "export merganser:three-way/merge@1.0.0; export merganser:report/reporting@1.0.0;"
+        } else {
+            ""
+        };
         let every = format!(
             "package merganser:host; world every {{ include merganser:plugin/replicated-type@1.0.0; export \
              merganser:plugin/resolve@1.0.0; {three_way} }}"
@@ -58,6 +65,7 @@ impl Revision {
             wit.push_str("plugin.wit", self.wit())?;
             if self == Revision::Second {
                 wit.push_str("three-way.wit", THREE_WAY_WIT)?;
+                wit.push_str("report.wit", REPORT_WIT)?;
             }
             let package = wit.push_str("every.wit", &every)?;
             let world = wit.select_world(&[package], Some("every"))?;
@@ -242,6 +250,7 @@ fn functions_of(
     let interface = match name.strip_prefix(PACKAGE).and_then(|name| name.split_once("@1.")) {
         Some((interface, _)) => interface,
         None if name == interface_name(THREE_WAY) => THREE_WAY,
+        None if name == interface_name(REPORTING) => REPORTING,
         None => return Vec::new(),
     };
     let functions =

@@ -69,12 +69,18 @@ pub mod operations {
     });
 }
 
-/// Interface `merge` of `wit-three-way/three-way.wit`.
+/// Interface `merge` of `wit-three-way/three-way.wit`, and `reporting` of `wit-report/report.wit`.
 #[cfg(feature = "three-way")]
 pub mod three_way {
     wit_bindgen::generate!({
-        path: ["wit", "wit-three-way"],
-        inline: "package merganser:sdk; world three-way-part { export merganser:three-way/merge@1.0.0; }",
+        path: ["wit", "wit-three-way", "wit-report"],
+        inline: "
+            package merganser:sdk;
+            world three-way-part {
+                export merganser:three-way/merge@1.0.0;
+                export merganser:report/reporting@1.0.0;
+            }
+        ",
         world: "merganser:sdk/three-way-part",
         pub_export_macro: true,
         export_macro_name: "__export_three_way",

@@ -163,6 +163,12 @@ macro_rules! export_three_way {
                 }
             }
 
+            impl $crate::bindings::three_way::exports::merganser::report::reporting::Guest for Exported {
+                fn take_report() -> Option<$crate::Report> {
+                    $crate::Report::take()
+                }
+            }
+
             #[cfg(target_arch = "wasm32")]
             $crate::bindings::three_way::__export_three_way!(Exported with_types_in $crate::bindings::three_way);
         };

@@ -45,7 +45,7 @@ pub use bindings::plugin::merganser::plugin::types::{
     Content, Description, Dot, Kept, KeyInfo, Rejection, RejectionKind, Sibling, Stamp, Verdict,
 };
 #[cfg(feature = "three-way")]
-pub use three_way::{Base, ThreeWay};
+pub use three_way::{Base, Report, ThreeWay};
 
 /// Computes one value from the siblings (concurrent versions) of a key. Must be deterministic.
 ///

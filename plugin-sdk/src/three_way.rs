@@ -1,5 +1,8 @@
 //! The three-way world: a merge of two siblings that also sees their common ancestor.
 
+use std::cell::Cell;
+
+pub use crate::bindings::three_way::exports::merganser::report::reporting::Report;
 pub use crate::bindings::three_way::exports::merganser::three_way::merge::Base;
 use crate::{KeyInfo, Rejection, Sibling, Verdict};
 
@@ -35,6 +38,8 @@ pub trait ThreeWay {
     ///
     /// With [`Base::None`], everything in them is an addition. With [`Base::Lost`], nothing is known, so a union
     /// may bring back what one side removed.
+    ///
+    /// Call [`Report::submit`] before returning a value or a delete, also if nothing overlapped.
     fn merge(key: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict;
 
     /// Checks a value before a client's write is accepted. If the call times out, the value may be stored unvalidated.
@@ -57,6 +62,28 @@ impl Base {
             Base::Value(kept) => Some(&kept.value),
             Base::None | Base::Lost => None,
         }
+    }
+}
+
+thread_local! {
+    /// The report of the running merge, which the host fetches afterwards.
+    static SUBMITTED: Cell<Option<Report>> = const { Cell::new(None) };
+}
+
+impl Report {
+    /// Returns a report that names no path, which promises that the result has every change of both sides.
+    pub fn empty() -> Report {
+        Report { discarded: Vec::new(), coincided: Vec::new() }
+    }
+
+    /// Makes this the report of the running merge. Without one, the host cannot tell whether a change was lost.
+    pub fn submit(self) {
+        SUBMITTED.set(Some(self));
+    }
+
+    /// Removes and returns the last report that this thread submitted. A native test calls it after a merge.
+    pub fn take() -> Option<Report> {
+        SUBMITTED.take()
     }
 }
 

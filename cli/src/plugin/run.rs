@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use merganser_client::VALUE_BYTES_MAX;
-use merganser_plugin_host::{Answer, Base, Call, Host, KeyInfo, Loaded, Sibling, World, laws};
+use merganser_plugin_host::{Answer, Base, Call, Host, KeyInfo, Loaded, Report, Sibling, World, laws};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -62,6 +62,9 @@ pub(crate) struct TestArgs {
     call: CallArgs,
 }
 
+/// An answer, with its report if a three-way plugin gave one.
+type Reported = (Answer, Option<Report>);
+
 struct Merger {
     host: Host,
     loaded: Loaded,
@@ -79,13 +82,13 @@ impl Merger {
         Ok(Merger { host, loaded, key: call.key_info(output)?, output })
     }
 
-    fn call(&self, call: Call) -> Result<Answer> {
-        let (answer, _) = self.host.call(&self.loaded.hash, call);
+    fn call(&self, call: Call) -> Result<Reported> {
+        let (answer, _, report) = self.host.call_with_report(&self.loaded.hash, call);
         let hint = "a node would keep the values unmerged; `merganser plugin check` searches for such inputs";
-        Ok(answer.map_err(|failure| Failure::new("plugin_failed", failure.to_string(), hint))?)
+        Ok((answer.map_err(|failure| Failure::new("plugin_failed", failure.to_string(), hint))?, report))
     }
 
-    fn replay(&self, file: &Path) -> Result<Answer> {
+    fn replay(&self, file: &Path) -> Result<Reported> {
         let unusable = |why: String| {
             Failure::new(
                 "file",
@@ -124,7 +127,7 @@ impl Merger {
         if value.len() > VALUE_BYTES_MAX {
             return Err(invalid(format!("{} bytes, and the limit is {VALUE_BYTES_MAX}", value.len())).into());
         }
-        match self.call(Call::Validate { key: self.key.clone(), value: value.clone() })? {
+        match self.call(Call::Validate { key: self.key.clone(), value: value.clone() })?.0 {
             Answer::Valid => Ok(Some(value)),
             rejected => Err(invalid(laws::describe(&rejected)).into()),
         }
@@ -146,7 +149,7 @@ impl Merger {
         })
     }
 
-    fn merge(&self, files: &[PathBuf], base: &Base) -> Result<Answer> {
+    fn merge(&self, files: &[PathBuf], base: &Base) -> Result<Reported> {
         let contents = files.iter().map(|file| self.read(file)).collect::<Result<Vec<_>>>()?;
         let key = self.key.clone();
         if matches!(self.loaded.world, World::Lattice | World::ReplicatedType) {
@@ -161,19 +164,27 @@ impl Merger {
         };
         let siblings = laws::canonical((1..).zip(contents).map(sibling).collect());
         match &siblings[..] {
-            [only] => Ok(only.content.clone().map_or(Answer::Delete, Answer::Value)),
+            [only] => Ok((only.content.clone().map_or(Answer::Delete, Answer::Value), None)),
             [first, others @ ..] if self.loaded.world == World::ThreeWay => {
-                laws::fold(first, others, |left, right| {
+                let mut total = Some(Report::default());
+                let answer = laws::fold(first, others, |left, right| {
                     let (key, base, left, right) = (key.clone(), base.clone(), left.clone(), right.clone());
-                    self.call(Call::ThreeWay { key, base, left, right })
-                })
+                    let (answer, report) = self.call(Call::ThreeWay { key, base, left, right })?;
+                    match (&mut total, report) {
+                        (Some(total), Some(report)) => total.extend(report),
+                        _ => total = None,
+                    }
+                    anyhow::Ok(answer)
+                })?;
+                Ok((answer, total))
             }
             _ => self.call(Call::Resolve { key, siblings }),
         }
     }
 
-    /// Returns how the result for a conflict's directory differs from the expected one; nothing if it passes.
-    fn test(&self, conflict: &Path) -> Result<Vec<String>> {
+    /// Returns how the result for a conflict's directory differs from the expected one (nothing if it passes),
+    /// and the report of the merge.
+    fn test(&self, conflict: &Path) -> Result<(Vec<String>, Option<Report>)> {
         let mut files = local::entries(conflict)?;
         let [expected, bases] = ["expected", "base"].map(|name| {
             files.extract_if(.., |file| file.file_stem().is_some_and(|stem| stem == name)).collect::<Vec<_>>()
@@ -184,23 +195,41 @@ impl Merger {
             );
         };
         let base = bases.first().map(PathBuf::as_path);
-        let answer =
+        let (answer, report) =
             self.merge(&files, &self.base(base, base.is_some_and(|file| has_extension(file, LOST)))?)?;
         let result = laws::describe(&answer);
-        Ok(match (answer, [DELETED, UNRESOLVED].into_iter().find(|kind| has_extension(expected, kind))) {
-            (Answer::Delete, Some(DELETED)) | (Answer::Unresolved(_), Some(UNRESOLVED)) => Vec::new(),
-            (Answer::Value(value) | Answer::Keep { value, .. }, None) => {
-                let expected = std::fs::read(expected)
-                    .with_context(|| format!("failed to read {}", expected.display()))?;
-                if is_equivalent(&expected, &value) {
-                    Vec::new()
-                } else {
-                    laws::difference(&expected, &value)
+        let problems =
+            match (answer, [DELETED, UNRESOLVED].into_iter().find(|kind| has_extension(expected, kind))) {
+                (Answer::Delete, Some(DELETED)) | (Answer::Unresolved(_), Some(UNRESOLVED)) => Vec::new(),
+                (Answer::Value(value) | Answer::Keep { value, .. }, None) => {
+                    let expected = std::fs::read(expected)
+                        .with_context(|| format!("failed to read {}", expected.display()))?;
+                    if is_equivalent(&expected, &value) {
+                        Vec::new()
+                    } else {
+                        laws::difference(&expected, &value)
+                    }
                 }
-            }
-            (_, kind) => vec![format!("- {}", kind.unwrap_or("a value")), format!("+ {result}")],
-        })
+                (_, kind) => vec![format!("- {}", kind.unwrap_or("a value")), format!("+ {result}")],
+            };
+        Ok((problems, report))
     }
+}
+
+/// Returns one line for each path of a report.
+fn report_lines(report: Option<&Report>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(report) = report {
+        lines.extend(report.discarded.iter().map(|path| format!("discarded a change at {path:?}")));
+        lines.extend(
+            report.coincided.iter().map(|path| format!("both sides made the same change at {path:?}")),
+        );
+    }
+    lines
+}
+
+fn report_json(report: Option<&Report>) -> Option<Value> {
+    report.map(|report| json!({ "discarded": report.discarded, "coincided": report.coincided }))
 }
 
 /// Compares a result with a file that a person wrote: JSON by its meaning, and other text apart from its
@@ -224,7 +253,8 @@ pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
     for entry in merger.host.logs(&merger.loaded.hash).iter().filter(|entry| entry.level != "failure") {
         output.warn(format!("{} {}: {}", entry.level, entry.function, entry.message));
     }
-    let (kind, value, content_type, reason, exit) = match answer? {
+    let (answer, report) = answer?;
+    let (kind, value, content_type, reason, exit) = match answer {
         Answer::Value(value) => ("merged", Some(value), None, None, Exit::Ok),
         Answer::Keep { value, content_type } => ("merged", Some(value), content_type, None, Exit::Ok),
         Answer::Valid => ("valid", None, None, None, Exit::Ok),
@@ -235,12 +265,18 @@ pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
             return Err(Failure::new("invalid_value", laws::describe(&rejected), hint).into());
         }
     };
+    if !output.json {
+        for line in report_lines(report.as_ref()) {
+            output.note(line);
+        }
+    }
     match (&value, output.json) {
         (_, true) => {
             let value = value.as_deref().map(bytes_json);
+            let report = report_json(report.as_ref());
             output.result(
                 String::new,
-                || json!({ "result": kind, "value": value, "content_type": content_type, "reason": reason }),
+                || json!({ "result": kind, "value": value, "content_type": content_type, "reason": reason, "report": report }),
             )?;
         }
         (Some(value), _) => output.raw(value)?,
@@ -265,22 +301,33 @@ pub(super) fn test(args: TestArgs, output: Output) -> Result<Exit> {
     let merger = Merger::load(&args.path, &args.call, output)?;
     let outcome = |conflict: &PathBuf| {
         let name = conflict.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        (name, merger.test(conflict).unwrap_or_else(|error| vec![format!("{error:#}")]))
+        let (problems, report) =
+            merger.test(conflict).unwrap_or_else(|error| (vec![format!("{error:#}")], None));
+        (name, problems, report)
     };
-    let outcomes: Vec<(String, Vec<String>)> = conflicts.iter().map(outcome).collect();
-    let failed = outcomes.iter().filter(|(_, problems)| !problems.is_empty()).count();
+    let outcomes: Vec<_> = conflicts.iter().map(outcome).collect();
+    let failed = outcomes.iter().filter(|(_, problems, _)| !problems.is_empty()).count();
     output.result(
         || {
             let mut text = String::new();
-            for (name, problems) in &outcomes {
-                text += &format!("  {}  {}\n", if problems.is_empty() { "ok    " } else { "FAILED" }, clean(name));
-                text.extend(problems.iter().map(|line| format!("      {line}\n")));
+            for (name, problems, report) in &outcomes {
+                text += &format!(
+                    "  {}  {}\n",
+                    if problems.is_empty() { "ok    " } else { "FAILED" },
+                    clean(name)
+                );
+                for line in problems.iter().chain(&report_lines(report.as_ref())) {
+                    text += &format!("      {line}\n");
+                }
             }
             let legend = if failed > 0 { " (- expected, + result)" } else { "" };
             format!("{text}{} passed, {failed} failed{legend}", outcomes.len() - failed)
         },
         || {
-            let conflicts = outcomes.iter().map(|(name, problems)| json!({ "name": name, "passed": problems.is_empty(), "problems": problems }));
+            let conflicts = outcomes.iter().map(|(name, problems, report)| {
+                let report = report_json(report.as_ref());
+                json!({ "name": name, "passed": problems.is_empty(), "problems": problems, "report": report })
+            });
             json!({ "failed": failed, "conflicts": conflicts.collect::<Vec<_>>() })
         },
     )?;

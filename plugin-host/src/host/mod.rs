@@ -28,6 +28,7 @@ use crate::journal::{Journal, LogEntry};
 use crate::limits::{BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
 use crate::plugin::{Description, Loaded, PluginHash, World};
+use crate::report::Report;
 use crate::sandbox::Guest;
 use crate::text::printable;
 use loading::Loading;
@@ -46,8 +47,8 @@ pub struct Host {
     slots: Slots,
     /// The one slot of all law checks.
     trial_slot: Slots,
-    /// The one slot of all dry runs.
-    dry_run_slot: Slots,
+    /// The slots of all dry runs.
+    dry_run_slots: Slots,
     failed_inputs: FailedInputs,
     /// Kept separately, so that a dry run cannot push out the inputs of real calls.
     dry_run_inputs: FailedInputs,
@@ -98,7 +99,7 @@ impl Host {
             watchdog: Watchdog::start([&engine, &large], limits.wall)?,
             slots: Slots::new(limits.concurrent_calls),
             trial_slot: Slots::new(1),
-            dry_run_slot: Slots::new(1),
+            dry_run_slots: Slots::new(engine::DRY_RUN_SLOTS),
             failed_inputs: FailedInputs::default(),
             dry_run_inputs: FailedInputs::default(),
             plugins: RwLock::default(),
@@ -249,7 +250,21 @@ impl Host {
     /// Runs one call in a fresh instance, and blocks until it returns or hits a limit. If
     /// [`Limits::concurrent_calls`] calls are already running, waits for one of them to finish first.
     pub fn call(&self, plugin: &PluginHash, call: Call) -> (Result<Answer, Failure>, Stats) {
-        self.with_plugin(plugin, |plugin| self.invoke(plugin, &call, Purpose::Key(&call, &plugin.journal)))
+        let (answer, stats, _) = self.call_with_report(plugin, call);
+        (answer, stats)
+    }
+
+    /// Like [`Host::call`], and also returns the report of a three-way merge that gave a value or a delete.
+    /// Without one, it is unknown whether the merge discarded a change.
+    pub fn call_with_report(
+        &self,
+        plugin: &PluginHash,
+        call: Call,
+    ) -> (Result<Answer, Failure>, Stats, Option<Report>) {
+        match self.find(plugin) {
+            Some(plugin) => self.invoke(&plugin, &call, Purpose::Key(&call, &plugin.journal)),
+            None => (Err(Failure::Missing), Stats::default(), None),
+        }
     }
 
     /// Has the plugin generate a valid value or state from `seed`. Returns `None` if it has no generator.
@@ -297,17 +312,22 @@ impl Host {
         self.find(plugin).map_or((Err(Failure::Missing), Stats::default()), |plugin| call(&plugin))
     }
 
-    fn invoke(&self, plugin: &Plugin, call: &Call, purpose: Purpose<'_>) -> (Result<Answer, Failure>, Stats) {
+    fn invoke(
+        &self,
+        plugin: &Plugin,
+        call: &Call,
+        purpose: Purpose<'_>,
+    ) -> (Result<Answer, Failure>, Stats, Option<Report>) {
         let Plugin { loaded, compiled, .. } = plugin;
         if !call.is_supported_by(loaded.world) {
-            return (Err(Failure::WrongWorld), Stats::default());
+            return (Err(Failure::WrongWorld), Stats::default(), None);
         }
         let budget = call.key().budget.unwrap_or(loaded.description.budget);
         let (answer, stats) =
             self.run(&loaded.hash, compiled, purpose, budget, call.input_bytes(), |running| {
                 running.invoke(call)
             });
-        let answer = answer.and_then(|answer| self.within_limits(answer));
+        let answer = answer.and_then(|(answer, report)| Ok((self.within_limits(answer)?, report)));
         if let (Err(failure @ Failure::TooLarge { .. }), Purpose::Key(_, journal)) = (&answer, purpose) {
             journal.record(
                 call,
@@ -315,7 +335,10 @@ impl Host {
                 Some((failure, Vec::new(), self.failed_inputs.keep(call, failure))),
             );
         }
-        (answer, stats)
+        match answer {
+            Ok((answer, report)) => (Ok(answer), stats, report),
+            Err(failure) => (Err(failure), stats, None),
+        }
     }
 
     fn value_from(
@@ -361,7 +384,7 @@ impl Host {
     ) -> (Result<T, Failure>, Stats) {
         let (slots, log_rate, deadline) = match purpose {
             Purpose::Trial(deadline) => (&self.trial_slot, None, deadline),
-            Purpose::DryRun => (&self.dry_run_slot, None, None),
+            Purpose::DryRun => (&self.dry_run_slots, None, None),
             Purpose::Key(..) | Purpose::Other => (&self.slots, Some(Arc::clone(&compiled.log_rate)), None),
         };
         let _slot = slots.acquire();

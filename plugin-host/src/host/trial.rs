@@ -11,6 +11,7 @@ use crate::compile::Priority;
 use crate::error::Error;
 use crate::limits::Limits;
 use crate::plugin::{Loaded, PluginHash};
+use crate::report::Report;
 
 /// A compiled upload that the cluster may yet refuse. While it lives, [`Host::load`] takes over its code
 /// instead of compiling again. Unless that has happened, dropping it leaves nothing behind.
@@ -27,7 +28,7 @@ pub(crate) struct Trial<'a> {
     deadline: Option<Instant>,
 }
 
-/// Calls a plugin on real inputs, only to report its answers. The calls have an instance slot of their own, so no
+/// Calls a plugin on real inputs, only to report its answers. The calls have instance slots of their own, so no
 /// other call waits for them, and they write no logs.
 #[derive(Clone)]
 pub struct DryRun {
@@ -48,9 +49,18 @@ impl DryRun {
 
     /// Like [`Host::call`]. For a failure, also returns the id for [`Host::failed_input`].
     pub fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats, Option<String>) {
-        let (answer, stats) = self.host.invoke(&self.plugin, call, Purpose::DryRun);
-        let input_id = answer.as_ref().err().and_then(|failure| self.host.dry_run_inputs.keep(call, failure));
+        let (answer, stats, input_id, _) = self.call_with_report(call);
         (answer, stats, input_id)
+    }
+
+    /// Like [`DryRun::call`], with the report of [`Host::call_with_report`].
+    pub fn call_with_report(
+        &self,
+        call: &Call,
+    ) -> (Result<Answer, Failure>, Stats, Option<String>, Option<Report>) {
+        let (answer, stats, report) = self.host.invoke(&self.plugin, call, Purpose::DryRun);
+        let input_id = answer.as_ref().err().and_then(|failure| self.host.dry_run_inputs.keep(call, failure));
+        (answer, stats, input_id, report)
     }
 }
 
@@ -107,7 +117,8 @@ impl Trial<'_> {
     }
 
     pub(crate) fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats) {
-        self.host.invoke(&self.plugin, call, Purpose::Trial(self.deadline))
+        let (answer, stats, _) = self.host.invoke(&self.plugin, call, Purpose::Trial(self.deadline));
+        (answer, stats)
     }
 
     pub(crate) fn generate(&self, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
@@ -116,5 +127,21 @@ impl Trial<'_> {
 
     pub(crate) fn generate_operation(&self, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
         self.host.operation_from(&self.plugin, seed, Purpose::Trial(self.deadline))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{KeyInfo, built_in};
+
+    #[test]
+    fn a_second_dry_run_does_not_wait() {
+        let host = Arc::new(Host::new(Limits::default()).unwrap());
+        let lww = built_in().iter().find(|plugin| plugin.name == "lww").unwrap();
+        host.load(lww.wasm).unwrap();
+        let _first = host.dry_run_slots.acquire();
+        let call = Call::Validate { key: KeyInfo::default(), value: Bytes::new() };
+        assert_eq!(host.dry_run(&lww.hash).unwrap().call(&call).0, Ok(Answer::Valid));
     }
 }

@@ -41,7 +41,7 @@ pub fn prepare(module: &[u8]) -> Result<Vec<u8>, PrepareError> {
         let initialized = snapshot.and_then(|snapshot| snapshot.store_in(&prepared));
         prepared = initialized.map_err(|error| PrepareError::Initialization(format!("{error:#}")))?;
     }
-    load::embed_metadata(&mut prepared, world, Revision::Second).map_err(invalid)?;
+    load::embed_metadata(&mut prepared, world, &exports, Revision::Second).map_err(invalid)?;
     Ok(prepared)
 }
 

@@ -7,11 +7,15 @@ import { Catch, caught, startCatching } from "./errors";
 import * as plugin from "../src/plugin";
 import * as description from "../target/description";
 import { stopUnwind } from "./imports";
+import { Report } from "./report";
 import { encodeText } from "./text";
 import { Base, BaseKind, Dot, Key, Sibling, Stamp, Verdict, VerdictKind, unresolved } from "./types";
 
 const DOT_BYTES = 16;
 const SIBLING_BYTES = 48;
+const STRING_BYTES = 8;
+/** The host keeps no more paths of a list. */
+const PATHS_MAX = 64;
 /** Keeps a message within the host's limit of 4 KiB. */
 const MESSAGE_LENGTH_MAX = 1024;
 
@@ -91,6 +95,25 @@ export function merge(at: usize): usize {
   const verdict: Verdict = isDefined(plugin.merge) ? plugin.merge(key, base, left, right) : unreachable();
   stopUnwind();
   return storeVerdict(verdict);
+}
+
+export function takeReport(): usize {
+  startCatching(Catch.Nothing);
+  const report = Report.submitted;
+  store<bool>(result, report !== null);
+  if (report !== null) {
+    storePaths(result + 4, report.discarded);
+    storePaths(result + 12, report.coincided);
+  }
+  return result;
+}
+
+function storePaths(at: usize, paths: string[]): void {
+  const count = min(paths.length, PATHS_MAX);
+  const list = heap.alloc(count * STRING_BYTES);
+  for (let index = 0; index < count; index++) storeText(list + index * STRING_BYTES, paths[index]);
+  store<usize>(at, list);
+  store<i32>(at + 4, count);
 }
 
 function loadBase(at: usize): Base {

@@ -35,6 +35,10 @@ const transform = {
       module.removeExport(name);
       if (name !== unused) module.addFunctionExport(`sdk/abi/${name}`, `${prefix}#${name}`);
     }
+    module.removeExport("takeReport");
+    if (unused !== "merge") {
+      module.addFunctionExport("sdk/abi/takeReport", "merganser:report/reporting@1.0.0#take-report");
+    }
     // See errors.ts. Leaving out the allocator, whose failure is a trap anyway, saves fuel.
     binaryen.setPassArgument("asyncify-removelist", "~lib/rt/*");
     module.runPasses(["asyncify"]);

@@ -15,6 +15,7 @@ export { RejectionKind, reject } from "./errors";
 export { Json, JsonKind, Member } from "./json";
 export { log } from "./log";
 export { parseJson } from "./parse";
+export { report } from "./report";
 export { stringifyJson } from "./stringify";
 export { decodeText, encodeText } from "./text";
 export { Base, BaseKind, Dot, Key, Sibling, Stamp, Verdict, keep, remove, unresolved } from "./types";

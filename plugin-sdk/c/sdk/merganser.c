@@ -42,6 +42,19 @@ mg_verdict mg_unresolved(const char *reason) {
     return (mg_verdict){.kind = UNRESOLVED, .value_or_reason = mg_text(reason)};
 }
 
+static struct {
+    bool is_some;
+    mg_paths discarded, coincided;
+} report;
+
+void mg_report(mg_paths discarded, mg_paths coincided) {
+    report.is_some = true;
+    report.discarded = discarded;
+    report.coincided = coincided;
+}
+
+const void *mg_take_report(void) { return &report; }
+
 mg_validity mg_valid(void) { return (mg_validity){.is_rejected = false}; }
 
 mg_validity mg_reject(mg_rejection_kind kind, const char *message) {

@@ -82,6 +82,12 @@ typedef struct {
     mg_option content_type;
 } mg_verdict;
 
+// Places in a value, as UTF-8 text in the plugin's own notation. The empty path is the whole value.
+typedef struct {
+    mg_bytes *at;
+    size_t count;
+} mg_paths;
+
 typedef enum { MG_MALFORMED, MG_UNSUPPORTED_VERSION, MG_TOO_LARGE, MG_FORBIDDEN } mg_rejection_kind;
 
 // The result of mg_validate, from mg_valid or mg_reject.
@@ -120,6 +126,13 @@ mg_verdict mg_delete(void);
 // Leaves the siblings for a client to merge.
 mg_verdict mg_unresolved(const char *reason);
 
+// Says where one side's change is not in the result, and where both sides made the same change. Call it in every
+// three-way merge, also with two empty lists: without a report, the node cannot tell whether a change was lost.
+// The paths are not copied, so they must not be on the stack.
+void mg_report(mg_paths discarded, mg_paths coincided);
+// Returns the report as the node reads it. Only MG_EXPORT_THREE_WAY calls this.
+const void *mg_take_report(void);
+
 mg_validity mg_valid(void);
 mg_validity mg_reject(mg_rejection_kind kind, const char *message);
 
@@ -138,6 +151,10 @@ size_t strlen(const char *text);
         mg_base base;                                                                                      \
         mg_sibling left, right;                                                                            \
     } mg_merge_arguments;                                                                                  \
+    __attribute__((export_name("merganser:report/reporting@1.0.0#take-report"))) const void *              \
+    mg_export_take_report(void) {                                                                          \
+        return mg_take_report();                                                                           \
+    }                                                                                                      \
     __attribute__((export_name("merganser:three-way/merge@1.0.0#merge"))) mg_verdict *mg_export_merge(     \
         const mg_merge_arguments *in) {                                                                    \
         static mg_verdict verdict;                                                                         \

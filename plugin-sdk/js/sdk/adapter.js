@@ -2,6 +2,7 @@
 
 import { parseJson, stringifyJson } from "./json.js";
 import { Rejection } from "./rejection.js";
+import { takeReport } from "./report.js";
 import { encodeText } from "./text.js";
 
 /** @import { Base, Generate, Key, Merge, Resolve, Sibling, Validate, Verdict } from "./index.js" */
@@ -19,7 +20,7 @@ import { encodeText } from "./text.js";
 const MESSAGE_LENGTH_MAX = 1024;
 
 /**
- * Returns the exported interfaces of both worlds. A plugin's own world uses `plugin` and one of the others.
+ * Returns the exported interfaces of both worlds. A plugin's own world uses only some of them.
  * @param {Plugin} plugin
  * @param {Description} description
  */
@@ -37,6 +38,7 @@ export function adapt(plugin, description) {
       merge: (key, base, left, right) =>
         decide(() => plugin.merge(key, liftBase(base), liftSibling(left), liftSibling(right))),
     },
+    reporting: { takeReport },
     resolve: {
       /** @type {(key: Key, siblings: WitSibling[]) => WitVerdict} */
       resolve: (key, siblings) => decide(() => plugin.resolve(key, siblings.map(liftSibling))),

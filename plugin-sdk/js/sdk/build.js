@@ -14,7 +14,7 @@ function worldOf(plugin) {
   if (merges === (typeof plugin.resolve === "function")) {
     throw new Error("the plugin must export one function `merge` or `resolve`, and not both");
   }
-  return merges ? "merganser:three-way/three-way@1.0.0" : "merganser:plugin/resolver@1.0.0";
+  return merges ? "merganser:report/reporting-three-way@1.0.0" : "merganser:plugin/resolver@1.0.0";
 }
 
 /** @type {(plugin: Record<string, unknown>) => string} */
@@ -32,7 +32,7 @@ import * as functions from "#plugin";
 
 warmUp();
 connectLog(log.write);
-export const { plugin, merge, resolve } = adapt(functions, ${description});
+export const { plugin, merge, reporting, resolve } = adapt(functions, ${description});
 `;
 }
 

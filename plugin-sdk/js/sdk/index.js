@@ -7,6 +7,7 @@
 
 export { parseJson, stringifyJson } from "./json.js";
 export { Rejection } from "./rejection.js";
+export { report } from "./report.js";
 export { decodeText, encodeText } from "./text.js";
 
 /**

@@ -2,6 +2,8 @@
 
 import { encodeText } from "./text.js";
 
+export { takeReport } from "./report.js";
+
 /** @import { Base, Key, Sibling } from "./index.js" */
 
 /** @type {(value: string | Uint8Array) => Uint8Array} */

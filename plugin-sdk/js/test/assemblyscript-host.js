@@ -89,6 +89,15 @@ class Instance {
     );
   }
 
+  takeReport() {
+    const at = this.exports["merganser:report/reporting@1.0.0#take-report"]();
+    const paths = (list) =>
+      Array.from({ length: this.memory.readUInt32LE(list + 4) }, (_, index) =>
+        this.text(this.memory.readUInt32LE(list) + 8 * index),
+      );
+    return this.memory[at] ? { discarded: paths(at + 4), coincided: paths(at + 12) } : null;
+  }
+
   verdict(at) {
     if (this.memory[at] === 1) return { kind: "delete" };
     if (this.memory[at] === 2) return { kind: "unresolved", reason: this.text(at + 4) };
@@ -103,9 +112,13 @@ class Instance {
 /** Returns the project's functions, each of which runs in a fresh instance, and the `lines` that they log. */
 export function load(project) {
   const module = new WebAssembly.Module(readFileSync(`${project}/target/unprepared.wasm`));
-  const plugin = { lines: [] };
+  let instance;
+  const plugin = { lines: [], takeReport: () => instance.takeReport() };
   for (const name of ["describe", "generate", "validate", "merge", "resolve"]) {
-    plugin[name] = (...values) => new Instance(module, plugin.lines)[name](...values);
+    plugin[name] = (...values) => {
+      instance = new Instance(module, plugin.lines);
+      return instance[name](...values);
+    };
   }
   return plugin;
 }

@@ -99,3 +99,9 @@ for (const [language, open] of Object.entries(LANGUAGES)) {
     assert.deepEqual(resolve(null, null), remove());
   });
 }
+
+test("assemblyscript: overlapping changes are reported", () => {
+  const plugin = load("projects/assemblyscript-three-way");
+  plugin.merge(KEY, base('{"é":1,"tea":1}'), ...siblings('{"é":2,"a":1,"b":1}', '{"é":3,"a":2}'));
+  assert.deepEqual(plugin.takeReport(), { discarded: ["é", "a"], coincided: ["tea"] });
+});

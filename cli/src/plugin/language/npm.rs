@@ -17,7 +17,8 @@ pub(super) const JAVASCRIPT: Language = Language {
         ("js/template/javascript/package.json", "package.json"),
         ("js/template/test/{world}.js", "test/plugin.test.js"),
         ("js/sdk", "sdk"),
-        ("wit-three-way/three-way.wit", "sdk/wit/three-way.wit"),
+        ("wit-report/report.wit", "sdk/wit/report.wit"),
+        ("wit-three-way/three-way.wit", "sdk/wit/deps/three-way/three-way.wit"),
         ("wit/plugin.wit", "sdk/wit/deps/plugin/plugin.wit"),
         ("template/{world}/conflicts", "conflicts"),
     ],
@@ -34,7 +35,8 @@ pub(super) const TYPESCRIPT: Language = Language {
         ("js/template/typescript/tsconfig.json", "tsconfig.json"),
         ("js/template/test/{world}.js", "test/plugin.test.js"),
         ("js/sdk", "sdk"),
-        ("wit-three-way/three-way.wit", "sdk/wit/three-way.wit"),
+        ("wit-report/report.wit", "sdk/wit/report.wit"),
+        ("wit-three-way/three-way.wit", "sdk/wit/deps/three-way/three-way.wit"),
         ("wit/plugin.wit", "sdk/wit/deps/plugin/plugin.wit"),
         ("template/{world}/conflicts", "conflicts"),
     ],
@@ -203,7 +205,7 @@ mod tests {
     fn a_project_has_its_manifest_and_its_sdk() {
         for (language, files) in [
             (JAVASCRIPT, ["src/plugin.js", "sdk/wit/deps/plugin/plugin.wit", "test/plugin.test.js"]),
-            (TYPESCRIPT, ["src/plugin.ts", "sdk/wit/three-way.wit", "test/plugin.test.js"]),
+            (TYPESCRIPT, ["src/plugin.ts", "sdk/wit/deps/three-way/three-way.wit", "test/plugin.test.js"]),
             (ASSEMBLYSCRIPT, ["src/plugin.ts", "sdk/build.mjs", "tsconfig.json"]),
         ] {
             for world in ["three-way", "resolver"] {

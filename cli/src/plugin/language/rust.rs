@@ -17,6 +17,7 @@ pub(super) const LANGUAGE: Language = Language {
         ("causal", "sdk/causal"),
         ("src", "sdk/src"),
         ("wit", "sdk/wit"),
+        ("wit-report", "sdk/wit-report"),
         ("wit-three-way", "sdk/wit-three-way"),
     ],
     ignore: "/target\n",

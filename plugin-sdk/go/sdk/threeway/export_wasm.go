@@ -20,3 +20,12 @@ func merge(address unsafe.Pointer) uint32 {
 	a := (*arguments)(address)
 	return abi.LowerVerdict(exported.Merge(a.key.Lift(), a.base.LiftBase(), a.left.Lift(), a.right.Lift()))
 }
+
+//go:wasmexport merganser:report/reporting@1.0.0#take-report
+func takeReport() uint32 {
+	report := TakeReport()
+	if report == nil {
+		return abi.LowerReport(false, nil, nil)
+	}
+	return abi.LowerReport(true, report.Discarded, report.Coincided)
+}

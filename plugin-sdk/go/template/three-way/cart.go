@@ -7,8 +7,10 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"merganser"
 	"merganser/threeway"
+	"slices"
 )
 
 // Cart is the plugin.
@@ -52,7 +54,40 @@ func (Cart) Merge(_ merganser.Key, base merganser.Base, left, right merganser.Si
 			merged[name] = before
 		}
 	}
+	report := overlaps(old, ours, theirs)
+	if base.Kind == merganser.BaseLost {
+		// Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+		report.Discarded = slices.Insert(report.Discarded, 0, "")
+	}
+	report.Submit()
 	return merganser.KeepAs(merged.encode(), "application/json")
+}
+
+// overlaps tells the writer about each item that both sides changed.
+func overlaps(old, ours, theirs items) threeway.Report {
+	var report threeway.Report
+	all := maps.Clone(old)
+	maps.Copy(all, ours)
+	for name := range all {
+		if isSame(name, ours, old) || isSame(name, theirs, old) {
+			continue
+		}
+		if isSame(name, ours, theirs) {
+			report.Coincided = append(report.Coincided, name)
+		} else {
+			report.Discarded = append(report.Discarded, name)
+		}
+	}
+	slices.Sort(report.Discarded)
+	slices.Sort(report.Coincided)
+	return report
+}
+
+// isSame reports whether two carts have the same quantity of an item, or both lack it.
+func isSame(name string, a, b items) bool {
+	one, inA := a[name]
+	other, inB := b[name]
+	return inA == inB && one == other
 }
 
 func parseOrEmpty(value []byte, exists bool) (items, error) {

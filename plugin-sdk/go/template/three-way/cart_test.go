@@ -2,6 +2,8 @@ package main
 
 import (
 	"merganser"
+	"merganser/threeway"
+	"reflect"
 	"testing"
 )
 
@@ -26,5 +28,15 @@ func TestMerge(t *testing.T) {
 				t.Errorf("%s: got %s%s, want %s", test.name, got.Value, got.Reason, test.want)
 			}
 		}
+	}
+}
+
+func TestReport(t *testing.T) {
+	base := merganser.Base{Value: []byte(`{"milk":1,"tea":1}`)}
+	left, right := merganser.Sibling{Value: []byte(`{"milk":2,"eggs":6}`)}, merganser.Sibling{Value: []byte(`{"milk":3}`)}
+	Cart{}.Merge(merganser.Key{}, base, left, right)
+	want := &threeway.Report{Discarded: []string{"milk"}, Coincided: []string{"tea"}}
+	if got := threeway.TakeReport(); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

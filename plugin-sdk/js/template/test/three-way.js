@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { merge, validate } from "#plugin";
 import { encodeText, keep } from "#sdk";
-import { base, key, siblings } from "#sdk/testing";
+import { base, key, siblings, takeReport } from "#sdk/testing";
 
 const KEY = key("cart/7");
 const merged = (old, a, b) => merge(KEY, base(old), ...siblings(a, b));
@@ -17,6 +17,11 @@ test("a removal and an addition both take effect", () => {
 test("of two changes to one item, the larger quantity wins", () => {
   assert.deepEqual(merged('{"milk":5}', '{"milk":1}', '{"milk":2}'), cart('{"milk":2}'));
   assert.deepEqual(merged(null, '{"milk":2}', '{"milk":1}'), cart('{"milk":2}'));
+});
+
+test("overlapping changes are reported", () => {
+  merged('{"milk":1,"tea":1}', '{"milk":2,"eggs":6}', '{"milk":3}');
+  assert.deepEqual(takeReport(), { discarded: ["milk"], coincided: ["tea"] });
 });
 
 test("only changed items survive a concurrent delete", () => {

@@ -4,10 +4,10 @@
 //! plugin with them and their *base*, the cart that both started from. Comparing each with the base shows what
 //! its client added, changed or removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use merganser_plugin_sdk::testing::Choices;
-use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Sibling, ThreeWay, Verdict, export_three_way};
+use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, Verdict, export_three_way};
 
 /// The plugin.
 pub struct Cart;
@@ -35,17 +35,29 @@ fn quantity(base: Option<u32>, left: Option<u32>, right: Option<u32>) -> Option<
 
 impl ThreeWay for Cart {
     fn merge(_: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict {
+        let mut report = Report::empty();
+        if *base == Base::Lost {
+            // Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+            report.discarded.push(String::new());
+        }
         let [Ok(base), Ok(left), Ok(right)] = [base.value(), left.value(), right.value()].map(parse) else {
             // `validate` rejects such values. If one was stored anyway, keep both siblings.
             return Verdict::Unresolved("a version is not a cart".into());
         };
         let mut merged = Items::new();
-        for item in left.keys().chain(right.keys()) {
+        let items: BTreeSet<_> = base.keys().chain(left.keys()).chain(right.keys()).collect();
+        for item in items {
             let [base, left, right] = [&base, &left, &right].map(|cart| cart.get(item).copied());
             if let Some(quantity) = quantity(base, left, right) {
                 merged.insert(item.clone(), quantity);
             }
+            // Tell the writer about each item that both sides changed.
+            if left != base && right != base {
+                let paths = if left == right { &mut report.coincided } else { &mut report.discarded };
+                paths.push(item.clone());
+            }
         }
+        report.submit();
         Verdict::keep_as(serde_json::to_vec(&merged).expect("a map of numbers is JSON"), "application/json")
     }
 
@@ -98,6 +110,15 @@ mod tests {
     fn of_two_changes_the_larger_wins_and_a_change_beats_a_removal() {
         let merged = merge(base(r#"{"milk":4,"tea":1}"#), r#"{"milk":2}"#, r#"{"milk":3,"tea":0}"#);
         assert_eq!(merged, cart(r#"{"milk":3,"tea":0}"#));
+    }
+
+    #[test]
+    fn overlapping_changes_are_reported() {
+        merge(base(r#"{"milk":1,"tea":1}"#), r#"{"milk":2,"eggs":6}"#, r#"{"milk":3}"#);
+        assert_eq!(
+            Report::take(),
+            Some(Report { discarded: vec!["milk".into()], coincided: vec!["tea".into()] })
+        );
     }
 
     #[test]

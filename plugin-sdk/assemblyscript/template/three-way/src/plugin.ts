@@ -3,8 +3,8 @@
 // When two clients change a cart concurrently, the store calls `merge` with both versions and with the one
 // that they started from.
 
-import { Base, Json, Key, Member, RejectionKind, Sibling, Verdict } from "../sdk";
-import { keep, parseJson, reject, stringifyJson } from "../sdk";
+import { Base, BaseKind, Json, Key, Member, RejectionKind, Sibling, Verdict } from "../sdk";
+import { keep, parseJson, reject, report, stringifyJson } from "../sdk";
 
 type Cart = Map<string, i64>;
 
@@ -16,14 +16,27 @@ export function merge(_key: Key, base: Base, left: Sibling, right: Sibling): Ver
   const old = parse(base.value);
   const a = parse(left.value);
   const b = parse(right.value);
-  const items = a.keys().concat(b.keys());
+  const items = a.keys().concat(b.keys()).concat(old.keys());
   const merged: Member[] = [];
+  // Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+  const discarded: string[] = base.kind === BaseKind.Lost ? [""] : [];
+  const coincided: string[] = [];
   for (let index = 0; index < items.length; index++) {
     const item = items[index];
     if (index >= a.size && a.has(item)) continue;
-    const count = quantity(countOf(old, item), countOf(a, item), countOf(b, item));
+    if (index >= a.size + b.size && b.has(item)) continue;
+    const before = countOf(old, item);
+    const ours = countOf(a, item);
+    const theirs = countOf(b, item);
+    const count = quantity(before, ours, theirs);
     if (count !== ABSENT) merged.push(new Member(item, Json.ofInteger(count)));
+    // Tell the writer about each item that both sides changed.
+    if (ours !== before && theirs !== before) {
+      if (ours === theirs) coincided.push(item);
+      else discarded.push(item);
+    }
   }
+  report(discarded, coincided);
   return keep(stringifyJson(Json.ofObject(merged)), "application/json");
 }
 

@@ -14,6 +14,23 @@ mg_description mg_describe(void) {
 // Compares two versions of an item, where NULL means that the cart lacks it.
 static bool is_same(const item *a, const item *b) { return a && b ? a->quantity == b->quantity : a == b; }
 
+// Tells the writer about each item that both sides changed.
+static void report(const mg_base *base, items old, items ours, items theirs) {
+    items all = items_join(old, items_join(ours, theirs));
+    mg_paths discarded = {mg_alloc(all.count + 1, sizeof(mg_bytes)), 0};
+    mg_paths coincided = {mg_alloc(all.count, sizeof(mg_bytes)), 0};
+    // Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+    if (base->kind == MG_BASE_LOST) discarded.at[discarded.count++] = mg_text("");
+    for (size_t i = 0; i < all.count; i++) {
+        mg_bytes name = all.at[i].name;
+        const item *before = items_find(old, name), *our = items_find(ours, name), *their = items_find(theirs, name);
+        if (is_same(our, before) || is_same(their, before)) continue;
+        mg_paths *paths = is_same(our, their) ? &coincided : &discarded;
+        paths->at[paths->count++] = name;
+    }
+    mg_report(discarded, coincided);
+}
+
 // Takes each item from the side that changed it. If both did, the larger quantity wins, and a change beats a removal.
 static mg_verdict merge(const mg_key *key, const mg_base *base, const mg_sibling *left, const mg_sibling *right) {
     (void)key;
@@ -31,6 +48,7 @@ static mg_verdict merge(const mg_key *key, const mg_base *base, const mg_sibling
         const item *kept = is_same(our, before) ? their : is_same(their, before) ? our : larger;
         if (kept) merged.at[merged.count++] = *kept;
     }
+    report(base, old, ours, theirs);
     return mg_keep_as(items_encode(merged), "application/json");
 }
 

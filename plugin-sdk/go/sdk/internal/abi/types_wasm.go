@@ -121,3 +121,23 @@ func LowerVerdict(verdict merganser.Verdict) uint32 {
 	}
 	return pin(unsafe.Pointer(kept))
 }
+
+// pathsMax is how many paths of a list the node keeps.
+const pathsMax = 64
+
+// LowerReport converts an optional report, and returns its address.
+func LowerReport(isSome bool, discarded, coincided []string) uint32 {
+	return pin(unsafe.Pointer(&struct {
+		_                    structs.HostLayout
+		isSome               bool
+		discarded, coincided List
+	}{isSome: isSome, discarded: lowerPaths(discarded), coincided: lowerPaths(coincided)}))
+}
+
+func lowerPaths(paths []string) List {
+	lowered := make([]List, min(len(paths), pathsMax))
+	for i := range lowered {
+		lowered[i] = lowerString(paths[i])
+	}
+	return List{Address: pin(unsafe.Pointer(unsafe.SliceData(lowered))), Length: uint32(len(lowered))}
+}

@@ -3,7 +3,7 @@
 // When two clients change a cart concurrently, the store calls `merge` with both versions and with the one
 // that they started from.
 
-import { Rejection, decodeText, keep, parseJson, stringifyJson } from "#sdk";
+import { Rejection, decodeText, keep, parseJson, report, stringifyJson } from "#sdk";
 
 /** @import { Generate, Merge, Validate } from "#sdk" */
 
@@ -25,7 +25,19 @@ export function merge(_key, base, left, right) {
   const b = parse(right.value);
   /** @type {Cart} */
   const merged = Object.create(null);
-  for (const item of Object.keys({ ...a, ...b })) merged[item] = quantity(old[item], a[item], b[item]);
+  // Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+  const discarded = base.kind === "lost" ? [""] : [];
+  /** @type {string[]} */
+  const coincided = [];
+  for (const item of Object.keys({ ...old, ...a, ...b })) {
+    merged[item] = quantity(old[item], a[item], b[item]);
+    // Tell the writer about each item that both sides changed.
+    if (a[item] !== old[item] && b[item] !== old[item]) {
+      if (a[item] === b[item]) coincided.push(item);
+      else discarded.push(item);
+    }
+  }
+  report(discarded, coincided);
   return keep(stringifyJson(merged), "application/json");
 }
 
@@ -34,7 +46,7 @@ export function merge(_key, base, left, right) {
  * @type {(old?: number, a?: number, b?: number) => number | undefined}
  */
 function quantity(old, a, b) {
-  if (b === old) return a;
+  if (b === old || b === a) return a;
   if (a === old) return b;
   // Both sides changed it: the larger quantity wins, and a change beats a removal.
   return Math.max(a ?? 0, b ?? 0);

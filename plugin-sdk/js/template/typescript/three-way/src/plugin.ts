@@ -3,7 +3,7 @@
 // When two clients change a cart concurrently, the store calls `merge` with both versions and with the one
 // that they started from.
 
-import { Rejection, decodeText, keep, parseJson, stringifyJson } from "#sdk";
+import { Rejection, decodeText, keep, parseJson, report, stringifyJson } from "#sdk";
 import type { Base, Key, Sibling, Verdict } from "#sdk";
 
 /** Has no prototype, so that `constructor` and `__proto__` are names like any other. */
@@ -20,13 +20,24 @@ export function merge(_key: Key, base: Base, left: Sibling, right: Sibling): Ver
   const a = parse(left.value);
   const b = parse(right.value);
   const merged: Cart = Object.create(null);
-  for (const item of Object.keys({ ...a, ...b })) merged[item] = quantity(old[item], a[item], b[item]);
+  // Without the base, a removed item returns, and nobody can tell which. "" means the whole cart.
+  const discarded = base.kind === "lost" ? [""] : [];
+  const coincided: string[] = [];
+  for (const item of Object.keys({ ...old, ...a, ...b })) {
+    merged[item] = quantity(old[item], a[item], b[item]);
+    // Tell the writer about each item that both sides changed.
+    if (a[item] !== old[item] && b[item] !== old[item]) {
+      if (a[item] === b[item]) coincided.push(item);
+      else discarded.push(item);
+    }
+  }
+  report(discarded, coincided);
   return keep(stringifyJson(merged), "application/json");
 }
 
 /** Merges one item. Undefined means that it is not in the cart. */
 function quantity(old?: number, a?: number, b?: number): number | undefined {
-  if (b === old) return a;
+  if (b === old || b === a) return a;
   if (a === old) return b;
   // Both sides changed it: the larger quantity wins, and a change beats a removal.
   return Math.max(a ?? 0, b ?? 0);
