@@ -46,6 +46,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         format!(r#""user-{n}":{{"visits":{changed},"tags":["new","vip"],"address":{address}}}"#)
     };
     let documents = [("100 B", carts), ("10 KB", versions(102, record)), ("1 MB", versions(10_000, record))];
+    let item = |n, changed| format!(r#"{{"id":{n},"text":"item number {n}","count":{changed}}}"#);
+    let as_array = |object: String| format!("[{}]", &object[1..object.len() - 1]);
+    let arrays = [
+        ("an array of 10 KB", versions(230, item)),
+        ("100,000 numbers", versions(100_000, |n, changed| (2 * n + changed).to_string())),
+    ];
+    for (name, versions) in arrays {
+        row(&format!("json-merge, {name}"), json, three_way(&versions.map(as_array)), None)?;
+    }
     for (size, versions) in &documents {
         let (key, base) = (testing::key(""), testing::base(&versions[0]));
         let [left, right] = [1, 2].map(|side| testing::sibling(side, side, &versions[side as usize]));

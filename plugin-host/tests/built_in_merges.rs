@@ -1,21 +1,24 @@
 //! Tests that `json-merge` and `text-merge` stay within their stack, fuel and memory on extreme input. Their own
 //! tests, in `plugins/`, cover what they answer.
 
-use merganser_plugin_host::{Answer, Base, Call, KeyInfo, RejectionKind};
+use merganser_plugin_host::{Answer, Base, Call, KeyInfo, RejectionKind, Report};
 use merganser_plugin_sdk::testing::Choices;
 
 use crate::built_ins::{HOST, kept, plugin, sibling};
 
-/// Merges a base and two siblings, and checks that the call used at most half of its fuel.
-fn merge(name: &str, config: &str, [base, left, right]: [String; 3]) -> Answer {
-    let (plugin, bytes) = (plugin(name), base.len() + left.len() + right.len());
-    let call = Call::ThreeWay {
+fn call(config: &str, [base, left, right]: [String; 3]) -> Call {
+    Call::ThreeWay {
         key: KeyInfo { config: config.to_owned().into(), ..KeyInfo::default() },
         base: Base::Value { value: base.into(), content_type: None },
         left: sibling(1, 1, left),
         right: sibling(2, 2, right),
-    };
-    let (answer, stats) = HOST.call(&plugin, call);
+    }
+}
+
+/// Merges a base and two siblings, and checks that the call used at most half of its fuel.
+fn merge(name: &str, config: &str, [base, left, right]: [String; 3]) -> Answer {
+    let (plugin, bytes) = (plugin(name), base.len() + left.len() + right.len());
+    let (answer, stats) = HOST.call(&plugin, call(config, [base, left, right]));
     let fuel = HOST.limits().fuel(HOST.get(&plugin).unwrap().description.budget, bytes as u64);
     println!("{name}: {bytes} bytes, {} of {fuel} fuel, {} MiB", stats.fuel, stats.memory_bytes >> 20);
     assert!(stats.fuel <= fuel / 2, "{answer:?}");
@@ -78,4 +81,67 @@ fn texts_at_the_limits_fit_the_budget() {
         (0..lines).flat_map(|_| [char::from(b'0' + choices.below(75) as u8), '\n']).collect()
     });
     assert!(matches!(merge("text-merge", r#"{"overlap":"latest"}"#, random), Answer::Keep { .. }));
+}
+
+#[test]
+fn an_empty_report_differs_from_none() {
+    let report =
+        |name, values: [&str; 3]| HOST.call_with_report(&plugin(name), call("", values.map(String::from))).2;
+    let separate = ["{}", r#"{"a":1}"#, r#"{"b":1}"#];
+    assert_eq!(report("json-merge", separate), Some(Report::default()));
+    assert_eq!(report("json-merge-0.1.2", separate), None);
+    assert_eq!(report("json-merge", ["{}", "not JSON", "1"]), None);
+    assert_eq!(
+        report("json-merge", ["{}", r#"{"a":1,"b":1}"#, r#"{"a":2,"b":1}"#]),
+        Some(Report { discarded: vec!["/a".into()], coincided: vec!["/b".into()] })
+    );
+}
+
+#[test]
+fn the_host_bounds_a_report() {
+    let cart = HOST.load(include_bytes!("../../plugins/artifacts/three-way-cart.wasm")).unwrap().hash;
+    let carts = [1, 2, 3].map(|count| {
+        let items: Vec<_> = (0..100).map(|n| format!(r#""{n:02}\n{}":{count}"#, "é".repeat(200))).collect();
+        format!("{{{}}}", items.join(","))
+    });
+    let report = HOST.call_with_report(&cart, call("", carts)).2.unwrap();
+    assert_eq!(report.discarded.len(), 64);
+    assert_eq!(report.discarded[0], format!("00 {}", "é".repeat(126)));
+}
+
+#[test]
+fn the_deepest_arrays_fit_the_guest_stack() {
+    let wide: String = (0..100).map(|n| format!("{},", n % 7)).collect();
+    let nested = |first, last| format!("{}{first}{wide}{last}{}", "[".repeat(128), "]".repeat(128));
+    let arrays = [nested("0,", "9"), nested("7,8,", "9,10"), nested("0,", "9,11")];
+    assert_eq!(merge("json-merge", "", arrays), kept(nested("7,8,", "9,10,11")));
+}
+
+#[test]
+fn long_arrays_merge_or_say_why_not() {
+    const LENGTH: u64 = 100_000;
+    let array = |numbers: &mut dyn Iterator<Item = u64>| {
+        format!("{:?}", numbers.collect::<Vec<_>>()).replace(' ', "")
+    };
+    let shuffled = || (0..LENGTH).map(|n| n * 7919 % LENGTH);
+    let arrays = [array(&mut (0..LENGTH)), array(&mut shuffled()), array(&mut (1..LENGTH))];
+    assert_eq!(merge("json-merge", "", arrays), kept(array(&mut shuffled().skip(1))));
+
+    let unrelated = [1, 2, 3].map(|seed| {
+        let mut choices = Choices::new(&[seed]);
+        array(&mut (0..LENGTH + u64::from(seed)).map(|_| choices.below(10)))
+    });
+    let answer = merge("json-merge", "", unrelated);
+    assert!(matches!(answer, Answer::Unresolved(reason) if reason.contains("too long and too different")));
+}
+
+#[test]
+fn appends_to_ten_kilobytes_cost_little() {
+    let items: Vec<_> =
+        (0..230).map(|n| format!(r#"{{"id":{n},"text":"item number {n}","count":1}}"#)).collect();
+    let list = |more| format!("[{}{more}]", items.join(","));
+    let (answer, stats) = HOST.call(&plugin("json-merge"), call("", ["", ",1", ",2"].map(list)));
+    println!("{stats:?}");
+    assert_eq!(answer, Ok(kept(list(",1,2"))));
+    assert!(stats.fuel < 5_000_000, "{stats:?}");
 }

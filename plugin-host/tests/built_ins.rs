@@ -71,9 +71,27 @@ fn artifacts_are_what_the_list_of_hashes_says() {
         let wasm = std::fs::read(artifacts.join(columns[2])).unwrap();
         assert_eq!([PluginHash::of(&wasm).to_string(), wasm.len().to_string()], columns[..2], "{line}");
     }
-    for plugin in built_in() {
+    for plugin in built_in().iter().filter(|plugin| !plugin.name.ends_with("-0.1.2")) {
         let line = format!("{}  {:>8}  {}.wasm\n", plugin.hash, plugin.wasm.len(), plugin.name);
         assert!(list.contains(&line), "{line}");
+    }
+}
+
+#[test]
+fn released_modules_stay_built_in() {
+    for (name, released) in [
+        ("automerge", "070a9a92285d4a59"),
+        ("json-merge", "ac029d4f55c96067"),
+        ("lww", "ac4e3c7f86cdc9e0"),
+        ("lww-map", "d8cfc7b281b48685"),
+        ("mv-register", "8347e40c653e712f"),
+        ("or-set", "b129c395fe54b13d"),
+        ("pn-counter", "966c6b25d8710a6d"),
+        ("text-merge", "b24bb499f8a1d092"),
+    ] {
+        let current = built_in().iter().find(|plugin| plugin.name == name).unwrap().hash;
+        let hash = merganser_plugin_host::built_in_before_protocol_8(current).unwrap_or(current);
+        assert_eq!(&hash.to_string()[..16], released, "{name}");
     }
 }
 
@@ -82,7 +100,10 @@ fn each_says_who_it_is_and_fulfils_its_world() {
     for plugin in built_in() {
         let loaded = HOST.load(plugin.wasm).expect(plugin.name);
         assert!(HOST.contains(&plugin.hash) && HOST.list().contains(&loaded));
-        assert_eq!((loaded.description.name.as_str(), loaded.world), (plugin.name, plugin.world));
+        assert_eq!(
+            (loaded.description.name.as_str(), loaded.world),
+            (plugin.name.trim_end_matches("-0.1.2"), plugin.world)
+        );
         assert!(loaded.wrapped && !loaded.description.summary.is_empty(), "{loaded:?}");
     }
 }

@@ -101,6 +101,11 @@ impl<'a> Value<'a> {
         })
     }
 
+    /// Returns the values inside this one, at any depth.
+    pub(crate) fn descendants(self) -> impl ExactSizeIterator<Item = Value<'a>> {
+        (self.index + 1..self.node().next).map(move |index| self.document.value(index))
+    }
+
     /// Returns bytes that are equal for exactly those values that differ only in spelling and member order.
     pub(crate) fn meaning(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.text().len() + 16);

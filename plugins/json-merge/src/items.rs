@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::document::{Kind, Value, same_bytes};
-use crate::merge::Versions;
+use crate::merge::{Aligned, Order, Versions};
 
 /// How many items of a list are searched for one by one, before sorting the other list pays off.
 const SCANS_MAX: usize = 16;
@@ -24,19 +24,20 @@ struct Item<'a> {
     value: Value<'a>,
 }
 
-/// Returns the versions of every item that either side has, in the order of the result. Returns `None` if an
+/// Returns the versions of every item, in the order of the result. Returns `None` if an
 /// element of a keyed list lacks the field or shares its value with another.
 ///
 /// The later side gives the order, unless only the earlier side reordered the base. An item that only the other
 /// side has follows the item that precedes it there.
 #[inline(never)]
-pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Option<Vec<Versions<'a>>> {
+pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Option<Aligned<'a>> {
     let [base, earlier, later] =
         [versions.base, versions.earlier, versions.later].map(|of| items(of, identity));
     let (base, earlier, later) = (base?, earlier?, later?);
     let (mut lead, mut other) = ((&later, positions(&later, &base)), (&earlier, positions(&earlier, &base)));
     let is_reordered = |in_base: &[Option<u32>]| !in_base.iter().flatten().is_sorted();
     let earlier_leads = is_reordered(&other.1) && !is_reordered(&lead.1);
+    let both_reordered = is_reordered(&other.1) && is_reordered(&lead.1);
     if earlier_leads {
         std::mem::swap(&mut lead, &mut other);
     }
@@ -69,7 +70,22 @@ pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Optio
             rows.push(row(lead_in_base[place], Some(place as u32), lead_in_other[place]));
         }
     }
-    Some(rows)
+    let mut is_kept = vec![false; base.len()];
+    for &in_base in lead_in_base.iter().chain(&other_in_base).flatten() {
+        is_kept[in_base as usize] = true;
+    }
+    for (in_base, is_kept) in (0..).zip(is_kept) {
+        if !is_kept {
+            rows.push(row(Some(in_base), None, None));
+        }
+    }
+    // The order of members, and of a set's elements, has no meaning.
+    let order = match identity {
+        Identity::Field(_) if both_reordered && is_reordered(&lead_in_other) => Order::Competing,
+        Identity::Field(_) if both_reordered => Order::Coinciding,
+        _ => Order::Independent,
+    };
+    Some(Aligned { rows, order, has_namesakes: false })
 }
 
 /// Returns the items of a container, with distinct keys. A value of another kind has none.

@@ -1,5 +1,5 @@
 //! A three-way merge of JSON documents: field by field, so that concurrent edits and removals of different
-//! fields all apply.
+//! fields all apply. Arrays merge as sequences. Wherever both sides changed a value, the report has its JSON Pointer.
 //!
 //! A document is any JSON value in UTF-8, with or without a byte order mark, in which no object has a name twice.
 //! Values are compared by meaning, because clients write what they read with other spacing, order, escapes and
@@ -16,14 +16,16 @@ mod merge;
 mod number;
 mod parse;
 mod rules;
+mod sequence;
 mod string;
 
-use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Sibling, ThreeWay, Verdict, export_three_way};
+use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, Verdict, export_three_way};
 
 use crate::document::{Document, Value, same_bytes};
-use crate::merge::Versions;
+use crate::merge::{Merger, Versions};
 use crate::parse::parse;
 use crate::rules::Rules;
+use crate::sequence::Work;
 
 /// The largest value that a keyspace stores.
 const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -32,11 +34,17 @@ const VALUE_BYTES_MAX: usize = 1 << 20;
 pub struct JsonMerge;
 
 impl ThreeWay for JsonMerge {
+    /// A diff of many short elements costs more for each byte than the standard amount allows.
+    const BUDGET: u32 = 5;
+
     fn merge(key: &KeyInfo, base: &Base, left: &Sibling, right: &Sibling) -> Verdict {
         // Everything else sees the siblings in this order, so the answer cannot depend on which one is `left`.
         let is_ordered = (left.order(), left.value()) <= (right.order(), right.value());
         let (earlier, later) = if is_ordered { (left, right) } else { (right, left) };
-        match merged(key, base, earlier.value(), later.value()) {
+        let mut report = Report::empty();
+        let merged = merged(key, base, earlier.value(), later.value(), &mut report);
+        report.submit();
+        match merged {
             Ok(Some(value)) => Verdict::keep(value),
             Ok(None) => Verdict::Delete,
             Err(reason) => Verdict::Unresolved(reason),
@@ -44,7 +52,7 @@ impl ThreeWay for JsonMerge {
     }
 
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
-        // Refusing the first put shows a mistake in the configuration long before the first conflict would.
+        // The configuration comes first, so that a node can test it with any value before it goes live.
         Rules::parse(&key.config).map_err(Rejection::forbidden)?;
         parse(value).map(|_| ())
     }
@@ -67,20 +75,25 @@ fn merged(
     base: &Base,
     earlier: Option<&[u8]>,
     later: Option<&[u8]>,
+    report: &mut Report,
 ) -> Result<Option<Vec<u8>>, String> {
     let rules = Rules::parse(&key.config)?;
     let documents = [sibling(earlier)?, sibling(later)?];
     let same =
         |one: Option<&[u8]>, other: Option<&[u8]>| one.zip(other).is_some_and(|(a, b)| same_bytes(a, b));
-    if same(earlier, base.value()) || same(earlier, later) {
+    if same(earlier, base.value()) {
+        return Ok(later.map(Vec::from));
+    }
+    if same(earlier, later) {
+        report.coincided.push(String::new());
         return Ok(later.map(Vec::from));
     }
     if same(later, base.value()) {
         return Ok(earlier.map(Vec::from));
     }
 
-    let mut out =
-        Vec::with_capacity(earlier.map_or(0, <[u8]>::len).max(later.map_or(0, <[u8]>::len)) * 9 / 8);
+    let work = Work::for_input([base.value(), earlier, later].into_iter().flatten().map(<[u8]>::len).sum());
+    let out = Vec::with_capacity(earlier.map_or(0, <[u8]>::len).max(later.map_or(0, <[u8]>::len)) * 9 / 8);
     let [earlier, later] = documents.each_ref().map(|document| document.as_ref().map(Document::root));
     let (ancestor, is_lost) = match base {
         // A base that is not JSON was written under another policy, and says nothing about fields.
@@ -91,12 +104,13 @@ fn merged(
     };
     if is_lost && !rules.unites_if_lost && earlier.map(Value::meaning) != later.map(Value::meaning) {
         return Err("the common ancestor is lost, so a removal cannot be told from an addition; \
-                    the plugin configuration {\"lost\":\"union\"} keeps the fields of both sides"
+                    merge the siblings in a client, and put the result with their context"
             .into());
     }
     let versions = Versions { base: ancestor.as_ref().map(Document::root), earlier, later };
-    let is_present =
-        merge::write(versions, &rules.root(), &mut out).map_err(|conflict| conflict.to_string())?;
+    let mut merger = Merger { out, report, work, is_lost, path: Vec::new() };
+    let is_present = merger.write(versions, &rules.root())?;
+    let out = merger.out;
     if out.len() > VALUE_BYTES_MAX {
         return Err(format!(
             "the merged document has {} bytes, and the limit is {VALUE_BYTES_MAX}",

@@ -23,16 +23,25 @@ fn merge(config: &str, base: Base, earlier: &str, later: &str) -> String {
     }
 }
 
-/// Checks rows of the form `base | earlier | later | result`, with `'` for `"`.
+/// Checks rows of the form `base | earlier | later | result`, with `'` for `"`. A fifth column is the
+/// report, with `!` before each discarded path and `=` before each coincided one.
 fn check(rules: &str, rows: &str) {
     let config = format!(r#"{{"rules":{{{}}}}}"#, rules.replace('\'', "\""));
     for row in rows.replace('\'', "\"").trim().lines() {
-        let [old, earlier, later, result] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
-            panic!("{row}")
-        };
+        let columns: Vec<_> = row.split('|').map(str::trim).collect();
+        let [old, earlier, later, result, ..] = columns[..] else { panic!("{row}") };
         let old = if old == "none" { Base::None } else { base(old) };
         assert_eq!(merge(&config, old, earlier, later), result, "{row}");
+        if let Some(expected) = columns.get(4) {
+            assert_eq!(reported(), *expected, "{row}");
+        }
     }
+}
+
+fn reported() -> String {
+    let Report { discarded, coincided } = Report::take().unwrap();
+    let discarded = discarded.iter().map(|path| format!("!{path}"));
+    discarded.chain(coincided.iter().map(|path| format!("={path}"))).collect::<Vec<_>>().join(" ")
 }
 
 fn rejection(value: impl AsRef<[u8]>) -> Rejection {
@@ -58,7 +67,7 @@ fn by_default_the_later_edit_wins_and_an_edit_beats_a_removal() {
     check(
         "",
         "{'a':1}       | {'a':3}       | {'a':2}     | {'a':2}
-         {'a':[1]}     | {'a':[1,2]}   | {'a':[1,3]} | {'a':[1,3]}
+         {'a':[1,1]}   | {'a':[2,1]}   | {'a':[1,3]} | {'a':[1,3]}
          {'a':{'x':1}} | {'a':{'x':2}} | {}          | {'a':{'x':2}}
          {'a':{'x':1}} | {'a':{'x':2}} | {'a':5}     | {'a':5}
          1             | 'x'           | [2]         | [2]",
@@ -212,7 +221,7 @@ fn the_parser_accepts_what_serde_json_accepts() {
     assert!((200..3800).contains(&accepted), "{accepted}");
 }
 
-/// The default rules, for values that are spelled alike.
+/// The default rules with arrays as whole values, for values that are spelled alike.
 fn model(base: Option<&Json>, earlier: Option<&Json>, later: Option<&Json>) -> Option<Json> {
     match (earlier, later) {
         _ if earlier == base => later.cloned(),
@@ -233,6 +242,8 @@ fn model(base: Option<&Json>, earlier: Option<&Json>, later: Option<&Json>) -> O
 #[test]
 fn random_documents_merge_as_a_plain_model_does() {
     let read = |text: &str| serde_json::from_str::<Json>(text).unwrap();
+    let rules: Vec<_> = (1..5).map(|depth| format!(r#""{}":"value""#, "/*".repeat(depth))).collect();
+    let config = format!(r#"{{"rules":{{{}}}}}"#, rules.join(","));
     for seed in 0..300u32 {
         let mut choices = Choices::new(&seed.to_le_bytes());
         let texts = [0, 1, 2].map(|_| {
@@ -247,7 +258,7 @@ fn random_documents_merge_as_a_plain_model_does() {
             format!("{{{}}}", members.join(",")).replace("1.0", "1")
         });
         let [old, earlier, later] = texts.each_ref().map(|text| read(text));
-        let merged = merge("", base(&texts[0]), &texts[1], &texts[2]);
+        let merged = merge(&config, base(&texts[0]), &texts[1], &texts[2]);
         assert!(parse(merged.as_bytes()).is_ok(), "{merged}");
         assert_eq!(Some(read(&merged)), model(Some(&old), Some(&earlier), Some(&later)), "{texts:?}");
     }
@@ -258,4 +269,143 @@ fn laws_hold_for_generated_documents() {
     let documents: Vec<_> = (0..10).map(|seed| generate::document(&[seed])).collect();
     let documents: Vec<_> = documents.iter().map(String::as_bytes).collect();
     assert_eq!(laws::three_way::<JsonMerge>(&documents), Ok(()));
+}
+
+#[test]
+fn overlapping_members_are_reported() {
+    check(
+        "'/hi':'max'",
+        "{'a':5,'b':5} | {'a':6,'b':5} | {'a':5,'b':6} | {'a':6,'b':6} |
+         {'a':5} | {'a':6} | {'a':6} | {'a':6} | =
+         {'a':5} | {'a':6.0} | {'a':6,'b':1} | {'a':6,'b':1} | =/a
+         {'a':5} | {'a':5.0} | {'a':5.0,'b':1} | {'a':5.0,'b':1} |
+         {'a':5} | {} | {'b':1} | {'b':1} | =/a
+         none | {'a':{'x':1}} | {'a':{'x':1},'b':1} | {'a':{'x':1},'b':1} | =/a
+         {'a/~':5} | {'a/~':7} | {'a/~':6} | {'a/~':6} | !/a~1~0
+         {'hi':5} | {'hi':7} | {'hi':6} | {'hi':7} | !/hi
+         {'a':5} | {'a':6} | {} | {'a':6} | !/a
+         {'a':5} | {'a':6} | | {'a':6} | !",
+    );
+    check("'':'set'", "[1,2] | [2,3] | [2,3,4] | [2,3,4] | =/1 =");
+}
+
+#[test]
+fn concurrent_appends_all_stay() {
+    check(
+        "",
+        "['milk'] | ['milk','a'] | ['milk','b'] | ['milk','a','b'] |
+         [1] | [1,2] | [1,3] | [1,2,3] |
+         [] | [1] | [2] | [1,2] |
+         none | [1] | [2] | [1,2] |
+         {} | {'a':[1]} | {'a':[2]} | {'a':[1,2]} |
+         [0,1,0] | [0,1,0,1] | [0,1,0,0] | [0,1,0,1,0] |
+         [] | [{'w':1,'n':1}] | [{'w':2,'n':1}] | [{'w':1,'n':1},{'w':2,'n':1}] |
+         [] | [{'id':null,'n':1}] | [{'id':null,'n':2}] | [{'id':null,'n':1},{'id':null,'n':2}] |
+         [] | [{'name':'a','n':1}] | [{'name':'a','n':2}] | [{'name':'a','n':1},{'name':'a','n':2}] | =",
+    );
+}
+
+#[test]
+fn equal_additions_count_once() {
+    check(
+        "",
+        "[] | ['a','b','c'] | ['b'] | ['a','b','c'] | =/1
+         [] | ['b'] | ['a','b','c'] | ['a','b','c'] | =/1
+         [1] | [1,1,1] | [1,1] | [1,1,1] | =/1
+         ['a'] | ['b','a'] | ['a','b'] | ['a','b'] | =/1
+         ['a'] | ['b'] | ['a','b'] | ['b'] | =/0
+         ['a','b'] | ['x'] | ['y','x'] | ['y','x'] | !/0 =/1 =
+         [] | [{'id':1,'a':1,'n':1}] | [{'id':1,'n':2}] | [{'id':1,'a':1,'n':2}] | !/0/n =/0/id",
+    );
+}
+
+#[test]
+fn edits_of_elements_merge() {
+    check(
+        "",
+        "['a','b'] | ['A','b'] | ['a','B'] | ['A','B'] |
+         ['v1'] | ['v2'] | ['v3'] | ['v3'] | !/0
+         ['a','b'] | ['b'] | ['b','c'] | ['b','c'] | =
+         [0,1] | [1,1,7] | [0,2] | [1,2,7] |
+         [{'n':0},{'n':0}] | [{'n':1},{'n':0}] | [{'n':0},{'n':1}] | [{'n':1},{'n':1}] |
+         [5,0] | [6,0] | [5,0,6] | [6,0,6] |
+         [{'a':0,'b':0}] | ['x',{'a':1,'b':0}] | [{'a':0,'b':1}] | ['x',{'a':1,'b':1}] |
+         [{'o':{'a':0,'b':0}}] | [{'o':{'a':1,'b':0}}] | [{'o':{'a':0,'b':1}}] | [{'o':{'a':1,'b':1}}] |
+         [{'id':1,'n':5}] | [{'id':1,'n':6}] | [{'id':1,'n':6},2] | [{'id':1,'n':6},2] | =/0
+         [{'id':1,'n':0}] | [{'id':1,'n':1}] | [{'id':2,'n':0}] | [{'id':1,'n':1},{'id':2,'n':0}] | !/0",
+    );
+}
+
+#[test]
+fn moves_carry_edits_and_removals() {
+    check(
+        "'/u':'unresolved'",
+        "['a','b','c'] | ['c','a','b'] | ['a','b'] | ['a','b'] |
+         ['a','b','c'] | ['c','a','b'] | ['a','b','c','d'] | ['c','a','b','d'] |
+         [{'id':1},{'id':2}] | [{'id':2},{'id':1}] | [{'id':1},{'id':2,'n':1}] | [{'id':2,'n':1},{'id':1}] |
+         ['a','b','c','d'] | ['b','a','c','d'] | ['a','b','d','c'] | ['b','a','d','c'] |
+         ['a','b'] | ['b','a'] | ['b','a','c'] | ['b','a','c'] | =
+         ['a','b','c'] | ['c','a','b'] | ['a','c','b'] | ['a','c','b'] | !
+         {'u':[1,2,3]} | {'u':[3,1,2]} | {'u':[1,3,2,4]} | conflict at '/u': both sides reordered the array",
+    );
+}
+
+#[test]
+fn tuples_stay_whole() {
+    check("", "[[0,0]] | [[1,0]] | [[0,1]] | [[0,1]] | !/0");
+    check("'':'sequence'", "[0,0] | [1,0] | [0,1] | [1,1] |");
+    check("'':'value'", "['en','US'] | ['es','US'] | ['en','GB'] | ['en','GB'] | !");
+}
+
+#[test]
+fn a_union_never_picks_between_values() {
+    let union =
+        |earlier, later| merge(r#"{"lost":"union","rules":{"/s":"set"}}"#, Base::Lost, earlier, later);
+    let conflict = r#"conflict at "/a": the values differ, and the common ancestor is lost"#;
+    assert_eq!(union(r#"{"a":1}"#, r#"{"a":0,"b":1}"#), conflict);
+    assert_eq!(union(r#"{"a":["new"]}"#, r#"{"a":["old"]}"#), conflict);
+    assert_eq!(union(r#"{"s":[1]}"#, r#"{"s":[2],"b":1}"#), r#"{"s":[1,2],"b":1}"#);
+    assert_eq!(reported(), "!/s/0 !/s/1 !/b");
+}
+
+#[test]
+fn random_list_edits_apply_or_are_reported() {
+    let mut exact = 0;
+    for seed in 0..3000u32 {
+        let mut choices = Choices::new(&seed.to_le_bytes());
+        let old: Vec<u64> = (0..8).collect();
+        let mut sides = [old.clone(), old.clone()];
+        for step in 0..2 + choices.below(5) {
+            let side = &mut sides[step as usize % 2];
+            let at = choices.below(side.len() as u64) as usize;
+            match choices.below(3) {
+                0 => side.insert(at, 10 + step),
+                1 => _ = side.remove(at),
+                _ => {
+                    let moved = side.remove(at);
+                    side.insert(choices.below(side.len() as u64 + 1) as usize, moved);
+                }
+            }
+        }
+        let [one, other] = &sides;
+        let [text, earlier, later] = [&old, one, other].map(|list| format!("{list:?}"));
+        let merged = merge(r#"{"rules":{"":"sequence"}}"#, base(text), &earlier, &later);
+        let mut merged: Vec<u64> = serde_json::from_str(&merged).unwrap();
+        if reported().contains('!') {
+            continue;
+        }
+        exact += 1;
+        // Two elements of the base have changed places exactly if they did so on a side.
+        let kept: Vec<_> = merged.iter().filter(|n| old.contains(n)).collect();
+        for pair in kept.windows(2) {
+            let (low, high) = (pair[0].min(pair[1]), pair[0].max(pair[1]));
+            let swaps = |list: &Vec<u64>| list.iter().find(|n| [low, high].contains(n)) == Some(high);
+            assert_eq!(swaps(&merged), sides.iter().any(swaps), "{earlier} {later} {merged:?}");
+        }
+        let holders = |n| sides.iter().filter(|side| side.contains(&n)).count();
+        let expected: Vec<_> = (0..20).filter(|&n| holders(n) > usize::from(old.contains(&n))).collect();
+        merged.sort_unstable();
+        assert_eq!(merged, expected, "{earlier} {later}");
+    }
+    assert!(exact > 2000, "{exact}");
 }

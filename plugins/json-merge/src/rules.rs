@@ -4,7 +4,7 @@
 //! {"lost": "union", "rules": {"/tags": "set", "/items": "by-key:id", "/items/*/count": ["max", "removal-wins"]}}
 //! ```
 //!
-//! A path is a JSON Pointer, in which `*` stands for any member or any element of a keyed list. A rule for arrays
+//! A path is a JSON Pointer, in which `*` stands for any member or any element of an array. A rule for arrays
 //! applies at its path; the others also apply below it. Where rules overlap, the longer path wins, and then the
 //! one whose first `*` comes later.
 
@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use crate::document::{Kind, Value};
 use crate::parse::parse;
 
-const WORDS: &str = "latest, max, min, unresolved, edit-wins, removal-wins, removal-unresolved, value, set or \
-                     by-key:FIELD";
+const WORDS: &str = "latest, max, min, unresolved, edit-wins, removal-wins, removal-unresolved, sequence, value, \
+                     set or by-key:FIELD";
 
 /// What happens if both sides changed a value.
 #[derive(Clone, Copy)]
@@ -35,6 +35,9 @@ pub(crate) enum Removals {
 
 /// How an array is merged.
 pub(crate) enum Arrays {
+    /// As a sequence, unless it looks like a tuple.
+    Inferred,
+    Sequence,
     Value,
     Set,
     ByKey(String),
@@ -51,7 +54,7 @@ struct Rule {
 
 #[derive(Default)]
 pub(crate) struct Rules {
-    /// A lost base counts as absent, so that removed fields may return.
+    /// Without a base, the members that only one side has are kept, so removed ones may return.
     pub(crate) unites_if_lost: bool,
     /// Sorted by path, so that a name overrides `*`.
     rules: Vec<Rule>,
@@ -124,6 +127,7 @@ impl Rule {
                 "removal-wins" => rule.removals.replace(Removals::Win).is_some(),
                 "removal-unresolved" => rule.removals.replace(Removals::Unresolved).is_some(),
                 "value" => rule.arrays.replace(Arrays::Value).is_some(),
+                "sequence" => rule.arrays.replace(Arrays::Sequence).is_some(),
                 "set" => rule.arrays.replace(Arrays::Set).is_some(),
                 other => match other.strip_prefix("by-key:").filter(|field| !field.is_empty()) {
                     Some(field) => rule.arrays.replace(Arrays::ByKey(field.into())).is_some(),
@@ -156,7 +160,7 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
 
 impl<'a> Scope<'a> {
     fn new(edits: Edits, removals: Removals, depth: usize, matching: impl Iterator<Item = &'a Rule>) -> Self {
-        let mut scope = Scope { edits, removals, arrays: &Arrays::Value, depth, deeper: Vec::new() };
+        let mut scope = Scope { edits, removals, arrays: &Arrays::Inferred, depth, deeper: Vec::new() };
         for rule in matching {
             if rule.path.len() > depth {
                 scope.deeper.push(rule);

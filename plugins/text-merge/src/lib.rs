@@ -3,6 +3,7 @@
 //! A text is any bytes without NUL. Edits of different lines all apply, even if the lines are adjacent. Edits
 //! that overlap are unresolved, unless the plugin configuration is `{"overlap":"latest"}`, which keeps the later
 //! sibling's lines, or `{"overlap":"both"}`, which keeps the earlier sibling's and then the later one's.
+//! The report names each overlap by its first line in the base, such as `line 7`.
 
 #[cfg(test)]
 mod lib_test;
@@ -10,7 +11,7 @@ mod merge;
 mod text;
 
 use merganser_plugin_sdk::testing::Choices;
-use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Sibling, ThreeWay, Verdict, export_three_way};
+use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, Verdict, export_three_way};
 use serde_json::{Map, Value};
 
 use crate::merge::Overlap;
@@ -30,7 +31,10 @@ impl ThreeWay for TextMerge {
         // Everything else sees the siblings in this order, so the answer cannot depend on which one is `left`.
         let is_ordered = (left.order(), left.value()) <= (right.order(), right.value());
         let (earlier, later) = if is_ordered { (left, right) } else { (right, left) };
-        match merged(key, base, earlier.value(), later.value()) {
+        let mut report = Report::empty();
+        let merged = merged(key, base, earlier.value(), later.value(), &mut report);
+        report.submit();
+        match merged {
             Ok(Some(value)) => Verdict::keep(value),
             Ok(None) => Verdict::Delete,
             Err(reason) => Verdict::Unresolved(reason),
@@ -38,7 +42,7 @@ impl ThreeWay for TextMerge {
     }
 
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
-        // Refusing the first put shows a mistake in the configuration long before the first conflict would.
+        // The configuration comes first, so that a node can test it with any value before it goes live.
         configured(&key.config).map_err(Rejection::forbidden)?;
         check(value).map_err(Rejection::malformed)
     }
@@ -89,12 +93,17 @@ fn merged(
     base: &Base,
     earlier: Option<&[u8]>,
     later: Option<&[u8]>,
+    report: &mut Report,
 ) -> Result<Option<Vec<u8>>, String> {
     let overlap = configured(&key.config)?;
     // A sibling may have been stored without validation.
     earlier.into_iter().chain(later).try_for_each(check).map_err(|why| format!("a sibling is {why}"))?;
     let is_lost = *base == Base::Lost;
-    if earlier == later || !is_lost && earlier == base.value() {
+    if !is_lost && earlier == base.value() {
+        return Ok(later.map(Vec::from));
+    }
+    if earlier == later {
+        report.coincided.push(String::new());
         return Ok(later.map(Vec::from));
     }
     if is_lost {
@@ -104,6 +113,7 @@ fn merged(
         return Ok(earlier.map(Vec::from));
     }
     let Some((earlier, later)) = earlier.zip(later) else {
+        report.discarded.push(String::new());
         return match overlap {
             Overlap::Unresolved => Err("one side changed the text, and the other deleted it".into()),
             Overlap::Latest => Ok(later.map(Vec::from)),
@@ -111,7 +121,7 @@ fn merged(
         };
     };
     let texts = [Text::parse(base.value().unwrap_or_default())?, Text::parse(earlier)?, Text::parse(later)?];
-    let merged = text::write(&merge::lines(&texts, overlap)?, &texts);
+    let merged = text::write(&merge::lines(&texts, overlap, report)?, &texts);
     if merged.len() > VALUE_BYTES_MAX {
         return Err(format!(
             "the merged text has {} bytes, and the limit is {VALUE_BYTES_MAX}",

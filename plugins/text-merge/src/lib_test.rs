@@ -126,3 +126,26 @@ fn laws_hold_for_generated_texts() {
     let texts: Vec<_> = (0..10).filter_map(|seed| TextMerge::generate(&[seed])).collect();
     assert_eq!(laws::three_way::<TextMerge>(&texts.iter().map(Vec::as_slice).collect::<Vec<_>>()), Ok(()));
 }
+
+#[test]
+fn overlaps_are_reported() {
+    for [overlap, old, earlier, later, discarded, coincided] in [
+        ["unresolved", "abc", "Abc", "abC", "", ""],
+        ["unresolved", "abc", "aXc", "aXcd", "", "line 2"],
+        ["unresolved", "abc", "bc", "bcd", "", "line 1"],
+        ["latest", "abc", "aXc", "aYc", "line 2", ""],
+        ["both", "a", "ax", "ay", "", ""],
+        ["both", "a", "axy", "ax", "", "line 2"],
+        ["both", "abc", "aXc", "aYc", "", "line 2"],
+        ["both", "abcd", "aXd", "abYd", "line 2", ""],
+    ] {
+        merge(overlap, base(lines(old)), &lines(earlier), &lines(later));
+        let report = Report::take().unwrap();
+        assert_eq!(report.discarded.join(","), discarded, "{earlier} {later}");
+        assert_eq!(report.coincided.join(","), coincided, "{earlier} {later}");
+    }
+    merge("unresolved", base("5"), "6", "6");
+    assert_eq!(Report::take().unwrap().coincided, [""]);
+    merge("latest", base("5"), "6", "deleted");
+    assert_eq!(Report::take().unwrap().discarded, [""]);
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use gix_imara_diff::{Algorithm, Diff, InternedInput};
+use merganser_plugin_sdk::Report;
 
 use crate::text::{Line, Text};
 
@@ -37,7 +38,11 @@ impl Edit<'_> {
 }
 
 /// Merges the lines of the base, the earlier sibling and the later one.
-pub(crate) fn lines<'a>(texts: &'a [Text<'a>; 3], overlap: Overlap) -> Result<Vec<Line<'a>>, String> {
+pub(crate) fn lines<'a>(
+    texts: &'a [Text<'a>; 3],
+    overlap: Overlap,
+    report: &mut Report,
+) -> Result<Vec<Line<'a>>, String> {
     let base = &texts[0].lines;
     let edits = edits(texts);
     let (mut merged, mut copied) = (Vec::with_capacity(base.len()), 0);
@@ -55,15 +60,32 @@ pub(crate) fn lines<'a>(texts: &'a [Text<'a>; 3], overlap: Overlap) -> Result<Ve
         let [earlier, later] = [0, 1].map(|side| applied(base, old.clone(), group, side));
         let same = |(one, other): &(&Line<'_>, &Line<'_>)| one.content == other.content;
         let prefix = earlier.iter().zip(&later).take_while(same).count();
+        let is_same_edit = prefix == earlier.len().max(later.len());
+        let place = format!("line {}", old.start + 1);
         match overlap {
-            Overlap::Unresolved if prefix < earlier.len().max(later.len()) => {
-                return Err(format!("both sides changed the text at line {} of the base", old.start + 1));
+            _ if is_same_edit => {
+                merged.extend(later);
+                report.coincided.push(place);
             }
-            Overlap::Unresolved | Overlap::Latest => merged.extend(later),
+            Overlap::Unresolved => {
+                return Err(format!("both sides changed the text at {place} of the base"));
+            }
+            Overlap::Latest => {
+                merged.extend(later);
+                report.discarded.push(place);
+            }
             Overlap::Both => {
                 let ends = earlier[prefix..].iter().rev().zip(later[prefix..].iter().rev());
-                merged.extend(&earlier[..earlier.len() - ends.take_while(same).count()]);
+                let suffix = ends.take_while(same).count();
+                merged.extend(&earlier[..earlier.len() - suffix]);
                 merged.extend(&later[prefix..]);
+                if group.iter().any(|edit| edit.old != old) || earlier.is_empty() || later.is_empty() {
+                    // One side's version brings back lines that the other side removed or replaced.
+                    report.discarded.push(place);
+                } else if !old.is_empty() || prefix + suffix > 0 {
+                    // Both removed the same lines, or added some that the result has once.
+                    report.coincided.push(place);
+                }
             }
         }
     }

@@ -1,0 +1,37 @@
+//! Bounds the work of matching elements, so that a merge ends with a reason instead of running out of fuel.
+
+use crate::document::Value;
+
+/// The cost of reading a value by its meaning, for each byte and for each value inside it.
+const BYTE_COST: usize = 50;
+const VALUE_COST: usize = 1000;
+
+/// The allowance is two fifths of the fuel that the plugin's budget gives, and at most a fifth of the
+/// most that any call gets.
+const BASE: u64 = 200_000_000;
+const PER_BYTE: u64 = 20_000;
+const MAX: u64 = 4_000_000_000;
+
+/// What all arrays of a merge may still cost, in estimated units of fuel.
+pub(crate) struct Work(u64);
+
+/// A step would exceed the allowance.
+pub(crate) struct TooMuchWork;
+
+impl Work {
+    pub(crate) fn for_input(bytes: usize) -> Work {
+        Work(MAX.min(BASE + PER_BYTE * bytes as u64))
+    }
+
+    /// Takes the cost of reading a value from the allowance. Nested arrays pay it at each level.
+    pub(super) fn read(&mut self, value: Value<'_>) -> Result<(), TooMuchWork> {
+        self.spend(value.text().len(), BYTE_COST)?;
+        self.spend(value.descendants().len(), VALUE_COST)
+    }
+
+    /// Takes the cost of `count` steps from the allowance, or nothing if it does not suffice.
+    pub(super) fn spend(&mut self, count: usize, cost: usize) -> Result<(), TooMuchWork> {
+        self.0 = self.0.checked_sub(count as u64 * cost as u64).ok_or(TooMuchWork)?;
+        Ok(())
+    }
+}
