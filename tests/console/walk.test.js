@@ -191,6 +191,32 @@ test("under merganser dev", async (t) => {
     await sees("tour", page.getByRole("row", { name: "json-merge" })).then(() => picture("plugins"));
   });
 
+  await step("an edit of a document is merged, and what it discarded is recovered", async () => {
+    await follow("Keyspaces");
+    await press("New keyspace");
+    await field("Name").fill("docs");
+    await field("Policy").selectOption({ label: "json-merge (three-way merge)" });
+    await picture("merging-keyspace");
+    await press("Create");
+    await press("New key");
+    await field("Key").fill("plan");
+    await field("Value").fill('{"title":"Draft"}');
+    await press("Create");
+    await press("Edit");
+    await field("Value").fill('{"title":"Mine"}');
+    cluster.run("patch", "docs", "plan", '{"title":"Theirs","owner":"Ben"}');
+    await press("Save");
+    await sees("Discarded a change to /title").then(() => picture("discarded"));
+    cluster.run("patch", "docs", "plan", '{"due":"May"}');
+    await press("Undo to this", version("Theirs"));
+    await press("Undo");
+    await field("Merge with what was written since").check();
+    await press("Undo");
+    await sees("Theirs", card("Value")).then(() => picture("recovered"));
+    assert.deepEqual(JSON.parse(cluster.run("get", "docs", "plan")), { title: "Theirs", owner: "Ben", due: "May" });
+    assertClean(412);
+  });
+
   await step("a partition shows with its hints and traffic, and an isolated node takes edits", async () => {
     await follow("Cluster");
     await press("Isolate c");

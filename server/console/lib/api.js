@@ -1,5 +1,6 @@
 // The calls of the HTTP API. tests/console/check generates the `Api` types from its OpenAPI document.
 
+import { bytesOf, toHex } from "./bytes.js";
 import { dev } from "./dev.js";
 import { call, send } from "./http.js";
 /** @import { Key } from "./bytes.js" */
@@ -55,6 +56,24 @@ export const get = (key, read) => call("GET", ...at(key, "", { query: { json: tr
 /** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
 export const put = (key, options) =>
   call("PUT", ...at(key, "", { ...options, query: { write: quorum(), ...options.query } }));
+/**
+ * Puts an edit of `version` together with that base, and keeps its expiry.
+ * @type {(key: Key, context: string, version: Api["KeyVersion"], value: BlobPart, type: string) => Promise<Api["WriteReply"]>}
+ */
+export function putWithBase(key, context, version, value, type) {
+  // `FormData` would give a content type to a value that has none.
+  const boundary = toHex(crypto.getRandomValues(new Uint8Array(16)));
+  const part = `--${boundary}\r\nContent-Disposition: form-data; name=`;
+  const body = new Blob([
+    `${part}"value"\r\nContent-Type: ${type}\r\n\r\n`,
+    value,
+    `\r\n${part}"base"\r\n\r\n`,
+    bytesOf(version.content ?? {}),
+    `\r\n--${boundary}--\r\n`,
+  ]);
+  const headers = { "content-type": `multipart/form-data; boundary=${boundary}`, "merganser-context": context };
+  return put(key, { body, headers, query: { with_base: true, expires_at_ms: version.expires_at_ms } });
+}
 /** @type {(key: Key, headers: Options["headers"]) => Promise<Api["WriteReply"]>} */
 export const remove = (key, headers) => call("DELETE", ...at(key, "", { headers, query: { write: quorum() } }));
 /** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */

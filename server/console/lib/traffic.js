@@ -10,7 +10,7 @@ export function read(text, at) {
     const bound = Number(labels.match(/\ble="([^"]+)"/)?.[1].replace("Inf", "Infinity"));
     reading.buckets.set(bound, (reading.buckets.get(bound) ?? 0) + Number(count));
     if (bound !== Infinity) continue;
-    reading[/\bkind="(put|delete|apply)"/.test(labels) ? "writes" : "reads"] += Number(count);
+    reading[/\bkind="(put|patch|delete|apply)"/.test(labels) ? "writes" : "reads"] += Number(count);
     if (!/\boutcome="(ok|refused)"/.test(labels)) reading.failed += Number(count);
   }
   return reading;

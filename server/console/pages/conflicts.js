@@ -8,7 +8,7 @@ import { count, duration, shortHash, size, time } from "../lib/format.js";
 import { isProblem } from "../lib/http.js";
 import { go } from "../lib/router.js";
 import { checkbox, dialog, field, select } from "../ui/forms.js";
-import { ANSWERS, mergeView } from "../ui/merge.js";
+import { ANSWERS, discards, mergeView } from "../ui/merge.js";
 import { hasConflicts, policyBadge, settingsDialog } from "../ui/policy.js";
 import { preview } from "../ui/value.js";
 import {
@@ -37,9 +37,10 @@ export function logTable(keyspace, entries, otherwise) {
     link(keyName(keyOf(keyspace, it)), "resolution", { keyspace, id: it.id }, "key"),
     count(it.inputs.length, "version"),
     it.answer?.content ? preview(it.answer.content) : muted(ANSWERS[it.answer?.kind ?? "unspecified"]),
+    it.answer?.report?.discarded.length ? muted(discards(it.answer.report)) : "",
     muted(time(it.at_ms)),
   ]);
-  return table(["Key", "Inputs", "Answer", "Written"], rows, otherwise);
+  return table(["Key", "Inputs", "Answer", "Report", "Written"], rows, otherwise);
 }
 
 /** @type {Page} */
@@ -76,6 +77,8 @@ export async function conflicts(params, signal) {
         : empty("No open conflicts", "Keys with concurrent versions appear here.", tour());
     return [table(["Key", "Versions", "Size", "Since"], rows, none), pager("open", next)];
   };
+  const logged =
+    keyspace.settings?.merge === "write" ? "merge that may discard a change" : "conflict that the policy settles";
   const drawLog = async () => {
     if (!retention)
       return empty(
@@ -88,10 +91,7 @@ export async function conflicts(params, signal) {
       (page) => api.log(name, page),
       (reply) => reply.entries,
     );
-    return [
-      logTable(name, items, empty("No resolutions", "Each conflict that the policy settles appears here.")),
-      pager("log", next),
-    ];
+    return [logTable(name, items, empty("No resolutions", `Each ${logged} appears here.`)), pager("log", next)];
   };
   const [open, log] = await Promise.all([drawOpen, drawLog].map((draw) => live(PERIOD_MS, signal, draw)));
   const choose = select(
@@ -112,14 +112,24 @@ export async function conflicts(params, signal) {
 /** @type {(keyspace: string, entry: Api["ConflictEntry"], version: Api["KeyVersion"], number: number) => void} */
 function undo(keyspace, entry, version, number) {
   const force = checkbox("Also replace what was written since");
-  force.view.hidden = true;
+  const keepLater = checkbox("Merge with what was written since");
+  force.view.hidden = keepLater.view.hidden = true;
+  force.box.onchange = () => (keepLater.box.checked = false);
+  keepLater.box.onchange = () => (force.box.checked = false);
   const hasExpired = version.expires_at_ms > 0 && version.expires_at_ms <= Date.now();
   const text = `Version ${number} replaces the answer on every replica.${hasExpired ? " It has expired, and comes back without an expiry." : ""}`;
-  dialog("Undo this resolution", [h("p", "", text), force.view], "Undo", async () => {
-    const request = { input: version.dots[0], force: force.box.checked, ttl_ms: hasExpired ? 0 : undefined };
+  dialog("Undo this resolution", [h("p", "", text), keepLater.view, force.view], "Undo", async () => {
+    const request = {
+      input: version.dots[0],
+      force: force.box.checked,
+      keep_later: keepLater.box.checked,
+      ttl_ms: hasExpired ? 0 : undefined,
+    };
     await api.undo(keyspace, entry.id, request).catch((error) => {
       if (!isProblem(error, "changed")) throw error;
       force.view.hidden = false;
+      keepLater.view.hidden = !entry.answer?.report;
+      if (keepLater.box.checked) throw error;
       throw new Error("The key was written after this resolution, so nothing was undone.");
     });
     toast(`Version ${number} is back.`);

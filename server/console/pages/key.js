@@ -5,9 +5,9 @@ import { keyName, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { events, isProblem } from "../lib/http.js";
-import { reload, sleep } from "../lib/router.js";
+import { go, reload, sleep } from "../lib/router.js";
 import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
-import { ANSWERS, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
+import { ANSWERS, discards, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
 import { hasConflicts, isLattice, isReplicatedType, policyBadge, putOptions, takesConditions } from "../ui/policy.js";
 import { isTruncated, valueView } from "../ui/value.js";
 import {
@@ -47,8 +47,17 @@ async function finish(write, done) {
   reload();
 }
 
-/** @type {(key: Key, state: Api["ExplainReply"]) => Promise<void>} */
-async function edit(key, state) {
+/** Reports a put, and opens its log entry if its merge may have lost a change. @type {(key: Key, reply: Api["WriteReply"]) => void} */
+function reportMerge({ keyspace }, { merge }) {
+  const discarded = discards(merge?.report);
+  if (discarded && !merge?.log_entry) toast(`Saved, but not logged. ${discarded}`, "bad");
+  else toast(merge ? "Saved, and merged with other edits." : "Saved.");
+  if (merge?.log_entry) go("resolution", { keyspace, id: merge.log_entry });
+  else reload();
+}
+
+/** @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
+async function edit(key, state, settings) {
   const [answer, version] = [state.answer?.content, state.versions.findLast((it) => it.content)];
   const content = answer && !isTruncated(answer) ? answer : version && (await wholeContent(version, rereader(key)));
   const [editor, type] = [
@@ -60,6 +69,10 @@ async function edit(key, state) {
     : isConflict(state) && `This replaces all ${state.versions.length} versions.`;
   dialog("Edit the value", [effect && muted(effect), editor.view, field("Content type", type)], "Save", async () => {
     const body = await editor.bytes();
+    const isMerged = settings?.merge === "write" || (settings?.ancestors && !takesConditions(state.policy));
+    if (isMerged && version && !isConflict(state)) {
+      return reportMerge(key, await api.putWithBase(key, state.context, { ...version, content }, body, type.value));
+    }
     // Unlike a put, a resolution keeps the value's time of expiry.
     const write =
       version && takesConditions(state.policy)
@@ -194,7 +207,7 @@ export async function key(params, signal) {
       state.versions.some((it) => it.content) && button("Delete", remove),
       takesOperations
         ? button("Apply an operation", () => apply(key), "primary")
-        : button(isConflict(state) ? "Merge by hand" : "Edit", () => edit(key, state), "primary"),
+        : button(isConflict(state) ? "Merge by hand" : "Edit", () => edit(key, state, keyspace.settings), "primary"),
     );
   };
   await draw();

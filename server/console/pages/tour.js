@@ -49,8 +49,9 @@ async function whenConnected(attempt) {
 async function store() {
   if (dev?.partition) await command("heal");
   if (!(await api.keyspaces()).keyspaces.some(({ name }) => name === KEYSPACE)) {
+    // The tour ends at a log entry, and a keyspace that merges at write logs only lossy merges.
     await whenConnected(() =>
-      api.createKeyspace(KEYSPACE, { policy: "json-merge", conflict_log_ms: DAY_MS, quorums: "strict" }),
+      api.createKeyspace(KEYSPACE, { policy: "json-merge", merge: "read", conflict_log_ms: DAY_MS, quorums: "strict" }),
     );
   }
   const key = keyOf(KEYSPACE, { key: `cart-${Date.now() % 1_000_000}` });

@@ -5,7 +5,7 @@ import { keyName, keyOf } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { count, duration, number, size } from "../lib/format.js";
 import { field, select, textarea } from "./forms.js";
-import { inputButton } from "./merge.js";
+import { discards, inputButton } from "./merge.js";
 import { hasConflicts, policyFor, settingsDialog } from "./policy.js";
 import { linesView } from "./value.js";
 import { badge, button, card, empty, figures, keyLink, link, messageOf, muted, notice, row } from "./widgets.js";
@@ -22,6 +22,7 @@ function findingView(keyspace, finding) {
     fails ? badge("fails", "bad") : badge("changes", "warn"),
     name,
     muted(id ? "logged" : "open"),
+    muted(discards(after?.report)),
     inputButton(after?.input_id),
   );
   const changes = linesView(
@@ -35,13 +36,14 @@ function findingView(keyspace, finding) {
 
 /** @type {(keyspace: string, request: object, report: HTMLElement, signal: AbortSignal) => Promise<void>} */
 async function run(keyspace, request, report, signal) {
-  const totals = { tried: 0, changed: 0, failed: 0, micros: 0, fuel: 0, memory: 0 };
+  const totals = { tried: 0, changed: 0, failed: 0, withoutBase: 0, micros: 0, fuel: 0, memory: 0 };
   const [summary, failed, changed] = [h("div", "stack"), h("div", "region"), h("div", "region")];
   fill(report, summary, failed, changed);
   let page = "";
   do {
-    const { open, logged, findings, cost, next } = await api.dryRun(keyspace, request, page);
+    const { open, logged, findings, cost, next, without_base } = await api.dryRun(keyspace, request, page);
     page = next;
+    totals.withoutBase += without_base;
     totals.tried += open + logged;
     totals.micros = Math.max(totals.micros, cost?.micros_max ?? 0);
     totals.fuel = Math.max(totals.fuel, cost?.fuel_max ?? 0);
@@ -53,12 +55,13 @@ async function run(keyspace, request, report, signal) {
     const verdict = `Of ${count(totals.tried, "conflict")}${page ? " so far" : ""}, ${number(totals.changed)} would change and ${number(totals.failed)} would fail.`;
     const limit =
       Math.max(totals.changed, totals.failed) > FINDINGS_MAX && ` The first ${FINDINGS_MAX} of each are shown.`;
+    const bases = totals.withoutBase > 0 && ` ${count(totals.withoutBase, "open conflict")} had no common ancestor.`;
     const costs = figures({
       "Longest call": duration(totals.micros / 1000),
       "Most fuel": number(totals.fuel),
       "Most memory": size(totals.memory),
     });
-    fill(summary, notice(totals.failed ? "bad" : totals.changed ? "warn" : "good", [verdict, limit]), costs);
+    fill(summary, notice(totals.failed ? "bad" : totals.changed ? "warn" : "good", [verdict, limit, bases]), costs);
   } while (page && !signal.aborted && summary.isConnected);
   if (!totals.tried)
     fill(summary, notice("warn", `${keyspace} has no open or logged conflicts, so the plugin was not tried.`));

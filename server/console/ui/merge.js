@@ -1,7 +1,7 @@
 // Shows a conflict, open or logged: its versions side by side with their ancestor, the answer, and the causal graph.
 
 import * as api from "../lib/api.js";
-import { bytesOf } from "../lib/bytes.js";
+import { bytesOf, visible } from "../lib/bytes.js";
 import { download, fill, h } from "../lib/dom.js";
 import { count, size, time } from "../lib/format.js";
 import { field, select } from "./forms.js";
@@ -35,10 +35,24 @@ export const ANSWERS = {
 export const inputButton = (id, node) =>
   id && button("Download input", async () => download("plugin-input.json", await api.pluginInput(id, node)), "small");
 
+/** Says what a merge has discarded, if anything. @param {Api["MergeReport"]} [report] */
+export function discards(report) {
+  if (report?.unknown) return "The plugin does not report whether it discarded a change.";
+  const places = report?.discarded.map((path) => visible(path) || "the whole value") ?? [];
+  return places.length ? `Discarded a change to ${places.join(", ")}` : "";
+}
+
 /** @param {Api["KeyVersion"]} version */
-export function provenance({ writers, stamp, expires_at_ms, receipt }) {
+export function provenance({ writers, stamp, expires_at_ms, receipt, submitted }) {
   const writer = writers.length && `${receipt ? "merged on" : "via"} ${writers.join(", ")}`;
-  return [writer, time(stamp?.millis), expires_at_ms && `expires ${time(expires_at_ms)}`].filter(Boolean).join(" · ");
+  return [
+    submitted && "merged at write",
+    writer,
+    time(stamp?.millis),
+    expires_at_ms && `expires ${time(expires_at_ms)}`,
+  ]
+    .filter(Boolean)
+    .join(" · ");
 }
 
 /** @type {(version: Api["KeyVersion"], reread: Conflict["reread"]) => Promise<Api["Content"] | undefined>} */
@@ -65,7 +79,10 @@ function toned(tone, element) {
 
 /** Returns the distinct ancestors, each with the number of the first versions that descend from it. @param {Conflict} conflict */
 function distinctAncestors({ ancestors }) {
-  const all = ancestors.flatMap(({ contents }, index) => contents.map((content) => ({ content, covers: index + 2 })));
+  const all = ancestors.flatMap(({ kind, contents }, index) =>
+    // It is not known which version a replayed step belongs to.
+    contents.map((content) => ({ content, covers: kind === "replayed" ? 0 : index + 2 })),
+  );
   const distinct = [...new Map(all.map((it) => [JSON.stringify(it.content), it])).values()];
   return distinct.map((it, index) => ({ ...it, name: distinct.length > 1 ? `Ancestor ${index + 1}` : "Ancestor" }));
 }
@@ -138,7 +155,9 @@ export function mergeView(conflict) {
 
   const isLost = conflict.ancestors.some(({ kind }) => kind === "lost");
   const compare = field("Compare with", select([...bases.map(({ name }) => [name]), ["Nothing"]], undefined, draw));
+  const discarded = discards(answer?.report);
   return [
+    discarded && notice("warn", discarded),
     h(
       "div",
       "row spread",

@@ -135,11 +135,31 @@ export async function settingsDialog(keyspace, attach) {
     "Keeps the inputs of each resolution for undo, even after the key is deleted.",
   );
 
+  const mergeNow = now?.merge ?? "write";
+  const merge = select(
+    [
+      ["write", "At write"],
+      ["read", "At read"],
+    ],
+    mergeNow,
+    adapt,
+  );
+  const mergeField = field(
+    "Merge concurrent puts",
+    merge,
+    "At write, each put is merged before it is stored. At read, they are stored as siblings.",
+  );
+  const startsMerging = () => !mergeField.hidden && merge.value === "write" && now?.merge !== "write";
+  let isLogChosen = logNow > 0;
+  log.onchange = () => (isLogChosen = true);
+
   function adapt() {
     fill(about, choices.find((it) => it.policy === policy.value)?.about);
     configField.hidden = !policy.value.includes(":");
     logField.hidden = !hasConflicts(policy.value);
     const plugin = plugins.find((it) => policyFor(it) === policy.value);
+    mergeField.hidden = plugin?.world !== "three_way";
+    if (!isLogChosen) log.value = `${startsMerging() ? 7 * DAY_MS : 0}`;
     unlawful.view.hidden = policy.value === policyNow || plugin?.law_check?.outcome !== "failed";
   }
   adapt();
@@ -150,6 +170,7 @@ export async function settingsDialog(keyspace, attach) {
     field("Policy", policy, about),
     unlawful.view,
     configField,
+    mergeField,
     logField,
     copies.view,
     quorums,
@@ -164,7 +185,9 @@ export async function settingsDialog(keyspace, attach) {
       const settings = {
         policy: changed(policy.value, policyNow),
         plugin_config: changed(configField.hidden ? "" : config.value, configNow),
-        conflict_log_ms: changed(logField.hidden ? 0 : Number(log.value), logNow),
+        merge: mergeField.hidden ? undefined : changed(merge.value, mergeNow),
+        // Merging at write starts a log unless it is turned off explicitly.
+        conflict_log_ms: startsMerging() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
         r: changed(Number(r.value), now?.r ?? 0),
