@@ -128,6 +128,20 @@ groups:
         annotations:
           summary: "{{ $labels.node }} cannot run plugins. See its log."
           advice: "plugin_host_failures: This node could not run or load a plugin because it ran out of memory or the Wasm engine panicked. See the log. The node retries automatically."
+      - alert: MerganserMergesUnlogged
+        expr: "increase(merganser_merges_unlogged_total[10m]) > 0"
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} may have discarded edits without logging them."
+          advice: "merges_unlogged: A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off or too few of its replicas answered. Check keyspace show and cluster status."
+      - alert: MerganserPutsUnmerged
+        expr: "increase(merganser_unmerged_puts_total[5m]) > 0"
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} keeps storing puts as siblings because it cannot merge them."
+          advice: "unmerged_puts: Puts are stored as siblings, because the plugin fails or declines, or their clients send no base. Find the keys with conflicts list, and the reason with explain."
       - alert: MerganserLargeContext
         expr: "increase(merganser_notices_large_context_total[1h]) > 0"
         for: 0m

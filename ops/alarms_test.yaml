@@ -576,3 +576,16 @@ tests:
       - expr: *too_old
         eval_time: 38h
         exp_samples: [{labels: '{cluster="mall"}', value: 1}, {labels: '{cluster="shop"}', value: 1}]
+  # Node a fails to log one merge, and to merge one put. Node b fails to merge puts all the time.
+  - name: merges_fail
+    interval: 1m
+    input_series:
+      - {series: 'merganser_merges_unlogged_total{cluster="shop",node="a"}', values: '0x35 1x5'}
+      - {series: 'merganser_unmerged_puts_total{cluster="shop",node="a"}', values: '0x37 1x3'}
+      - {series: 'merganser_unmerged_puts_total{cluster="shop",node="b"}', values: '0+1x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, node) (ALERTS{alertname=~".*(Unlogged|Unmerged)",alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MerganserMergesUnlogged",node="a"}', value: 1}
+          - {labels: '{alertname="MerganserPutsUnmerged",node="b"}', value: 1}
