@@ -28,20 +28,20 @@ const TRAPS: &str = r#"(module
     (i32.const 1024)))"#;
 
 /// A cluster, and a directory in which commands run against its first node.
-struct Shell {
-    cluster: LocalCluster,
+pub(crate) struct Shell {
+    pub(crate) cluster: LocalCluster,
     client: Client,
     dir: tempfile::TempDir,
 }
 
 impl Shell {
-    async fn start() -> Shell {
+    pub(crate) async fn start() -> Shell {
         let cluster = LocalCluster::start(executable()).await.unwrap();
         let client = direct(&cluster, &cluster.addresses()[0]).await;
         Shell { cluster, client, dir: tempfile::tempdir().unwrap() }
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new(executable());
         command
             .env("MERGANSER_TLS", self.cluster.certificates())
@@ -50,19 +50,19 @@ impl Shell {
         command
     }
 
-    async fn run(&self, line: &str) -> Output {
+    pub(crate) async fn run(&self, line: &str) -> Output {
         self.command(line).output().await.unwrap()
     }
 
-    async fn ok(&self, line: &str) -> String {
+    pub(crate) async fn ok(&self, line: &str) -> String {
         text(&self.run(line).await)
     }
 
-    async fn json(&self, line: &str) -> Value {
+    pub(crate) async fn json(&self, line: &str) -> Value {
         serde_json::from_slice(&self.run(&format!("{line} --json")).await.stdout).unwrap()
     }
 
-    async fn fails(&self, line: &str, exit: i32, message: &str) {
+    pub(crate) async fn fails(&self, line: &str, exit: i32, message: &str) {
         let output = self.run(line).await;
         assert!(
             output.status.code() == Some(exit) && String::from_utf8_lossy(&output.stderr).contains(message),

@@ -14,6 +14,7 @@ mod conflicts;
 mod crash;
 mod curl;
 mod datacenters;
+mod document_commands;
 mod export;
 mod first_use;
 mod hostile;

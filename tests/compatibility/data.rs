@@ -236,7 +236,29 @@ fn released_datacenters_and_conflict_logs_open() {
             cluster.write(node, "node verify");
         }
         assert_eq!(cluster.sibling_values("plain large"), [large_value()]);
+        if release.name == "0.1.2" {
+            upgrade_to_merging_at_write(&mut cluster);
+        }
     }
+}
+
+/// Upgrades a `json-merge` keyspace that has an open conflict.
+fn upgrade_to_merging_at_write(cluster: &mut Cluster) {
+    let json = |output: Output| serde_json::from_slice::<Value>(&output.stdout).unwrap();
+    let released = json(cluster.run(0, "keyspace show edits"));
+    let early = json(cluster.run(0, "keyspace create early --policy json-merge --copies eu=2"));
+    assert_eq!(early["merge"], "read");
+    assert_eq!(early["plugin_hash"], released["plugin_hash"]);
+    let upgrade = "keyspace update edits --policy json-merge --merge write";
+    assert!(json(cluster.run(0, upgrade)).to_string().contains("cluster finalize"));
+
+    cluster.write(0, "cluster finalize");
+    let upgraded = json(cluster.run(0, upgrade));
+    assert_eq!(upgraded["merge"], "write");
+    assert_ne!(upgraded["plugin_hash"], released["plugin_hash"]);
+    cluster.expect(0, r#"patch edits one {"rye":2}"#, &serde_json::json!({ "siblings": 1 }));
+    let merged: Value = serde_json::from_str(&cluster.sibling_values("edits one")[0]).unwrap();
+    assert_eq!(merged, serde_json::json!({ "eggs": 6, "milk": 1, "rye": 2 }));
 }
 
 /// Returns what `record-data.sh` stores in a value file.
@@ -261,6 +283,7 @@ fn released_backups_restore() {
         cluster.expect(0, "cluster status", &serde_json::json!({ "nodes": connected }));
         cluster.write(0, "backup restore backup");
         cluster.expect_recorded_answers("restored-answers", 5);
+        cluster.expect(0, "keyspace show edits", &serde_json::json!({ "merge": "read" }));
         assert_eq!(cluster.sibling_values("plain large"), [large_value()]);
     }
 }
