@@ -11,8 +11,9 @@ import (
 
 const (
 	// minChangeTimeout allows for compiling a plugin on every node.
-	minChangeTimeout = 30 * time.Second
-	uploadChunkBytes = 256 << 10
+	minChangeTimeout     = 30 * time.Second
+	uploadChunkBytes     = 256 << 10
+	preparedPollInterval = 100 * time.Millisecond
 )
 
 // KeyspaceSettings are the replication settings and the conflict policy of a keyspace.
@@ -23,11 +24,40 @@ type Copies = pb.Copies
 
 // CreateKeyspace creates a keyspace, or fails with [ErrAlreadyExists]. Settings with their zero value get
 // their defaults.
+//
+// It waits until the reachable nodes of the client's datacenter have compiled the plugin, because puts are neither
+// validated nor merged before that. After a timeout, Prepared lists those that have not.
 func (c *Client) CreateKeyspace(ctx context.Context, name string, settings *KeyspaceSettings) (*pb.Keyspace, error) {
 	reply, err := administer(ctx, c, changing, func(a attempt) (*pb.KeyspaceReply, *Error) {
 		return unary(a, pb.NewKeyspacesClient(a.node.conn).Create, &pb.CreateKeyspaceRequest{Name: name, Settings: settings})
 	})
-	return reply.GetKeyspace(), err
+	if err != nil {
+		return nil, err
+	}
+	return c.waitUntilPrepared(ctx, reply.GetKeyspace()), nil
+}
+
+// waitUntilPrepared returns no error, because the keyspace exists and its creation must not be reported as failed.
+func (c *Client) waitUntilPrepared(ctx context.Context, keyspace *pb.Keyspace) *pb.Keyspace {
+	ctx, cancel := withDefaultTimeout(ctx, max(c.timeout, minChangeTimeout))
+	defer cancel()
+	isCompiling := func(node *pb.TopologyNode) bool {
+		return node.GetUp() && slices.Contains(keyspace.GetPrepared().GetWaiting(), node.GetName())
+	}
+	for len(keyspace.GetPluginHash()) > 0 && len(keyspace.GetPrepared().GetWaiting()) > 0 {
+		topology, err := administer(ctx, c, reading, attempt.topology)
+		if err != nil || !slices.ContainsFunc(topology.GetNodes(), isCompiling) || !sleep(ctx, preparedPollInterval) {
+			break
+		}
+		reply, err := administer(ctx, c, reading, func(a attempt) (*pb.KeyspaceReply, *Error) {
+			return unary(a, pb.NewKeyspacesClient(a.node.conn).Get, &pb.GetKeyspaceRequest{Name: keyspace.GetName()})
+		})
+		if err != nil {
+			break
+		}
+		keyspace = reply.GetKeyspace()
+	}
+	return keyspace
 }
 
 // ConfigureKeyspace changes the settings that are not zero, and returns those named in reset, such as "ttl_ms",

@@ -1,6 +1,7 @@
 package merganser
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"sync"
@@ -55,24 +56,40 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 type Batch struct {
 	keyspace *Keyspace
 	writes   []*write
+	next     *Keyspace // the handle for the next write, if that has a chosen id
 }
 
 // Batch returns an empty batch.
 func (k *Keyspace) Batch() *Batch { return &Batch{keyspace: k} }
 
+// WithRequestID chooses the id of the next write that is added, and returns b; see [Keyspace.WithRequestID].
+//
+//	batch.WithRequestID(id).Apply("visits", []byte("+1"))
+func (b *Batch) WithRequestID(id []byte) *Batch {
+	b.next = b.keyspace.WithRequestID(id)
+	return b
+}
+
+// take returns the handle for one write.
+func (b *Batch) take() *Keyspace {
+	keyspace := cmp.Or(b.next, b.keyspace)
+	b.next = nil
+	return keyspace
+}
+
 // Put adds a [Keyspace.Put].
 func (b *Batch) Put(key string, value []byte, basis Basis) {
-	b.writes = append(b.writes, b.keyspace.newPut(key, value, basis))
+	b.writes = append(b.writes, b.take().newPut(key, value, basis))
 }
 
 // Delete adds a [Keyspace.Delete].
 func (b *Batch) Delete(key string, basis Basis) {
-	b.writes = append(b.writes, b.keyspace.newDelete(key, basis))
+	b.writes = append(b.writes, b.take().newDelete(key, basis))
 }
 
 // Apply adds a [Keyspace.Apply].
 func (b *Batch) Apply(key string, operation []byte) {
-	b.writes = append(b.writes, b.keyspace.newApply(key, operation))
+	b.writes = append(b.writes, b.take().newApply(key, operation))
 }
 
 // Send performs the writes, empties the batch, and returns one result for each write, in order.

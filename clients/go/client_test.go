@@ -293,7 +293,7 @@ func TestUntouchedFloatsKeepTheirDigits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := string((<-puts).GetValue()); got != `{"List":[0.10000000000000001],"Rate":0.123456789012,"Fee":0.1}` {
+	if got := string((<-puts).GetValue()); got != `{"Fee":0.1,"List":[0.10000000000000001],"Rate":0.123456789012}` {
 		t.Error(got)
 	}
 }

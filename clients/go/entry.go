@@ -4,19 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"math/rand/v2"
-	"slices"
-	"time"
 
 	pb "merganser.example/merganser/merganserv1"
-)
-
-const (
-	// baseAfter is the age of a read from which a node may no longer find its value by itself.
-	baseAfter = time.Second
-	// maxUpdateRounds limits how often [Keyspace.Update] calls its function.
-	maxUpdateRounds = 32
 )
 
 // Entry is the result of reading a key. Writes through it replace what was read, and it then holds what was
@@ -27,21 +16,22 @@ type Entry struct {
 	Siblings []*pb.Sibling
 	// Context is the opaque causal context that covers the versions. It is empty if the read found nothing.
 	Context []byte
-	// Resolution tells how the read handled a conflict.
+	// Resolution tells how the read handled a conflict. Its Report says what a merge discarded.
 	Resolution *pb.Resolution
 	// Acks lists the replicas that responded.
 	Acks *pb.Acks
 
-	keyspace *Keyspace
-	found    bool
-	base     []byte
-	readAt   time.Time
+	keyspace      *Keyspace
+	found         bool
+	base          []byte
+	mergesAtWrite bool
 }
 
 func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 	e := &Entry{
 		Key: key, Siblings: reply.GetSiblings(), Context: reply.GetContext(), Resolution: reply.GetResolution(),
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
+		mergesAtWrite: reply.GetMergesAtWrite(),
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -49,7 +39,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 	if reply.GetAcceptsBase() {
 		if value, err := e.Value(); err == nil {
 			// A copy, because the caller may edit the value in place.
-			e.base, e.readAt = append([]byte{}, value...), time.Now()
+			e.base = append([]byte{}, value...)
 		}
 	}
 	return e, nil
@@ -110,7 +100,8 @@ func (e *Entry) PutIfUnchanged(ctx context.Context, value []byte) (*Written, err
 	return e.put(ctx, value, IfUnchanged(e.Context))
 }
 
-// Delete deletes the entry's versions. If the read found nothing, it does nothing.
+// Delete deletes the entry's versions. If the read found nothing, it does nothing. Any other version stays, such as
+// the result of a merged put; Siblings in the result is then above 1.
 func (e *Entry) Delete(ctx context.Context) (*Written, error) {
 	if len(e.Context) == 0 {
 		return &Written{}, nil
@@ -125,9 +116,7 @@ func (e *Entry) DeleteIfUnchanged(ctx context.Context) (*Written, error) {
 }
 
 func (e *Entry) put(ctx context.Context, value []byte, basis Basis) (*Written, error) {
-	if e.base != nil && (e.Resolution.GetKind() == pb.Resolution_KIND_RESOLVED || time.Since(e.readAt) > baseAfter) {
-		basis = basis.WithBase(e.base)
-	}
+	basis.base, basis.baseOnDemand = e.base, e.mergesAtWrite
 	version := &pb.Sibling{Content: &pb.Sibling_Value{Value: bytes.Clone(value)}, ContentType: e.keyspace.contentType}
 	return e.write(ctx, e.keyspace.newPut(e.Key, value, basis), []*pb.Sibling{version})
 }
@@ -140,71 +129,12 @@ func (e *Entry) write(ctx context.Context, w *write, versions []*pb.Sibling) (*W
 		if bytes.Equal(e.Context, before) {
 			*e = Entry{
 				Key: e.Key, Siblings: versions, Context: written.GetContext(), Acks: written.GetAcks(),
-				keyspace: e.keyspace, found: len(versions) > 0,
+				keyspace: e.keyspace, found: len(versions) > 0, mergesAtWrite: e.mergesAtWrite,
+			}
+			if e.found && written.GetAcceptsBase() {
+				e.base = append([]byte{}, versions[0].GetValue()...)
 			}
 		}
 	}
 	return w.run(ctx)
-}
-
-// Update reads a key, passes the values of all its siblings to change (none if it is missing), and replaces them
-// with the result. If the key changed in between, it starts again, up to 32 times, and then fails with
-// [ErrChanged]. An error from change is returned as it is, and nothing is written.
-//
-// Like [IfUnchanged], this is not a lock: racing updates may become siblings, which the next one merges.
-//
-// The value keeps its expiry and its content type, unless the handle sets them.
-func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
-	if err := k.refuseRequestID("an update"); err != nil {
-		return nil, err
-	}
-	ctx, cancel := withDefaultTimeout(ctx, k.client.timeout)
-	defer cancel()
-	for round := 1; ; round++ {
-		entry, err := k.Get(ctx, key)
-		if err != nil {
-			return nil, err
-		}
-		value, err := change(entry.Values())
-		if err != nil {
-			return nil, err
-		}
-		entry.keepMetadata("")
-		written, err := entry.PutIfUnchanged(ctx, value)
-		if !errors.Is(err, ErrChanged) || round == maxUpdateRounds || !sleep(ctx, pause(min(round, 4), rand.Float64())) {
-			return written, err
-		}
-	}
-}
-
-// keepMetadata gives the next put the entry's expiry and content type, where the handle has none. Siblings combine
-// as in a plugin's resolution: the latest expiry holds, and a content type only if they all have it.
-func (e *Entry) keepMetadata(defaultContentType string) {
-	var types []string
-	var expiries []uint64
-	for _, sibling := range e.Siblings {
-		if isTombstone(sibling) || sibling.GetApart() != "" {
-			continue
-		}
-		types = append(types, sibling.GetContentType())
-		if sibling.ExpiresAtMs != nil {
-			expiries = append(expiries, sibling.GetExpiresAtMs())
-		}
-	}
-	commonType := ""
-	if len(slices.Compact(types)) == 1 {
-		commonType = types[0]
-	}
-	e.keyspace = e.keyspace.WithContentType(cmp.Or(e.keyspace.contentType, commonType, defaultContentType))
-	if e.keyspace.ttlMs != nil || len(expiries) == 0 {
-		return
-	}
-	if slices.Contains(expiries, 0) {
-		e.keyspace = e.keyspace.WithTTL(0)
-		return
-	}
-	latest := slices.Max(expiries)
-	// Nodes of earlier releases know only the TTL, which depends on the client's clock.
-	e.keyspace = e.keyspace.WithTTL(max(time.Until(time.UnixMilli(int64(latest))), time.Millisecond))
-	e.keyspace.expiresAtMs = &latest
 }

@@ -17,7 +17,8 @@ type Code string
 // The codes of an [Error]. The API reference explains each under the name of its detail.
 const (
 	ErrAlreadyExists     Code = "already_exists"
-	ErrChanged           Code = "changed" // The condition of a write does not hold.
+	ErrBaseNeeded        Code = "base_needed" // See [Basis.WithBase].
+	ErrChanged           Code = "changed"     // The condition of a write does not hold.
 	ErrClockSkew         Code = "clock_skew"
 	ErrConflict          Code = "conflict" // Another administrative change came first.
 	ErrContextRequired   Code = "context_required"

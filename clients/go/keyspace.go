@@ -34,6 +34,8 @@ type Keyspace struct {
 	contentType string
 	requestID   *string // nil unless the caller chose one
 	session     *session
+
+	conditionalUpdates *bool // nil unless the caller chose
 }
 
 // Keyspace returns a handle. Whether the keyspace exists is not checked until the first request.
@@ -84,11 +86,19 @@ func (k *Keyspace) WithContentType(contentType string) *Keyspace {
 	return k.with(func(k *Keyspace) { k.contentType = contentType })
 }
 
+// WithConditionalUpdates returns a handle that overrides when an update starts again. With true, it does so after
+// any concurrent write, which protects a rule across fields, such as a total of items. With false, it never does:
+// the keyspace's policy settles a concurrent write, and may discard a change.
+func (k *Keyspace) WithConditionalUpdates(conditional bool) *Keyspace {
+	return k.with(func(k *Keyspace) { k.conditionalUpdates = &conditional })
+}
+
 // WithRequestID returns a handle for one write, which the 16 bytes of id identify; see [Client.NewRequestID].
 // Keep the id before you send the write. If the process ends, any client can then repeat the write with that id,
 // and nodes that still know the id do not apply it twice.
 //
 // Updates and batches make several different writes, so they fail with [ErrInvalidArgument] on this handle.
+// See [Batch.WithRequestID].
 func (k *Keyspace) WithRequestID(id []byte) *Keyspace {
 	return k.with(func(k *Keyspace) { k.requestID = new(string(id)) })
 }

@@ -125,62 +125,6 @@ func (m Map) Clear(ctx context.Context) error { return m.applyJSON(ctx, "clear",
 // Decode decodes the whole map into target, a pointer to a struct or map. A missing key leaves it unchanged.
 func (m Map) Decode(ctx context.Context, target any) error { return m.query(ctx, "", target) }
 
-// Document is a JSON value of type T in a keyspace with the policy json-merge, which merges concurrent edits
-// field by field. A field that T lacks is deleted by an update, so use a map if other programs add fields.
-type Document[T any] struct {
-	keyspace *Keyspace
-	key      string
-}
-
-// DocumentAt returns the document at key.
-func DocumentAt[T any](keyspace *Keyspace, key string) Document[T] {
-	return Document[T]{keyspace, key}
-}
-
-// Get returns the document. It fails like [Entry.Value] if the key is missing or has unmerged siblings.
-func (d Document[T]) Get(ctx context.Context) (T, error) {
-	_, document, err := d.read(ctx)
-	return document, err
-}
-
-// Update reads the document (the zero T if it is missing), lets edit change it, and writes it back. The
-// keyspace merges it with concurrent edits, so edit runs once. An error from edit is returned as it is, and
-// nothing is written. Untouched numbers keep all their digits, and the expiry and the content type stay, as in
-// [Keyspace.Update].
-func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
-	if err := d.keyspace.refuseRequestID("an update"); err != nil {
-		return err
-	}
-	entry, document, err := d.read(ctx)
-	if entry == nil || err != nil && !errors.Is(err, ErrNotFound) {
-		return err
-	}
-	var numbers storedNumbers
-	if stored, err := entry.Value(); err == nil {
-		numbers = numbersOf(stored, &document)
-	}
-	if err := edit(&document); err != nil {
-		return err
-	}
-	value, err := encodeJSON(&document)
-	if err == nil {
-		entry.keepMetadata("application/json")
-		_, err = entry.Put(ctx, numbers.restore(value))
-	}
-	return err
-}
-
-func (d Document[T]) read(ctx context.Context) (entry *Entry, document T, err error) {
-	if entry, err = d.keyspace.Get(ctx, d.key); err != nil {
-		return nil, document, err
-	}
-	value, err := entry.Value()
-	if err == nil {
-		err = decodeJSON(value, &document)
-	}
-	return entry, document, err
-}
-
 // encodeJSON leaves <, > and & unescaped, so that an unchanged string is written as it was read.
 func encodeJSON(value any) ([]byte, error) {
 	var buffer bytes.Buffer

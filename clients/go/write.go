@@ -14,6 +14,9 @@ const maxPutBytes = 2<<20 - 1<<10
 
 // Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
 // above 1 means that the write raced with another.
+//
+// Merge is set if the write was merged with others, and says what that discarded. Context then stands for the value
+// that was sent, so further puts need no read. A conditional write or a delete does.
 type Written = pb.WriteReply
 
 // Basis says which versions a put or delete replaces. [Entry] supplies it by itself. The zero Basis is for
@@ -23,6 +26,8 @@ type Basis struct {
 	replacesNone            bool // an empty context, which makes a put blind but must not make a delete so
 	blind, absent           bool
 	base                    []byte
+	baseOnDemand            bool // whether nodes ask for a base that they lack
+	refuseOverlap           bool
 }
 
 // Replacing replaces the versions that a causal context covers. Concurrent versions stay as siblings. An empty
@@ -44,6 +49,7 @@ func IfAbsent() Basis { return Basis{absent: true} }
 
 // WithBase adds the value that was read together with the context, so that a three-way plugin has the common
 // ancestor even if the read is long ago. Use it with a context and an [Entry.Base] that you have stored.
+// With the context of a put whose result has AcceptsBase, the base is the value of that put.
 func (b Basis) WithBase(value []byte) Basis {
 	b.base = value
 	return b
@@ -65,12 +71,12 @@ func (k *Keyspace) Apply(ctx context.Context, key string, operation []byte) (*Wr
 	return k.newApply(key, operation).run(ctx)
 }
 
-// write is one put, delete or operation, alone or in a batch.
+// write is one put, patch, delete or operation, alone or in a batch.
 type write struct {
 	keyspace  *Keyspace
 	key       string
 	id        []byte
-	message   proto.Message // a PutRequest, DeleteRequest or ApplyRequest
+	message   proto.Message // a PutRequest, PatchRequest, DeleteRequest or ApplyRequest
 	replaced  []byte        // the context that the reply's context covers
 	invalid   *Error        // why the write cannot be sent
 	firstSent time.Time
@@ -103,6 +109,7 @@ func (k *Keyspace) newPut(key string, value []byte, basis Basis) *write {
 	if put.Base != nil && proto.Size(put) > maxPutBytes {
 		put.Base = nil
 	}
+	put.CanSendBase, put.RefuseOverlap = basis.baseOnDemand && put.Base != nil, basis.refuseOverlap
 	w.message = put
 	return w
 }
@@ -130,6 +137,32 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 }
 
 func (w *write) send(a attempt) *Error {
+	// The node usually has the base, so it is withheld until the node asks for it.
+	if field := w.baseOnDemand(); field != nil && *field != nil {
+		base, firstSent := *field, w.firstSent
+		*field = nil
+		err := w.sendInTime(a)
+		*field = base
+		if err == nil || err.Code != ErrBaseNeeded {
+			return err
+		}
+		w.firstSent = firstSent // Supplying the base is no retry.
+	}
+	return w.sendInTime(a)
+}
+
+// baseOnDemand returns the message's base field, if a node would ask for it.
+func (w *write) baseOnDemand() *[]byte {
+	if put, ok := w.message.(*pb.PutRequest); ok && put.CanSendBase {
+		return &put.Base
+	}
+	if patch, ok := w.message.(*pb.PatchRequest); ok {
+		return &patch.Base
+	}
+	return nil
+}
+
+func (w *write) sendInTime(a attempt) *Error {
 	err := w.sendOnce(a)
 	if err != nil && err.Code == ErrLate {
 		// The node has restarted since it reported its clock, or that report was badly delayed.
@@ -148,6 +181,11 @@ func (w *write) sendOnce(a attempt) *Error {
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
 		w.reply, err = unary(a, a.node.kv.Put, message)
+		if err != nil && err.unknownEffect {
+			message.RefuseOverlap = false // A retry could overlap with this attempt.
+		}
+	case *pb.PatchRequest:
+		w.reply, err = unary(a, a.node.kv.Patch, message)
 	case *pb.DeleteRequest:
 		w.reply, err = unary(a, a.node.kv.Delete, message)
 	case *pb.ApplyRequest:
@@ -167,6 +205,8 @@ func (w *write) stamp(a attempt, until *pb.Moment) {
 	}
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
+		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
+	case *pb.PatchRequest:
 		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
 	case *pb.DeleteRequest:
 		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs

@@ -304,6 +304,57 @@ func (Resolution_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{9, 0}
 }
 
+type PatchRequest_Format int32
+
+const (
+	PatchRequest_FORMAT_UNSPECIFIED PatchRequest_Format = 0
+	// JSON Merge Patch (RFC 7396). It creates a document that does not exist.
+	PatchRequest_FORMAT_MERGE_PATCH PatchRequest_Format = 1
+	// JSON Patch (RFC 6902).
+	PatchRequest_FORMAT_JSON_PATCH PatchRequest_Format = 2
+)
+
+// Enum value maps for PatchRequest_Format.
+var (
+	PatchRequest_Format_name = map[int32]string{
+		0: "FORMAT_UNSPECIFIED",
+		1: "FORMAT_MERGE_PATCH",
+		2: "FORMAT_JSON_PATCH",
+	}
+	PatchRequest_Format_value = map[string]int32{
+		"FORMAT_UNSPECIFIED": 0,
+		"FORMAT_MERGE_PATCH": 1,
+		"FORMAT_JSON_PATCH":  2,
+	}
+)
+
+func (x PatchRequest_Format) Enum() *PatchRequest_Format {
+	p := new(PatchRequest_Format)
+	*p = x
+	return p
+}
+
+func (x PatchRequest_Format) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PatchRequest_Format) Descriptor() protoreflect.EnumDescriptor {
+	return file_merganser_v1_kv_proto_enumTypes[5].Descriptor()
+}
+
+func (PatchRequest_Format) Type() protoreflect.EnumType {
+	return &file_merganser_v1_kv_proto_enumTypes[5]
+}
+
+func (x PatchRequest_Format) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PatchRequest_Format.Descriptor instead.
+func (PatchRequest_Format) EnumDescriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{16, 0}
+}
+
 type ScanRequest_Show int32
 
 const (
@@ -345,11 +396,11 @@ func (x ScanRequest_Show) String() string {
 }
 
 func (ScanRequest_Show) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[5].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (ScanRequest_Show) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[5]
+	return &file_merganser_v1_kv_proto_enumTypes[6]
 }
 
 func (x ScanRequest_Show) Number() protoreflect.EnumNumber {
@@ -358,7 +409,7 @@ func (x ScanRequest_Show) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScanRequest_Show.Descriptor instead.
 func (ScanRequest_Show) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{19, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type OutcomeReply_Effect int32
@@ -398,11 +449,11 @@ func (x OutcomeReply_Effect) String() string {
 }
 
 func (OutcomeReply_Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[6].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (OutcomeReply_Effect) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[6]
+	return &file_merganser_v1_kv_proto_enumTypes[7]
 }
 
 func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
@@ -411,7 +462,7 @@ func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutcomeReply_Effect.Descriptor instead.
 func (OutcomeReply_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30, 0}
 }
 
 type Problem_Effect int32
@@ -450,11 +501,11 @@ func (x Problem_Effect) String() string {
 }
 
 func (Problem_Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[7].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[8].Descriptor()
 }
 
 func (Problem_Effect) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[7]
+	return &file_merganser_v1_kv_proto_enumTypes[8]
 }
 
 func (x Problem_Effect) Number() protoreflect.EnumNumber {
@@ -463,7 +514,7 @@ func (x Problem_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Effect.Descriptor instead.
 func (Problem_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40, 0}
 }
 
 type Problem_Retry int32
@@ -506,11 +557,11 @@ func (x Problem_Retry) String() string {
 }
 
 func (Problem_Retry) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[8].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[9].Descriptor()
 }
 
 func (Problem_Retry) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[8]
+	return &file_merganser_v1_kv_proto_enumTypes[9]
 }
 
 func (x Problem_Retry) Number() protoreflect.EnumNumber {
@@ -519,7 +570,7 @@ func (x Problem_Retry) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Retry.Descriptor instead.
 func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37, 1}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40, 1}
 }
 
 type InvalidContext_Reason int32
@@ -562,11 +613,11 @@ func (x InvalidContext_Reason) String() string {
 }
 
 func (InvalidContext_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[9].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[10].Descriptor()
 }
 
 func (InvalidContext_Reason) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[9]
+	return &file_merganser_v1_kv_proto_enumTypes[10]
 }
 
 func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
@@ -575,7 +626,7 @@ func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InvalidContext_Reason.Descriptor instead.
 func (InvalidContext_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57, 0}
 }
 
 // A point on the monotonic clock of one boot of a node. The clock is never adjusted, and keeps running while
@@ -1226,8 +1277,10 @@ type Resolution struct {
 	Kind   Resolution_Kind        `protobuf:"varint,1,opt,name=kind,proto3,enum=merganser.v1.Resolution_Kind" json:"kind,omitempty"`
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The hash of the plugin that was called.
-	PluginHash    []byte `protobuf:"bytes,3,opt,name=plugin_hash,json=pluginHash,proto3" json:"plugin_hash,omitempty"`
-	PolicyEpoch   uint64 `protobuf:"varint,4,opt,name=policy_epoch,json=policyEpoch,proto3" json:"policy_epoch,omitempty"`
+	PluginHash  []byte `protobuf:"bytes,3,opt,name=plugin_hash,json=pluginHash,proto3" json:"plugin_hash,omitempty"`
+	PolicyEpoch uint64 `protobuf:"varint,4,opt,name=policy_epoch,json=policyEpoch,proto3" json:"policy_epoch,omitempty"`
+	// Set for KIND_RESOLVED by a three-way plugin.
+	Report        *MergeReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1290,6 +1343,78 @@ func (x *Resolution) GetPolicyEpoch() uint64 {
 	return 0
 }
 
+func (x *Resolution) GetReport() *MergeReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+// Where the sides of a three-way merge changed the same part of a value. Each list has at most 64 paths of up to
+// 256 bytes, in the plugin's notation. `json-merge` uses JSON Pointers. An empty path means the whole value.
+type MergeReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One side's change is not in the result.
+	Discarded []string `protobuf:"bytes,1,rep,name=discarded,proto3" json:"discarded,omitempty"`
+	// Both sides made the same change, and the result has it once.
+	Coincided []string `protobuf:"bytes,2,rep,name=coincided,proto3" json:"coincided,omitempty"`
+	// The plugin does not report, so it may have discarded anything.
+	Unknown       bool `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeReport) Reset() {
+	*x = MergeReport{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeReport) ProtoMessage() {}
+
+func (x *MergeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
+func (*MergeReport) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MergeReport) GetDiscarded() []string {
+	if x != nil {
+		return x.Discarded
+	}
+	return nil
+}
+
+func (x *MergeReport) GetCoincided() []string {
+	if x != nil {
+		return x.Coincided
+	}
+	return nil
+}
+
+func (x *MergeReport) GetUnknown() bool {
+	if x != nil {
+		return x.Unknown
+	}
+	return false
+}
+
 type Acks struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The names of the replicas that responded in time.
@@ -1308,7 +1433,7 @@ type Acks struct {
 
 func (x *Acks) Reset() {
 	*x = Acks{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[10]
+	mi := &file_merganser_v1_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1445,7 @@ func (x *Acks) String() string {
 func (*Acks) ProtoMessage() {}
 
 func (x *Acks) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[10]
+	mi := &file_merganser_v1_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1458,7 @@ func (x *Acks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acks.ProtoReflect.Descriptor instead.
 func (*Acks) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{10}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Acks) GetReplicas() []string {
@@ -1383,7 +1508,7 @@ type Thin struct {
 
 func (x *Thin) Reset() {
 	*x = Thin{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[11]
+	mi := &file_merganser_v1_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1520,7 @@ func (x *Thin) String() string {
 func (*Thin) ProtoMessage() {}
 
 func (x *Thin) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[11]
+	mi := &file_merganser_v1_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1533,7 @@ func (x *Thin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Thin.ProtoReflect.Descriptor instead.
 func (*Thin) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{11}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Thin) GetCopies() uint32 {
@@ -1440,14 +1565,16 @@ type GetReply struct {
 	HeedsAtLeast bool `protobuf:"varint,6,opt,name=heeds_at_least,json=heedsAtLeast,proto3" json:"heeds_at_least,omitempty"`
 	// True if the keyspace keeps ancestors and the reply has exactly one value. A put with this context may then
 	// send that value as `PutRequest.base`.
-	AcceptsBase   bool `protobuf:"varint,7,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
+	AcceptsBase bool `protobuf:"varint,7,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
+	// True if the keyspace merges at write (see `KeyspaceSettings.merge`).
+	MergesAtWrite bool `protobuf:"varint,8,opt,name=merges_at_write,json=mergesAtWrite,proto3" json:"merges_at_write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetReply) Reset() {
 	*x = GetReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[12]
+	mi := &file_merganser_v1_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1586,7 @@ func (x *GetReply) String() string {
 func (*GetReply) ProtoMessage() {}
 
 func (x *GetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[12]
+	mi := &file_merganser_v1_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1599,7 @@ func (x *GetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReply.ProtoReflect.Descriptor instead.
 func (*GetReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{12}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetReply) GetState() State {
@@ -1524,6 +1651,13 @@ func (x *GetReply) GetAcceptsBase() bool {
 	return false
 }
 
+func (x *GetReply) GetMergesAtWrite() bool {
+	if x != nil {
+		return x.MergesAtWrite
+	}
+	return false
+}
+
 type GetFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Frame:
@@ -1537,7 +1671,7 @@ type GetFrame struct {
 
 func (x *GetFrame) Reset() {
 	*x = GetFrame{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[13]
+	mi := &file_merganser_v1_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1683,7 @@ func (x *GetFrame) String() string {
 func (*GetFrame) ProtoMessage() {}
 
 func (x *GetFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[13]
+	mi := &file_merganser_v1_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1696,7 @@ func (x *GetFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFrame.ProtoReflect.Descriptor instead.
 func (*GetFrame) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{13}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetFrame) GetFrame() isGetFrame_Frame {
@@ -1668,18 +1802,29 @@ type PutRequest struct {
 	// keeps it as an ancestor of this put. It usually finds that value by itself, but may not if a plugin had
 	// resolved it or if the get is long ago, so send it in those cases. Any other value fails with
 	// `InvalidArgument`. Ignored if the keyspace keeps no ancestors.
+	//
+	// With the context of a put's reply, the base is the value of that put. If the keyspace merges at write and
+	// the get returned several siblings, the base may be the client's own resolution of them, before its edit.
 	Base []byte `protobuf:"bytes,16,opt,name=base,proto3,oneof" json:"base,omitempty"`
 	// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never. It overrides `ttl_ms`.
 	// To keep a value's expiry whatever the client's clock says, send its `Sibling.expires_at_ms`. Nodes of
 	// earlier releases ignore this field, so also send the remaining time as `ttl_ms`.
-	ExpiresAtMs   *uint64 `protobuf:"varint,17,opt,name=expires_at_ms,json=expiresAtMs,proto3,oneof" json:"expires_at_ms,omitempty"`
+	ExpiresAtMs *uint64 `protobuf:"varint,17,opt,name=expires_at_ms,json=expiresAtMs,proto3,oneof" json:"expires_at_ms,omitempty"`
+	// The client has its base, and will repeat the put with `base` if it fails with `BaseNeeded`. Without this, a
+	// put whose base the node cannot find is stored as a sibling. Ignored unless the keyspace merges at write.
+	CanSendBase bool `protobuf:"varint,18,opt,name=can_send_base,json=canSendBase,proto3" json:"can_send_base,omitempty"`
+	// Fails with `Changed` if the plugin reports that this put and a write that its client has not seen changed
+	// the same part of the value, or cannot resolve them. The client can then read and edit again, which keeps
+	// increments exact. Writes that the coordinator has not received yet are not checked. Ignored unless the
+	// keyspace merges at write.
+	RefuseOverlap bool `protobuf:"varint,19,opt,name=refuse_overlap,json=refuseOverlap,proto3" json:"refuse_overlap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[14]
+	mi := &file_merganser_v1_kv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1836,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[14]
+	mi := &file_merganser_v1_kv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1849,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{14}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PutRequest) GetKeyspace() string {
@@ -1826,6 +1971,178 @@ func (x *PutRequest) GetExpiresAtMs() uint64 {
 	return 0
 }
 
+func (x *PutRequest) GetCanSendBase() bool {
+	if x != nil {
+		return x.CanSendBase
+	}
+	return false
+}
+
+func (x *PutRequest) GetRefuseOverlap() bool {
+	if x != nil {
+		return x.RefuseOverlap
+	}
+	return false
+}
+
+// Fails with `InvalidValue` if the patch is malformed, does not fit the document, or has a `test` that fails,
+// and with `Unresolved` if the key has siblings that the plugin cannot merge. The reply's context covers no
+// version, because the client has not seen the result. It is useful in `GetRequest.at_least`.
+type PatchRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// See `GetRequest.sort_key`.
+	SortKey []byte `protobuf:"bytes,3,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
+	// At most 1 MiB.
+	Patch  []byte              `protobuf:"bytes,4,opt,name=patch,proto3" json:"patch,omitempty"`
+	Format PatchRequest_Format `protobuf:"varint,5,opt,name=format,proto3,enum=merganser.v1.PatchRequest_Format" json:"format,omitempty"`
+	// Empty = the patch edits the current value. Otherwise it edits the value that was read with this context,
+	// and the result is merged like a put. Use that if the patch has array indexes, which other writes may shift.
+	Context []byte `protobuf:"bytes,6,opt,name=context,proto3" json:"context,omitempty"`
+	// See `PutRequest.base`. A patch whose base the node cannot find always fails with `BaseNeeded`.
+	Base []byte `protobuf:"bytes,7,opt,name=base,proto3,oneof" json:"base,omitempty"`
+	// Absent = the document keeps its time of expiry. 0 = never.
+	TtlMs *uint64 `protobuf:"varint,8,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
+	// The remaining fields are those of `PutRequest`.
+	IfUnchangedSince []byte  `protobuf:"bytes,9,opt,name=if_unchanged_since,json=ifUnchangedSince,proto3" json:"if_unchanged_since,omitempty"`
+	Write            *Quorum `protobuf:"bytes,10,opt,name=write,proto3" json:"write,omitempty"`
+	RequestId        []byte  `protobuf:"bytes,11,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	TimeoutMs        uint32  `protobuf:"varint,12,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	Until            *Moment `protobuf:"bytes,13,opt,name=until,proto3" json:"until,omitempty"`
+	RetryOfMsAgo     uint64  `protobuf:"varint,14,opt,name=retry_of_ms_ago,json=retryOfMsAgo,proto3" json:"retry_of_ms_ago,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PatchRequest) Reset() {
+	*x = PatchRequest{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PatchRequest) ProtoMessage() {}
+
+func (x *PatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PatchRequest.ProtoReflect.Descriptor instead.
+func (*PatchRequest) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PatchRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *PatchRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetSortKey() []byte {
+	if x != nil {
+		return x.SortKey
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetPatch() []byte {
+	if x != nil {
+		return x.Patch
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetFormat() PatchRequest_Format {
+	if x != nil {
+		return x.Format
+	}
+	return PatchRequest_FORMAT_UNSPECIFIED
+}
+
+func (x *PatchRequest) GetContext() []byte {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetBase() []byte {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetTtlMs() uint64 {
+	if x != nil && x.TtlMs != nil {
+		return *x.TtlMs
+	}
+	return 0
+}
+
+func (x *PatchRequest) GetIfUnchangedSince() []byte {
+	if x != nil {
+		return x.IfUnchangedSince
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetWrite() *Quorum {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetRequestId() []byte {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *PatchRequest) GetUntil() *Moment {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *PatchRequest) GetRetryOfMsAgo() uint64 {
+	if x != nil {
+		return x.RetryOfMsAgo
+	}
+	return 0
+}
+
 type DeleteRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -1850,7 +2167,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[15]
+	mi := &file_merganser_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2179,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[15]
+	mi := &file_merganser_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2192,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteRequest) GetKeyspace() string {
@@ -1988,7 +2305,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[16]
+	mi := &file_merganser_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2000,7 +2317,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[16]
+	mi := &file_merganser_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2013,7 +2330,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ApplyRequest) GetKeyspace() string {
@@ -2099,7 +2416,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[17]
+	mi := &file_merganser_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2428,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[17]
+	mi := &file_merganser_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2441,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueryRequest) GetKeyspace() string {
@@ -2200,7 +2517,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	mi := &file_merganser_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2529,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	mi := &file_merganser_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2542,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueryReply) GetState() State {
@@ -2313,7 +2630,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	mi := &file_merganser_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2642,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	mi := &file_merganser_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2655,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScanRequest) GetKeyspace() string {
@@ -2466,7 +2783,7 @@ type ScanReply struct {
 
 func (x *ScanReply) Reset() {
 	*x = ScanReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[20]
+	mi := &file_merganser_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +2795,7 @@ func (x *ScanReply) String() string {
 func (*ScanReply) ProtoMessage() {}
 
 func (x *ScanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[20]
+	mi := &file_merganser_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +2808,7 @@ func (x *ScanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanReply.ProtoReflect.Descriptor instead.
 func (*ScanReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ScanReply) GetItems() []*ScanItem {
@@ -2553,7 +2870,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[21]
+	mi := &file_merganser_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2882,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[21]
+	mi := &file_merganser_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2895,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Counts) GetKeys() uint64 {
@@ -2645,7 +2962,7 @@ type ScanItem struct {
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[22]
+	mi := &file_merganser_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2974,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[22]
+	mi := &file_merganser_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2987,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ScanItem) GetKey() []byte {
@@ -2781,7 +3098,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[23]
+	mi := &file_merganser_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3110,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[23]
+	mi := &file_merganser_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3123,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -2898,7 +3215,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[24]
+	mi := &file_merganser_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +3227,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[24]
+	mi := &file_merganser_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3240,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchReply) GetItems() []*ScanItem {
@@ -2976,14 +3293,19 @@ type WriteReply struct {
 	Unvalidated string `protobuf:"bytes,5,opt,name=unvalidated,proto3" json:"unvalidated,omitempty"`
 	// How durably the replicas in `acks` stored the write: the keyspace's setting when the write began. Absent
 	// if the node runs an earlier release.
-	Durability    *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=merganser.v1.Durability,oneof" json:"durability,omitempty"`
+	Durability *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=merganser.v1.Durability,oneof" json:"durability,omitempty"`
+	// Set if the coordinator merged this write with others. The stored value may then differ from the one that was
+	// sent. `context` stands for the value that was sent, so the client can go on editing that.
+	Merge *WriteMerge `protobuf:"bytes,7,opt,name=merge,proto3" json:"merge,omitempty"`
+	// True if a put with `context` may send the value of this put as `PutRequest.base`.
+	AcceptsBase   bool `protobuf:"varint,8,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteReply) Reset() {
 	*x = WriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[25]
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3317,7 @@ func (x *WriteReply) String() string {
 func (*WriteReply) ProtoMessage() {}
 
 func (x *WriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[25]
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3008,7 +3330,7 @@ func (x *WriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteReply.ProtoReflect.Descriptor instead.
 func (*WriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WriteReply) GetDot() *Dot {
@@ -3053,6 +3375,92 @@ func (x *WriteReply) GetDurability() Durability {
 	return Durability_DURABILITY_SYNC
 }
 
+func (x *WriteReply) GetMerge() *WriteMerge {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+func (x *WriteReply) GetAcceptsBase() bool {
+	if x != nil {
+		return x.AcceptsBase
+	}
+	return false
+}
+
+// How a write was merged, in a keyspace that merges at write.
+type WriteMerge struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Report *MergeReport           `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	// The id of the conflict log entry that has the merge's inputs, if it may have discarded something.
+	LogEntry string `protobuf:"bytes,2,opt,name=log_entry,json=logEntry,proto3" json:"log_entry,omitempty"`
+	// The merge may have discarded something, but the conflict log is off or could not be written.
+	Unlogged bool `protobuf:"varint,3,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
+	// The key already had this edit, so nothing was changed. The first attempt's report is not repeated.
+	Duplicate     bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteMerge) Reset() {
+	*x = WriteMerge{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteMerge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteMerge) ProtoMessage() {}
+
+func (x *WriteMerge) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteMerge.ProtoReflect.Descriptor instead.
+func (*WriteMerge) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *WriteMerge) GetReport() *MergeReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+func (x *WriteMerge) GetLogEntry() string {
+	if x != nil {
+		return x.LogEntry
+	}
+	return ""
+}
+
+func (x *WriteMerge) GetUnlogged() bool {
+	if x != nil {
+		return x.Unlogged
+	}
+	return false
+}
+
+func (x *WriteMerge) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type OutcomeRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -3076,7 +3484,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[26]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3496,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[26]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3509,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OutcomeRequest) GetKeyspace() string {
@@ -3197,7 +3605,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3617,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3630,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OutcomeReply) GetEffect() OutcomeReply_Effect {
@@ -3255,7 +3663,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3675,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3688,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BatchGetRequest) GetItems() []*GetRequest {
@@ -3299,7 +3707,7 @@ type BatchGetReply struct {
 
 func (x *BatchGetReply) Reset() {
 	*x = BatchGetReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3719,7 @@ func (x *BatchGetReply) String() string {
 func (*BatchGetReply) ProtoMessage() {}
 
 func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3732,7 @@ func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetReply.ProtoReflect.Descriptor instead.
 func (*BatchGetReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BatchGetReply) GetItems() []*GetOutcome {
@@ -3347,7 +3755,7 @@ type GetOutcome struct {
 
 func (x *GetOutcome) Reset() {
 	*x = GetOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3767,7 @@ func (x *GetOutcome) String() string {
 func (*GetOutcome) ProtoMessage() {}
 
 func (x *GetOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3780,7 @@ func (x *GetOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcome.ProtoReflect.Descriptor instead.
 func (*GetOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetOutcome) GetOutcome() isGetOutcome_Outcome {
@@ -3425,7 +3833,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3845,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3858,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BatchWriteRequest) GetItems() []*WriteItem {
@@ -3474,7 +3882,7 @@ type WriteItem struct {
 
 func (x *WriteItem) Reset() {
 	*x = WriteItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3894,7 @@ func (x *WriteItem) String() string {
 func (*WriteItem) ProtoMessage() {}
 
 func (x *WriteItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3907,7 @@ func (x *WriteItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItem.ProtoReflect.Descriptor instead.
 func (*WriteItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WriteItem) GetWrite() isWriteItem_Write {
@@ -3567,7 +3975,7 @@ type BatchWriteReply struct {
 
 func (x *BatchWriteReply) Reset() {
 	*x = BatchWriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +3987,7 @@ func (x *BatchWriteReply) String() string {
 func (*BatchWriteReply) ProtoMessage() {}
 
 func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +4000,7 @@ func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteReply.ProtoReflect.Descriptor instead.
 func (*BatchWriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BatchWriteReply) GetItems() []*WriteOutcome {
@@ -3615,7 +4023,7 @@ type WriteOutcome struct {
 
 func (x *WriteOutcome) Reset() {
 	*x = WriteOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +4035,7 @@ func (x *WriteOutcome) String() string {
 func (*WriteOutcome) ProtoMessage() {}
 
 func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +4048,7 @@ func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutcome.ProtoReflect.Descriptor instead.
 func (*WriteOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WriteOutcome) GetOutcome() isWriteOutcome_Outcome {
@@ -3706,7 +4114,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3718,7 +4126,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3731,7 +4139,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -3882,7 +4290,7 @@ type PipelineReply struct {
 
 func (x *PipelineReply) Reset() {
 	*x = PipelineReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +4302,7 @@ func (x *PipelineReply) String() string {
 func (*PipelineReply) ProtoMessage() {}
 
 func (x *PipelineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +4315,7 @@ func (x *PipelineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineReply.ProtoReflect.Descriptor instead.
 func (*PipelineReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PipelineReply) GetId() uint64 {
@@ -4049,6 +4457,7 @@ type Problem struct {
 	//	*Problem_DiskFull
 	//	*Problem_NotServing
 	//	*Problem_Changed
+	//	*Problem_BaseNeeded
 	//	*Problem_Conflict
 	//	*Problem_LimitReached
 	//	*Problem_MissingRight
@@ -4066,7 +4475,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4078,7 +4487,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4091,7 +4500,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Problem) GetCode() uint32 {
@@ -4295,6 +4704,15 @@ func (x *Problem) GetChanged() *Changed {
 	return nil
 }
 
+func (x *Problem) GetBaseNeeded() *BaseNeeded {
+	if x != nil {
+		if x, ok := x.Detail.(*Problem_BaseNeeded); ok {
+			return x.BaseNeeded
+		}
+	}
+	return nil
+}
+
 func (x *Problem) GetConflict() *Conflict {
 	if x != nil {
 		if x, ok := x.Detail.(*Problem_Conflict); ok {
@@ -4427,6 +4845,10 @@ type Problem_Changed struct {
 	Changed *Changed `protobuf:"bytes,24,opt,name=changed,proto3,oneof"`
 }
 
+type Problem_BaseNeeded struct {
+	BaseNeeded *BaseNeeded `protobuf:"bytes,25,opt,name=base_needed,json=baseNeeded,proto3,oneof"`
+}
+
 type Problem_Conflict struct {
 	Conflict *Conflict `protobuf:"bytes,40,opt,name=conflict,proto3,oneof"`
 }
@@ -4479,6 +4901,8 @@ func (*Problem_NotServing) isProblem_Detail() {}
 
 func (*Problem_Changed) isProblem_Detail() {}
 
+func (*Problem_BaseNeeded) isProblem_Detail() {}
+
 func (*Problem_Conflict) isProblem_Detail() {}
 
 func (*Problem_LimitReached) isProblem_Detail() {}
@@ -4501,7 +4925,7 @@ type NotEnoughReplicas struct {
 
 func (x *NotEnoughReplicas) Reset() {
 	*x = NotEnoughReplicas{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4937,7 @@ func (x *NotEnoughReplicas) String() string {
 func (*NotEnoughReplicas) ProtoMessage() {}
 
 func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4950,7 @@ func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotEnoughReplicas.ProtoReflect.Descriptor instead.
 func (*NotEnoughReplicas) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NotEnoughReplicas) GetNeeded() uint32 {
@@ -4574,7 +4998,7 @@ type Uncertain struct {
 
 func (x *Uncertain) Reset() {
 	*x = Uncertain{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +5010,7 @@ func (x *Uncertain) String() string {
 func (*Uncertain) ProtoMessage() {}
 
 func (x *Uncertain) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +5023,7 @@ func (x *Uncertain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uncertain.ProtoReflect.Descriptor instead.
 func (*Uncertain) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Uncertain) GetDot() *Dot {
@@ -4639,7 +5063,7 @@ type RequestIdReused struct {
 
 func (x *RequestIdReused) Reset() {
 	*x = RequestIdReused{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +5075,7 @@ func (x *RequestIdReused) String() string {
 func (*RequestIdReused) ProtoMessage() {}
 
 func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +5088,7 @@ func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestIdReused.ProtoReflect.Descriptor instead.
 func (*RequestIdReused) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 // The caller lacks a right (PERMISSION_DENIED) or is not authenticated (UNAUTHENTICATED). Nothing was
@@ -4684,7 +5108,7 @@ type MissingRight struct {
 
 func (x *MissingRight) Reset() {
 	*x = MissingRight{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +5120,7 @@ func (x *MissingRight) String() string {
 func (*MissingRight) ProtoMessage() {}
 
 func (x *MissingRight) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +5133,7 @@ func (x *MissingRight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingRight.ProtoReflect.Descriptor instead.
 func (*MissingRight) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MissingRight) GetPrincipal() string {
@@ -4744,7 +5168,7 @@ type Conflict struct {
 
 func (x *Conflict) Reset() {
 	*x = Conflict{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4756,7 +5180,7 @@ func (x *Conflict) String() string {
 func (*Conflict) ProtoMessage() {}
 
 func (x *Conflict) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4769,7 +5193,7 @@ func (x *Conflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conflict.ProtoReflect.Descriptor instead.
 func (*Conflict) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Conflict) GetRevision() string {
@@ -4792,7 +5216,7 @@ type LimitReached struct {
 
 func (x *LimitReached) Reset() {
 	*x = LimitReached{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +5228,7 @@ func (x *LimitReached) String() string {
 func (*LimitReached) ProtoMessage() {}
 
 func (x *LimitReached) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +5241,7 @@ func (x *LimitReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReached.ProtoReflect.Descriptor instead.
 func (*LimitReached) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LimitReached) GetWhat() string {
@@ -4861,7 +5285,7 @@ type SiblingLimit struct {
 
 func (x *SiblingLimit) Reset() {
 	*x = SiblingLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +5297,7 @@ func (x *SiblingLimit) String() string {
 func (*SiblingLimit) ProtoMessage() {}
 
 func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5310,7 @@ func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiblingLimit.ProtoReflect.Descriptor instead.
 func (*SiblingLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SiblingLimit) GetSiblings() uint32 {
@@ -4939,7 +5363,7 @@ type OperandLimit struct {
 
 func (x *OperandLimit) Reset() {
 	*x = OperandLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4951,7 +5375,7 @@ func (x *OperandLimit) String() string {
 func (*OperandLimit) ProtoMessage() {}
 
 func (x *OperandLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4964,7 +5388,7 @@ func (x *OperandLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperandLimit.ProtoReflect.Descriptor instead.
 func (*OperandLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OperandLimit) GetOperands() uint32 {
@@ -5014,7 +5438,7 @@ type Stale struct {
 
 func (x *Stale) Reset() {
 	*x = Stale{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5450,7 @@ func (x *Stale) String() string {
 func (*Stale) ProtoMessage() {}
 
 func (x *Stale) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5463,7 @@ func (x *Stale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stale.ProtoReflect.Descriptor instead.
 func (*Stale) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Stale) GetMissing() []*Dot {
@@ -5062,7 +5486,7 @@ type Changed struct {
 
 func (x *Changed) Reset() {
 	*x = Changed{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5074,7 +5498,7 @@ func (x *Changed) String() string {
 func (*Changed) ProtoMessage() {}
 
 func (x *Changed) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5087,7 +5511,7 @@ func (x *Changed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Changed.ProtoReflect.Descriptor instead.
 func (*Changed) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Changed) GetContext() []byte {
@@ -5107,7 +5531,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5543,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5556,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DiskFull) GetNode() string {
@@ -5153,7 +5577,7 @@ type NotServing struct {
 
 func (x *NotServing) Reset() {
 	*x = NotServing{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5589,7 @@ func (x *NotServing) String() string {
 func (*NotServing) ProtoMessage() {}
 
 func (x *NotServing) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5602,7 @@ func (x *NotServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotServing.ProtoReflect.Descriptor instead.
 func (*NotServing) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NotServing) GetNode() string {
@@ -5199,7 +5623,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5211,7 +5635,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5224,7 +5648,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -5259,7 +5683,7 @@ type InvalidValue struct {
 
 func (x *InvalidValue) Reset() {
 	*x = InvalidValue{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5695,7 @@ func (x *InvalidValue) String() string {
 func (*InvalidValue) ProtoMessage() {}
 
 func (x *InvalidValue) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5708,7 @@ func (x *InvalidValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidValue.ProtoReflect.Descriptor instead.
 func (*InvalidValue) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *InvalidValue) GetKind() string {
@@ -5309,7 +5733,7 @@ type ContextRequired struct {
 
 func (x *ContextRequired) Reset() {
 	*x = ContextRequired{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +5745,7 @@ func (x *ContextRequired) String() string {
 func (*ContextRequired) ProtoMessage() {}
 
 func (x *ContextRequired) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +5758,44 @@ func (x *ContextRequired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRequired.ProtoReflect.Descriptor instead.
 func (*ContextRequired) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
+}
+
+// The node no longer has the value that the write is based on. Nothing was changed. Repeat the write with `base`.
+type BaseNeeded struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BaseNeeded) Reset() {
+	*x = BaseNeeded{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BaseNeeded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BaseNeeded) ProtoMessage() {}
+
+func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BaseNeeded.ProtoReflect.Descriptor instead.
+func (*BaseNeeded) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 type InvalidContext struct {
@@ -5346,7 +5807,7 @@ type InvalidContext struct {
 
 func (x *InvalidContext) Reset() {
 	*x = InvalidContext{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5819,7 @@ func (x *InvalidContext) String() string {
 func (*InvalidContext) ProtoMessage() {}
 
 func (x *InvalidContext) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5832,7 @@ func (x *InvalidContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidContext.ProtoReflect.Descriptor instead.
 func (*InvalidContext) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *InvalidContext) GetReason() InvalidContext_Reason {
@@ -5390,7 +5851,7 @@ type UnknownKeyspace struct {
 
 func (x *UnknownKeyspace) Reset() {
 	*x = UnknownKeyspace{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5863,7 @@ func (x *UnknownKeyspace) String() string {
 func (*UnknownKeyspace) ProtoMessage() {}
 
 func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5876,7 @@ func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownKeyspace.ProtoReflect.Descriptor instead.
 func (*UnknownKeyspace) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UnknownKeyspace) GetKeyspace() string {
@@ -5434,7 +5895,7 @@ type Overloaded struct {
 
 func (x *Overloaded) Reset() {
 	*x = Overloaded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5446,7 +5907,7 @@ func (x *Overloaded) String() string {
 func (*Overloaded) ProtoMessage() {}
 
 func (x *Overloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5459,7 +5920,7 @@ func (x *Overloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overloaded.ProtoReflect.Descriptor instead.
 func (*Overloaded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Overloaded) GetRetryAfterMs() uint32 {
@@ -5479,7 +5940,7 @@ type KeyTooHot struct {
 
 func (x *KeyTooHot) Reset() {
 	*x = KeyTooHot{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5952,7 @@ func (x *KeyTooHot) String() string {
 func (*KeyTooHot) ProtoMessage() {}
 
 func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5965,7 @@ func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTooHot.ProtoReflect.Descriptor instead.
 func (*KeyTooHot) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *KeyTooHot) GetRetryAfterMs() uint32 {
@@ -5524,7 +5985,7 @@ type Late struct {
 
 func (x *Late) Reset() {
 	*x = Late{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5997,7 @@ func (x *Late) String() string {
 func (*Late) ProtoMessage() {}
 
 func (x *Late) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +6010,7 @@ func (x *Late) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Late.ProtoReflect.Descriptor instead.
 func (*Late) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 type InvalidArgument struct {
@@ -5562,7 +6023,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +6035,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +6048,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -5614,7 +6075,7 @@ type Unresolved struct {
 
 func (x *Unresolved) Reset() {
 	*x = Unresolved{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5626,7 +6087,7 @@ func (x *Unresolved) String() string {
 func (*Unresolved) ProtoMessage() {}
 
 func (x *Unresolved) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5639,7 +6100,7 @@ func (x *Unresolved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unresolved.ProtoReflect.Descriptor instead.
 func (*Unresolved) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Unresolved) GetReason() string {
@@ -5662,7 +6123,7 @@ type ClockSkew struct {
 
 func (x *ClockSkew) Reset() {
 	*x = ClockSkew{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +6135,7 @@ func (x *ClockSkew) String() string {
 func (*ClockSkew) ProtoMessage() {}
 
 func (x *ClockSkew) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,7 +6148,7 @@ func (x *ClockSkew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockSkew.ProtoReflect.Descriptor instead.
 func (*ClockSkew) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClockSkew) GetAheadMs() int64 {
@@ -5715,7 +6176,7 @@ type GetFrame_Chunk struct {
 
 func (x *GetFrame_Chunk) Reset() {
 	*x = GetFrame_Chunk{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +6188,7 @@ func (x *GetFrame_Chunk) String() string {
 func (*GetFrame_Chunk) ProtoMessage() {}
 
 func (x *GetFrame_Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +6201,7 @@ func (x *GetFrame_Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFrame_Chunk.ProtoReflect.Descriptor instead.
 func (*GetFrame_Chunk) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{13, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *GetFrame_Chunk) GetIndex() uint32 {
@@ -5830,19 +6291,24 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"mergedFrom\x12\x1f\n" +
 	"\vplugin_hash\x18\x02 \x01(\fR\n" +
 	"pluginHash\x12!\n" +
-	"\fpolicy_epoch\x18\x03 \x01(\x04R\vpolicyEpoch\"\xf4\x01\n" +
+	"\fpolicy_epoch\x18\x03 \x01(\x04R\vpolicyEpoch\"\xa7\x02\n" +
 	"\n" +
 	"Resolution\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.merganser.v1.Resolution.KindR\x04kind\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vplugin_hash\x18\x03 \x01(\fR\n" +
 	"pluginHash\x12!\n" +
-	"\fpolicy_epoch\x18\x04 \x01(\x04R\vpolicyEpoch\"W\n" +
+	"\fpolicy_epoch\x18\x04 \x01(\x04R\vpolicyEpoch\x121\n" +
+	"\x06report\x18\x05 \x01(\v2\x19.merganser.v1.MergeReportR\x06report\"W\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_NONE_NEEDED\x10\x00\x12\x11\n" +
 	"\rKIND_RESOLVED\x10\x01\x12\x13\n" +
 	"\x0fKIND_UNRESOLVED\x10\x02\x12\x11\n" +
-	"\rKIND_SIBLINGS\x10\x03\"\x97\x01\n" +
+	"\rKIND_SIBLINGS\x10\x03\"c\n" +
+	"\vMergeReport\x12\x1c\n" +
+	"\tdiscarded\x18\x01 \x03(\tR\tdiscarded\x12\x1c\n" +
+	"\tcoincided\x18\x02 \x03(\tR\tcoincided\x12\x18\n" +
+	"\aunknown\x18\x03 \x01(\bR\aunknown\"\x97\x01\n" +
 	"\x04Acks\x12\x1a\n" +
 	"\breplicas\x18\x01 \x03(\tR\breplicas\x12\x16\n" +
 	"\x06needed\x18\x02 \x01(\rR\x06needed\x12\x16\n" +
@@ -5851,7 +6317,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04thin\x18\x05 \x01(\v2\x12.merganser.v1.ThinR\x04thin\"6\n" +
 	"\x04Thin\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x16\n" +
-	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\xad\x02\n" +
+	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\xd5\x02\n" +
 	"\bGetReply\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x121\n" +
 	"\bsiblings\x18\x02 \x03(\v2\x15.merganser.v1.SiblingR\bsiblings\x12\x18\n" +
@@ -5861,7 +6327,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"resolution\x12&\n" +
 	"\x04acks\x18\x05 \x01(\v2\x12.merganser.v1.AcksR\x04acks\x12$\n" +
 	"\x0eheeds_at_least\x18\x06 \x01(\bR\fheedsAtLeast\x12!\n" +
-	"\faccepts_base\x18\a \x01(\bR\vacceptsBase\"\xc4\x01\n" +
+	"\faccepts_base\x18\a \x01(\bR\vacceptsBase\x12&\n" +
+	"\x0fmerges_at_write\x18\b \x01(\bR\rmergesAtWrite\"\xc4\x01\n" +
 	"\bGetFrame\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.merganser.v1.GetReplyH\x00R\x06header\x124\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x1c.merganser.v1.GetFrame.ChunkH\x00R\x05chunk\x1aG\n" +
@@ -5869,7 +6336,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04lastB\a\n" +
-	"\x05frame\"\xca\x04\n" +
+	"\x05frame\"\x95\x05\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -5891,10 +6358,36 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\tif_absent\x18\x0e \x01(\bR\bifAbsent\x12\x19\n" +
 	"\bsort_key\x18\x0f \x01(\fR\asortKey\x12\x17\n" +
 	"\x04base\x18\x10 \x01(\fH\x01R\x04base\x88\x01\x01\x12'\n" +
-	"\rexpires_at_ms\x18\x11 \x01(\x04H\x02R\vexpiresAtMs\x88\x01\x01B\t\n" +
+	"\rexpires_at_ms\x18\x11 \x01(\x04H\x02R\vexpiresAtMs\x88\x01\x01\x12\"\n" +
+	"\rcan_send_base\x18\x12 \x01(\bR\vcanSendBase\x12%\n" +
+	"\x0erefuse_overlap\x18\x13 \x01(\bR\rrefuseOverlapB\t\n" +
 	"\a_ttl_msB\a\n" +
 	"\x05_baseB\x10\n" +
-	"\x0e_expires_at_ms\"\xf3\x02\n" +
+	"\x0e_expires_at_ms\"\xc7\x04\n" +
+	"\fPatchRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
+	"\bsort_key\x18\x03 \x01(\fR\asortKey\x12\x14\n" +
+	"\x05patch\x18\x04 \x01(\fR\x05patch\x129\n" +
+	"\x06format\x18\x05 \x01(\x0e2!.merganser.v1.PatchRequest.FormatR\x06format\x12\x18\n" +
+	"\acontext\x18\x06 \x01(\fR\acontext\x12\x17\n" +
+	"\x04base\x18\a \x01(\fH\x00R\x04base\x88\x01\x01\x12\x1a\n" +
+	"\x06ttl_ms\x18\b \x01(\x04H\x01R\x05ttlMs\x88\x01\x01\x12,\n" +
+	"\x12if_unchanged_since\x18\t \x01(\fR\x10ifUnchangedSince\x12*\n" +
+	"\x05write\x18\n" +
+	" \x01(\v2\x14.merganser.v1.QuorumR\x05write\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\v \x01(\fR\trequestId\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\f \x01(\rR\ttimeoutMs\x12*\n" +
+	"\x05until\x18\r \x01(\v2\x14.merganser.v1.MomentR\x05until\x12%\n" +
+	"\x0fretry_of_ms_ago\x18\x0e \x01(\x04R\fretryOfMsAgo\"O\n" +
+	"\x06Format\x12\x16\n" +
+	"\x12FORMAT_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12FORMAT_MERGE_PATCH\x10\x01\x12\x15\n" +
+	"\x11FORMAT_JSON_PATCH\x10\x02B\a\n" +
+	"\x05_baseB\t\n" +
+	"\a_ttl_ms\"\xf3\x02\n" +
 	"\rDeleteRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -6012,7 +6505,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x14\n" +
 	"\x05reset\x18\x03 \x01(\bR\x05reset\x12!\n" +
 	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
-	"\x04more\x18\x05 \x01(\bR\x04more\"\xff\x01\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\xd2\x02\n" +
 	"\n" +
 	"WriteReply\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12\x18\n" +
@@ -6022,8 +6515,16 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\vunvalidated\x18\x05 \x01(\tR\vunvalidated\x12=\n" +
 	"\n" +
 	"durability\x18\x06 \x01(\x0e2\x18.merganser.v1.DurabilityH\x00R\n" +
-	"durability\x88\x01\x01B\r\n" +
-	"\v_durability\"\xf3\x01\n" +
+	"durability\x88\x01\x01\x12.\n" +
+	"\x05merge\x18\a \x01(\v2\x18.merganser.v1.WriteMergeR\x05merge\x12!\n" +
+	"\faccepts_base\x18\b \x01(\bR\vacceptsBaseB\r\n" +
+	"\v_durability\"\x96\x01\n" +
+	"\n" +
+	"WriteMerge\x121\n" +
+	"\x06report\x18\x01 \x01(\v2\x19.merganser.v1.MergeReportR\x06report\x12\x1b\n" +
+	"\tlog_entry\x18\x02 \x01(\tR\blogEntry\x12\x1a\n" +
+	"\bunlogged\x18\x03 \x01(\bR\bunlogged\x12\x1c\n" +
+	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"\xf3\x01\n" +
 	"\x0eOutcomeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
@@ -6086,7 +6587,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04scan\x18\x06 \x01(\v2\x17.merganser.v1.ScanReplyH\x00R\x04scan\x12=\n" +
 	"\vget_outcome\x18\a \x01(\v2\x1a.merganser.v1.OutcomeReplyH\x00R\n" +
 	"getOutcomeB\t\n" +
-	"\aoutcome\"\xa0\x0e\n" +
+	"\aoutcome\"\xdd\x0e\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12Q\n" +
@@ -6116,7 +6617,9 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\tdisk_full\x18\x16 \x01(\v2\x16.merganser.v1.DiskFullH\x00R\bdiskFull\x12;\n" +
 	"\vnot_serving\x18\x17 \x01(\v2\x18.merganser.v1.NotServingH\x00R\n" +
 	"notServing\x121\n" +
-	"\achanged\x18\x18 \x01(\v2\x15.merganser.v1.ChangedH\x00R\achanged\x124\n" +
+	"\achanged\x18\x18 \x01(\v2\x15.merganser.v1.ChangedH\x00R\achanged\x12;\n" +
+	"\vbase_needed\x18\x19 \x01(\v2\x18.merganser.v1.BaseNeededH\x00R\n" +
+	"baseNeeded\x124\n" +
 	"\bconflict\x18( \x01(\v2\x16.merganser.v1.ConflictH\x00R\bconflict\x12A\n" +
 	"\rlimit_reached\x18) \x01(\v2\x1a.merganser.v1.LimitReachedH\x00R\flimitReached\x12A\n" +
 	"\rmissing_right\x182 \x01(\v2\x1a.merganser.v1.MissingRightH\x00R\fmissingRight\x124\n" +
@@ -6187,7 +6690,9 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\fInvalidValue\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x11\n" +
-	"\x0fContextRequired\"\xb1\x01\n" +
+	"\x0fContextRequired\"\f\n" +
+	"\n" +
+	"BaseNeeded\"\xb1\x01\n" +
 	"\x0eInvalidContext\x12;\n" +
 	"\x06reason\x18\x01 \x01(\x0e2#.merganser.v1.InvalidContext.ReasonR\x06reason\"b\n" +
 	"\x06Reason\x12\x16\n" +
@@ -6218,12 +6723,13 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05State\x12\x13\n" +
 	"\x0fSTATE_NOT_FOUND\x10\x00\x12\x0f\n" +
 	"\vSTATE_FOUND\x10\x01\x12\x11\n" +
-	"\rSTATE_DELETED\x10\x022\xd6\x06\n" +
+	"\rSTATE_DELETED\x10\x022\x95\a\n" +
 	"\x02Kv\x127\n" +
 	"\x03Now\x12\x18.merganser.v1.NowRequest\x1a\x16.merganser.v1.NowReply\x127\n" +
 	"\x03Get\x12\x18.merganser.v1.GetRequest\x1a\x16.merganser.v1.GetReply\x12?\n" +
 	"\tGetStream\x12\x18.merganser.v1.GetRequest\x1a\x16.merganser.v1.GetFrame0\x01\x129\n" +
-	"\x03Put\x12\x18.merganser.v1.PutRequest\x1a\x18.merganser.v1.WriteReply\x12?\n" +
+	"\x03Put\x12\x18.merganser.v1.PutRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
+	"\x05Patch\x12\x1a.merganser.v1.PatchRequest\x1a\x18.merganser.v1.WriteReply\x12?\n" +
 	"\x06Delete\x12\x1b.merganser.v1.DeleteRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
 	"\x05Apply\x12\x1a.merganser.v1.ApplyRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
 	"\x05Query\x12\x1a.merganser.v1.QueryRequest\x1a\x18.merganser.v1.QueryReply\x12:\n" +
@@ -6249,211 +6755,225 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 	return file_merganser_v1_kv_proto_rawDescData
 }
 
-var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_merganser_v1_kv_proto_goTypes = []any{
 	(Want)(0),                  // 0: merganser.v1.Want
 	(State)(0),                 // 1: merganser.v1.State
 	(Quorum_Level)(0),          // 2: merganser.v1.Quorum.Level
 	(Quorum_Strictness)(0),     // 3: merganser.v1.Quorum.Strictness
 	(Resolution_Kind)(0),       // 4: merganser.v1.Resolution.Kind
-	(ScanRequest_Show)(0),      // 5: merganser.v1.ScanRequest.Show
-	(OutcomeReply_Effect)(0),   // 6: merganser.v1.OutcomeReply.Effect
-	(Problem_Effect)(0),        // 7: merganser.v1.Problem.Effect
-	(Problem_Retry)(0),         // 8: merganser.v1.Problem.Retry
-	(InvalidContext_Reason)(0), // 9: merganser.v1.InvalidContext.Reason
-	(*Moment)(nil),             // 10: merganser.v1.Moment
-	(*NowRequest)(nil),         // 11: merganser.v1.NowRequest
-	(*NowReply)(nil),           // 12: merganser.v1.NowReply
-	(*Quorum)(nil),             // 13: merganser.v1.Quorum
-	(*GetRequest)(nil),         // 14: merganser.v1.GetRequest
-	(*Dot)(nil),                // 15: merganser.v1.Dot
-	(*Stamp)(nil),              // 16: merganser.v1.Stamp
-	(*Sibling)(nil),            // 17: merganser.v1.Sibling
-	(*Receipt)(nil),            // 18: merganser.v1.Receipt
-	(*Resolution)(nil),         // 19: merganser.v1.Resolution
-	(*Acks)(nil),               // 20: merganser.v1.Acks
-	(*Thin)(nil),               // 21: merganser.v1.Thin
-	(*GetReply)(nil),           // 22: merganser.v1.GetReply
-	(*GetFrame)(nil),           // 23: merganser.v1.GetFrame
-	(*PutRequest)(nil),         // 24: merganser.v1.PutRequest
-	(*DeleteRequest)(nil),      // 25: merganser.v1.DeleteRequest
-	(*ApplyRequest)(nil),       // 26: merganser.v1.ApplyRequest
-	(*QueryRequest)(nil),       // 27: merganser.v1.QueryRequest
-	(*QueryReply)(nil),         // 28: merganser.v1.QueryReply
-	(*ScanRequest)(nil),        // 29: merganser.v1.ScanRequest
-	(*ScanReply)(nil),          // 30: merganser.v1.ScanReply
-	(*Counts)(nil),             // 31: merganser.v1.Counts
-	(*ScanItem)(nil),           // 32: merganser.v1.ScanItem
-	(*WatchRequest)(nil),       // 33: merganser.v1.WatchRequest
-	(*WatchReply)(nil),         // 34: merganser.v1.WatchReply
-	(*WriteReply)(nil),         // 35: merganser.v1.WriteReply
-	(*OutcomeRequest)(nil),     // 36: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 37: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 38: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 39: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 40: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 41: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 42: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 43: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 44: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 45: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 46: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 47: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 48: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 49: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 50: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 51: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 52: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 53: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 54: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 55: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 56: merganser.v1.Stale
-	(*Changed)(nil),            // 57: merganser.v1.Changed
-	(*DiskFull)(nil),           // 58: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 59: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 60: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 61: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 62: merganser.v1.ContextRequired
-	(*InvalidContext)(nil),     // 63: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 64: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 65: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 66: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 67: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 68: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 69: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 70: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 71: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 72: merganser.v1.Durability
+	(PatchRequest_Format)(0),   // 5: merganser.v1.PatchRequest.Format
+	(ScanRequest_Show)(0),      // 6: merganser.v1.ScanRequest.Show
+	(OutcomeReply_Effect)(0),   // 7: merganser.v1.OutcomeReply.Effect
+	(Problem_Effect)(0),        // 8: merganser.v1.Problem.Effect
+	(Problem_Retry)(0),         // 9: merganser.v1.Problem.Retry
+	(InvalidContext_Reason)(0), // 10: merganser.v1.InvalidContext.Reason
+	(*Moment)(nil),             // 11: merganser.v1.Moment
+	(*NowRequest)(nil),         // 12: merganser.v1.NowRequest
+	(*NowReply)(nil),           // 13: merganser.v1.NowReply
+	(*Quorum)(nil),             // 14: merganser.v1.Quorum
+	(*GetRequest)(nil),         // 15: merganser.v1.GetRequest
+	(*Dot)(nil),                // 16: merganser.v1.Dot
+	(*Stamp)(nil),              // 17: merganser.v1.Stamp
+	(*Sibling)(nil),            // 18: merganser.v1.Sibling
+	(*Receipt)(nil),            // 19: merganser.v1.Receipt
+	(*Resolution)(nil),         // 20: merganser.v1.Resolution
+	(*MergeReport)(nil),        // 21: merganser.v1.MergeReport
+	(*Acks)(nil),               // 22: merganser.v1.Acks
+	(*Thin)(nil),               // 23: merganser.v1.Thin
+	(*GetReply)(nil),           // 24: merganser.v1.GetReply
+	(*GetFrame)(nil),           // 25: merganser.v1.GetFrame
+	(*PutRequest)(nil),         // 26: merganser.v1.PutRequest
+	(*PatchRequest)(nil),       // 27: merganser.v1.PatchRequest
+	(*DeleteRequest)(nil),      // 28: merganser.v1.DeleteRequest
+	(*ApplyRequest)(nil),       // 29: merganser.v1.ApplyRequest
+	(*QueryRequest)(nil),       // 30: merganser.v1.QueryRequest
+	(*QueryReply)(nil),         // 31: merganser.v1.QueryReply
+	(*ScanRequest)(nil),        // 32: merganser.v1.ScanRequest
+	(*ScanReply)(nil),          // 33: merganser.v1.ScanReply
+	(*Counts)(nil),             // 34: merganser.v1.Counts
+	(*ScanItem)(nil),           // 35: merganser.v1.ScanItem
+	(*WatchRequest)(nil),       // 36: merganser.v1.WatchRequest
+	(*WatchReply)(nil),         // 37: merganser.v1.WatchReply
+	(*WriteReply)(nil),         // 38: merganser.v1.WriteReply
+	(*WriteMerge)(nil),         // 39: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),     // 40: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),       // 41: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),    // 42: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),      // 43: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),         // 44: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),  // 45: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),          // 46: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),    // 47: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),       // 48: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),    // 49: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),      // 50: merganser.v1.PipelineReply
+	(*Problem)(nil),            // 51: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),  // 52: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),          // 53: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),    // 54: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),       // 55: merganser.v1.MissingRight
+	(*Conflict)(nil),           // 56: merganser.v1.Conflict
+	(*LimitReached)(nil),       // 57: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),       // 58: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),       // 59: merganser.v1.OperandLimit
+	(*Stale)(nil),              // 60: merganser.v1.Stale
+	(*Changed)(nil),            // 61: merganser.v1.Changed
+	(*DiskFull)(nil),           // 62: merganser.v1.DiskFull
+	(*NotServing)(nil),         // 63: merganser.v1.NotServing
+	(*TooLarge)(nil),           // 64: merganser.v1.TooLarge
+	(*InvalidValue)(nil),       // 65: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),    // 66: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),         // 67: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),     // 68: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),    // 69: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),         // 70: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),          // 71: merganser.v1.KeyTooHot
+	(*Late)(nil),               // 72: merganser.v1.Late
+	(*InvalidArgument)(nil),    // 73: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),         // 74: merganser.v1.Unresolved
+	(*ClockSkew)(nil),          // 75: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),     // 76: merganser.v1.GetFrame.Chunk
+	(Durability)(0),            // 77: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
-	10,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
+	11,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
 	2,   // 1: merganser.v1.Quorum.level:type_name -> merganser.v1.Quorum.Level
 	3,   // 2: merganser.v1.Quorum.strictness:type_name -> merganser.v1.Quorum.Strictness
-	13,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
+	14,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
 	0,   // 4: merganser.v1.GetRequest.want:type_name -> merganser.v1.Want
-	15,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
-	16,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
-	18,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
-	15,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
+	16,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
+	17,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
+	19,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
+	16,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
 	4,   // 9: merganser.v1.Resolution.kind:type_name -> merganser.v1.Resolution.Kind
-	21,  // 10: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
-	1,   // 11: merganser.v1.GetReply.state:type_name -> merganser.v1.State
-	17,  // 12: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
-	19,  // 13: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
-	20,  // 14: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
-	22,  // 15: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	71,  // 16: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
-	13,  // 17: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
-	10,  // 18: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
-	13,  // 19: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
-	10,  // 20: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
-	13,  // 21: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
-	10,  // 22: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
-	13,  // 23: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
-	1,   // 24: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
-	20,  // 25: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
-	19,  // 26: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
-	5,   // 27: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
-	13,  // 28: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
-	32,  // 29: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
-	31,  // 30: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
-	22,  // 31: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	47,  // 32: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
-	13,  // 33: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
-	32,  // 34: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
-	15,  // 35: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
-	20,  // 36: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	72,  // 37: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	15,  // 38: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	13,  // 39: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	6,   // 40: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	15,  // 41: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	20,  // 42: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	14,  // 43: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	40,  // 44: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	22,  // 45: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	47,  // 46: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	42,  // 47: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	24,  // 48: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	25,  // 49: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	26,  // 50: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	44,  // 51: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	35,  // 52: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	47,  // 53: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	14,  // 54: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	24,  // 55: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	25,  // 56: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	26,  // 57: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	27,  // 58: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	29,  // 59: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	36,  // 60: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	22,  // 61: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	35,  // 62: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	28,  // 63: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	47,  // 64: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	30,  // 65: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	37,  // 66: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	48,  // 67: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	49,  // 68: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	54,  // 69: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	60,  // 70: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	61,  // 71: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	62,  // 72: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	63,  // 73: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	64,  // 74: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	65,  // 75: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	68,  // 76: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	69,  // 77: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	70,  // 78: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	66,  // 79: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	67,  // 80: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	50,  // 81: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	55,  // 82: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	56,  // 83: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	58,  // 84: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	59,  // 85: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	57,  // 86: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	52,  // 87: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	53,  // 88: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	51,  // 89: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	7,   // 90: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	8,   // 91: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	15,  // 92: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	20,  // 93: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	15,  // 94: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	9,   // 95: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	11,  // 96: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	14,  // 97: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	14,  // 98: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	24,  // 99: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	25,  // 100: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	26,  // 101: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	27,  // 102: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	29,  // 103: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	33,  // 104: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	36,  // 105: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	38,  // 106: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	41,  // 107: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	45,  // 108: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	12,  // 109: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	22,  // 110: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	23,  // 111: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	35,  // 112: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	35,  // 113: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	35,  // 114: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	28,  // 115: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	30,  // 116: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	34,  // 117: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	37,  // 118: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	39,  // 119: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	43,  // 120: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	46,  // 121: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	109, // [109:122] is the sub-list for method output_type
-	96,  // [96:109] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	21,  // 10: merganser.v1.Resolution.report:type_name -> merganser.v1.MergeReport
+	23,  // 11: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
+	1,   // 12: merganser.v1.GetReply.state:type_name -> merganser.v1.State
+	18,  // 13: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
+	20,  // 14: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
+	22,  // 15: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
+	24,  // 16: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
+	76,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	14,  // 18: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
+	11,  // 19: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
+	5,   // 20: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
+	14,  // 21: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
+	11,  // 22: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
+	14,  // 23: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
+	11,  // 24: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
+	14,  // 25: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
+	11,  // 26: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
+	14,  // 27: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
+	1,   // 28: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
+	22,  // 29: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
+	20,  // 30: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
+	6,   // 31: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
+	14,  // 32: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
+	35,  // 33: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
+	34,  // 34: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
+	24,  // 35: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
+	51,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	14,  // 37: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
+	35,  // 38: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
+	16,  // 39: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
+	22,  // 40: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
+	77,  // 41: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	39,  // 42: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	21,  // 43: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	16,  // 44: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	14,  // 45: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	7,   // 46: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	16,  // 47: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	22,  // 48: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	15,  // 49: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	44,  // 50: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	24,  // 51: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	51,  // 52: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	46,  // 53: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	26,  // 54: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	28,  // 55: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 56: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	48,  // 57: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	38,  // 58: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	51,  // 59: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	15,  // 60: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	26,  // 61: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	28,  // 62: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 63: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	30,  // 64: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	32,  // 65: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	40,  // 66: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	24,  // 67: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	38,  // 68: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	31,  // 69: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	51,  // 70: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	33,  // 71: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	41,  // 72: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	52,  // 73: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	53,  // 74: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	58,  // 75: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	64,  // 76: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	65,  // 77: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	66,  // 78: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	68,  // 79: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	69,  // 80: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	70,  // 81: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	73,  // 82: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	74,  // 83: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	75,  // 84: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	71,  // 85: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	72,  // 86: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	54,  // 87: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	59,  // 88: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	60,  // 89: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	62,  // 90: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	63,  // 91: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	61,  // 92: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	67,  // 93: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	56,  // 94: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	57,  // 95: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	55,  // 96: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	8,   // 97: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	9,   // 98: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	16,  // 99: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	22,  // 100: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	16,  // 101: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	10,  // 102: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	12,  // 103: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	15,  // 104: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	15,  // 105: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	26,  // 106: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	27,  // 107: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	28,  // 108: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	29,  // 109: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	30,  // 110: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	32,  // 111: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	36,  // 112: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	40,  // 113: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	42,  // 114: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	45,  // 115: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	49,  // 116: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	13,  // 117: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	24,  // 118: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	25,  // 119: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	38,  // 120: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	38,  // 121: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	38,  // 122: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	38,  // 123: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	31,  // 124: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	33,  // 125: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	37,  // 126: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	41,  // 127: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	43,  // 128: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	47,  // 129: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	50,  // 130: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	117, // [117:131] is the sub-list for method output_type
+	103, // [103:117] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -6470,36 +6990,37 @@ func file_merganser_v1_kv_proto_init() {
 		(*Sibling_Value)(nil),
 		(*Sibling_Tombstone)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[13].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[14].OneofWrappers = []any{
 		(*GetFrame_Header)(nil),
 		(*GetFrame_Chunk_)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[14].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[22].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[15].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[16].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[24].OneofWrappers = []any{
 		(*ScanItem_Reply)(nil),
 		(*ScanItem_Problem)(nil),
 		(*ScanItem_Value)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[23].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[26].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[27].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
 		(*OutcomeRequest_RequestId)(nil),
 		(*OutcomeRequest_Dot)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[30].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[33].OneofWrappers = []any{
 		(*GetOutcome_Reply)(nil),
 		(*GetOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[32].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[35].OneofWrappers = []any{
 		(*WriteItem_Put)(nil),
 		(*WriteItem_Delete)(nil),
 		(*WriteItem_Apply)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[34].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[37].OneofWrappers = []any{
 		(*WriteOutcome_Reply)(nil),
 		(*WriteOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[35].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
 		(*PipelineRequest_Get)(nil),
 		(*PipelineRequest_Put)(nil),
 		(*PipelineRequest_Delete)(nil),
@@ -6508,7 +7029,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineRequest_Scan)(nil),
 		(*PipelineRequest_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[36].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[39].OneofWrappers = []any{
 		(*PipelineReply_Get)(nil),
 		(*PipelineReply_Write)(nil),
 		(*PipelineReply_Query)(nil),
@@ -6516,7 +7037,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineReply_Scan)(nil),
 		(*PipelineReply_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[37].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
 		(*Problem_NotEnoughReplicas)(nil),
 		(*Problem_Uncertain)(nil),
 		(*Problem_SiblingLimit)(nil),
@@ -6537,6 +7058,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*Problem_DiskFull)(nil),
 		(*Problem_NotServing)(nil),
 		(*Problem_Changed)(nil),
+		(*Problem_BaseNeeded)(nil),
 		(*Problem_Conflict)(nil),
 		(*Problem_LimitReached)(nil),
 		(*Problem_MissingRight)(nil),
@@ -6546,8 +7068,8 @@ func file_merganser_v1_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   62,
+			NumEnums:      11,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import merganser
-from merganser import Apply, Delete, Put, _entry, _session
+from merganser import Apply, Delete, Put, _session
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
@@ -69,21 +69,18 @@ def test_options_reach_the_wire(db, node, done):
     assert node.requests["Get"][0].read.replicas == 2
 
 
-def test_a_base_is_sent_if_the_node_may_lack_it_and_it_fits(db, node, done, monkeypatch):
-    def base_sent(reply, value="new", age=0):
+def test_a_base_is_sent_if_it_is_accepted_and_fits(db, node, done):
+    def base_sent(reply, value="new"):
         node.replies["Get"] = [reply]
-        monkeypatch.setattr(_entry, "monotonic", lambda: 0)
         entry = done(db.keyspace("k").get("a"))
-        monkeypatch.setattr(_entry, "monotonic", lambda: age)
         done(entry.put(value))
         assert entry.base is None
         return node.requests["Put"][-1].base
 
-    assert base_sent(found(b"old", accepts_base=True)) == b""
-    assert base_sent(found(b"old", accepts_base=True), age=2) == b"old"
+    assert base_sent(found(b"old", accepts_base=True)) == b"old"
     assert base_sent(found(b"old", accepts_base=True, resolution=RESOLVED)) == b"old"
-    assert base_sent(found(b"old", resolution=RESOLVED), age=2) == b""
-    assert base_sent(found(bytes(1 << 20), accepts_base=True), bytes(1 << 20), age=2) == b""
+    assert base_sent(found(b"old", resolution=RESOLVED)) == b""
+    assert base_sent(found(bytes(1 << 20), accepts_base=True), bytes(1 << 20)) == b""
 
 
 def test_a_retry_stays_uncertain_until_it_succeeds_and_then_updates_its_entry(db, node, done):

@@ -49,6 +49,38 @@ def values_of(entry: merganser.Entry[Any]) -> Json:
     return {"values": [encode(value) for value in entry.values]}
 
 
+def written(reply: merganser.WriteReply | None) -> Json:
+    if reply is None:
+        return {}
+    merge = reply.merge
+    return {
+        "siblings": reply.siblings,
+        "discarded": list(merge.report.discarded),
+        "log_entry": merge.log_entry,
+        "duplicate": merge.duplicate,
+    }
+
+
+async def edit_document(document: Any, command: Json) -> Json:
+    field, discarded = command["field"], []
+
+    def edit(old: Json) -> Json:
+        if "json" in command:
+            return old | {field: [*old.get(field, []), command["json"]]}
+        return old | {field: old.get(field, 0) + 1}
+
+    on_conflict = (lambda siblings: {"siblings": len(siblings)}) if command.get("resolve") else None
+    await done(
+        document.update(
+            edit,
+            if_unchanged=command.get("if_unchanged"),
+            on_conflict=on_conflict,
+            on_merge=lambda merge: discarded.extend(merge.report.discarded),
+        )
+    )
+    return {"discarded": discarded}
+
+
 def code_of(error: BaseException) -> str:
     return error.code if isinstance(error, merganser.Error) else "untyped"
 
@@ -114,9 +146,11 @@ class Driver:
             case "value", _:
                 return {"value": encode(self.entry.value)}
             case "put", "entry" | "if_unchanged" as mode:
-                await done(self.entry.put(decode(command["value"]), if_unchanged=mode == "if_unchanged"))
+                return written(
+                    await done(self.entry.put(decode(command["value"]), if_unchanged=mode == "if_unchanged"))
+                )
             case "delete", "entry" | "if_unchanged" as mode:
-                await done(self.entry.delete(if_unchanged=mode == "if_unchanged"))
+                return written(await done(self.entry.delete(if_unchanged=mode == "if_unchanged")))
             case "new_request_id", _:
                 return {"request_id": self.db.new_request_id().hex()}
             case "retry", _:
@@ -128,8 +162,13 @@ class Driver:
                 create = self.db.admin.create_keyspace(
                     command["name"], policy=command["policy"], copies=copies
                 )
-                created = (await done(create)).settings.copies
-                return {"copies": [{"datacenter": entry.datacenter, "n": entry.n} for entry in created]}
+                created = await done(create)
+                return {
+                    "copies": [
+                        {"datacenter": entry.datacenter, "n": entry.n} for entry in created.settings.copies
+                    ],
+                    "waiting": len(created.prepared.waiting),
+                }
             case "attach", _:
                 settings = {name: command[name] for name in ("policy", "compaction")}
                 settings["conflict_log"] = command["conflict_log_ms"] / 1000
@@ -181,6 +220,8 @@ class Driver:
         return keyspace.with_options(read=command.get("read"), write=command.get("write"))
 
     def basis(self, command: Json) -> Json:
+        if command["mode"] == "saved":
+            return {"context": self.entry.context, "base": self.entry.base}
         return {"context": self.entry.context} if command["mode"] == "context" else {command["mode"]: True}
 
     async def on_one_key(self, keyspace: Any, key: merganser.Key, command: Json) -> Json:
@@ -194,9 +235,19 @@ class Driver:
                     **value_options(command),
                     "request_id": request_id_of(command),
                 }
-                await done(keyspace.put(key, decode(command["value"]), **options))
+                return written(await done(keyspace.put(key, decode(command["value"]), **options)))
             case "delete":
-                await done(keyspace.delete(key, **self.basis(command), request_id=request_id_of(command)))
+                return written(
+                    await done(keyspace.delete(key, **self.basis(command), request_id=request_id_of(command)))
+                )
+            case "patch" | "merge_patch" as method:
+                options = self.basis(command) if "mode" in command else {}
+                patch = getattr(keyspace, method)(
+                    key, command["json"], **options, request_id=request_id_of(command)
+                )
+                return written(await done(patch))
+            case "document_edit":
+                return await edit_document(keyspace.document(key), command)
             case "update":
                 given = decode(command["append"])
                 last = given.encode() if isinstance(given, str) else given
@@ -264,9 +315,9 @@ class Driver:
             results = await done(keyspace.batch_get([decode(key) for key in command["keys"]]))
             return [failure(it) if isinstance(it, merganser.Error) else values_of(it) for it in results]
         writes = [
-            merganser.Apply(key_of(item), decode(item["operation"]))
+            merganser.Apply(key_of(item), decode(item["operation"]), request_id=request_id_of(item))
             if "operation" in item
-            else merganser.Put(key_of(item), decode(item["value"]), blind=True)
+            else merganser.Put(key_of(item), decode(item["value"]), **self.basis({"mode": "blind", **item}))
             for item in command["items"]
         ]
         results = await done(keyspace.batch_write(writes))

@@ -34,7 +34,7 @@ export type BatchWriteWithId = BatchWrite & Pick<PutOptions, "requestId">;
 interface Batch<Request, Reply, Value> {
   sizeOf(request: Request): number;
   send(link: Link, part: Request[], attempt: Attempt): Promise<{ reply?: Reply; problem?: wire.Problem }[]>;
-  accept(request: Request, reply: Reply, sentAt: number): Value;
+  accept(request: Request, reply: Reply): Value;
   retry(request: Request, failed: FailedAttempt, limits: Attempt, sentAt: number): Promise<Value>;
 }
 
@@ -47,7 +47,7 @@ export function batchGet(store: Store, keys: readonly Key[], options: GetOptions
       const items = part.map((get) => ({ ...get, timeoutMs }));
       return (await link.call(wire.KvService.batchGet, { items }, attempt)).items;
     },
-    accept: (get, reply, sentAt) => store.entry(get, reply, sentAt),
+    accept: (get, reply) => store.entry(get, reply),
     retry: (get, failed, limits) => store.get(get, limits, isReplyTooLarge(failed.error) ? undefined : failed),
   });
 }
@@ -63,7 +63,7 @@ export function batchWrite(
     sizeOf: (write) => sizeOf(Object.values(requests.targetOf(write))),
     send: (link, part, attempt) =>
       link.write(attempt, async (until, timeoutMs) => {
-        const timed = part.map((write) => requests.timed(write, until, timeoutMs, 0n));
+        const timed = part.map((write) => requests.timed(write, until, timeoutMs, 0n) as wire.WriteItem);
         return (await link.call(wire.KvService.batchWrite, { items: timed }, attempt)).items;
       }),
     accept: (write, written) => store.recordWrite(write, written),
@@ -127,7 +127,7 @@ async function run<Request, Reply, Value>(
         if (!sent.ok) throw sent.error;
         const { reply, problem } = sent.value.length === part.length ? sent.value[position] : {};
         if (!reply) throw problem ? fromProblem(problem) : new ServerError("the reply lacks an outcome for each item");
-        results[index] = settle(() => batch.accept(request, reply, sentAt));
+        results[index] = settle(() => batch.accept(request, reply));
       } catch (error) {
         if (error instanceof Late) link.forgetClock();
         failures.push({ index, request, failed: { link, error: typed(error), at } });

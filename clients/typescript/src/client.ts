@@ -1,9 +1,10 @@
 // Connecting to a cluster, and managing its keyspaces and plugins.
 
-import { Cluster } from "./cluster.js";
+import { wait } from "./abort.js";
+import { CHANGE_TIMEOUT_MS, Cluster } from "./cluster.js";
 import { readTls, readToken } from "./credentials.js";
 import { Nodes } from "./datacenter.js";
-import { AlreadyExists, InvalidArgument } from "./errors.js";
+import { AlreadyExists, InvalidArgument, MerganserError } from "./errors.js";
 import { ClusterService } from "./generated/merganser/v1/cluster.js";
 import { KeyspacesService, UpdateKeyspaceRequest } from "./generated/merganser/v1/keyspaces.js";
 import { type Plugin, PluginsService, type UploadReply, type UploadRequest } from "./generated/merganser/v1/plugins.js";
@@ -21,6 +22,7 @@ import {
 import { Store } from "./store.js";
 
 const CHUNK_BYTES = 256 << 10;
+const POLL_INTERVAL_MS = 100;
 
 interface PolicyOptions extends CallOptions {
   /** Attaches a plugin that failed its law check. Requires the `operator` right. */
@@ -90,7 +92,12 @@ export class Client {
     return new Keyspace(new Store(this.#cluster, name, { ...defaults }, undefined));
   }
 
-  /** Creates a keyspace. Fails with `AlreadyExists` if the name is taken. */
+  /**
+   * Creates a keyspace. Fails with `AlreadyExists` if the name is taken.
+   *
+   * It waits until the reachable nodes of the client's datacenter have compiled the plugin, because puts are neither
+   * validated nor merged before that. After a timeout, `prepared` lists those that have not.
+   */
   async createKeyspace(
     name: string,
     settings: KeyspaceSettings = {},
@@ -98,12 +105,42 @@ export class Client {
   ): Promise<KeyspaceInfo> {
     const { allowUnlawfulPlugin = false } = options;
     const request = { name, settings: encodeSettings(settings).settings, allowUnlawfulPlugin };
+    let keyspace: KeyspaceInfo;
     try {
-      return decodeKeyspace((await this.#change(KeyspacesService.create, request, options)).keyspace);
+      keyspace = decodeKeyspace((await this.#change(KeyspacesService.create, request, options)).keyspace);
     } catch (error) {
-      if (options.ifAbsent && error instanceof AlreadyExists) return this.describeKeyspace(name, options);
-      throw error;
+      if (!options.ifAbsent || !(error instanceof AlreadyExists)) throw error;
+      keyspace = await this.describeKeyspace(name, options);
     }
+    return this.#waitUntilPrepared(keyspace, options);
+  }
+
+  async #waitUntilPrepared(keyspace: KeyspaceInfo, options: CallOptions): Promise<KeyspaceInfo> {
+    const limits = this.#cluster.begin({
+      ...options,
+      timeoutMs: options.timeoutMs ?? Math.max(this.#cluster.limits.timeoutMs, CHANGE_TIMEOUT_MS),
+    });
+    try {
+      while (
+        keyspace.pluginHash.length > 0 &&
+        keyspace.prepared?.waiting.length &&
+        performance.now() < limits.deadline
+      ) {
+        const { waiting } = keyspace.prepared;
+        const { nodes } = await this.#cluster.run({
+          kind: "read",
+          limits,
+          send: (link, attempt) => link.topology(attempt),
+        });
+        if (!nodes.some(({ name, up }) => up && waiting.includes(name))) break;
+        await wait(POLL_INTERVAL_MS, options.signal);
+        keyspace = await this.describeKeyspace(keyspace.name, options);
+      }
+    } catch (error) {
+      // The keyspace exists, so its creation must not be reported as failed.
+      if (!(error instanceof MerganserError)) throw error;
+    }
+    return keyspace;
   }
 
   /** Changes the given settings of a keyspace, and leaves the others. */

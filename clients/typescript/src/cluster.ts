@@ -11,7 +11,7 @@ import type { CallOptions } from "./options.js";
 import { mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 
 /** The least default timeout of a change, because every node may have to compile a plugin. */
-const CHANGE_TIMEOUT_MS = 30_000;
+export const CHANGE_TIMEOUT_MS = 30_000;
 /** An aborted attempt counts against its node if it has had no reply for this long. */
 const SILENT_AFTER_MS = 50;
 

@@ -1,13 +1,14 @@
 // Typed handles on one key of a keyspace with a built-in plugin.
 
+import type { Entry } from "./entry.js";
 import { InvalidArgument, InvalidValue } from "./errors.js";
-import { type Key, refuseRequestId } from "./input.js";
+import type { Key } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
 import { keepNumbers } from "./numbers.js";
-import type { ApplyOptions, PutOptions, QueryOptions } from "./options.js";
+import type { ApplyOptions, DocumentUpdateOptions, PutOptions, QueryOptions } from "./options.js";
 import type { Written } from "./results.js";
-import { keepMetadata } from "./update.js";
+import { type Round, update } from "./update.js";
 
 abstract class Handle {
   constructor(
@@ -108,22 +109,32 @@ export class JsonMap<T extends object = Record<string, Json>> extends Handle {
 export class JsonDocument<T = Json> extends Handle {
   /**
    * Returns the document, or undefined for a missing key. Nothing checks that it matches `T`. Fails with
-   * `Unresolved` if the plugin could not merge a conflict; `Keyspace.update` can settle that.
+   * `Unresolved` if the plugin could not merge a conflict; `update` with `onConflict` can settle that.
    */
   async get(options?: QueryOptions): Promise<T | undefined> {
     return (await this.keyspace.get(this.key, options)).json() as T | undefined;
   }
 
   /**
-   * Writes and returns what `edit` makes of the document. It runs once: the plugin merges any concurrent write.
-   * Untouched numbers keep all their digits. The expiry and the content type stay, as in `Keyspace.update`.
+   * Writes and returns what `edit` makes of the document. The result does not include concurrent writes that it was
+   * merged with. Untouched numbers keep all their digits. See `Keyspace.update` for when `edit` runs again, and for the
+   * expiry and the content type. Without `onConflict`, siblings fail with `Unresolved`.
    */
-  async update(edit: (document: T | undefined) => T | Promise<T>, options?: QueryOptions & PutOptions): Promise<T> {
-    refuseRequestId("an update", options);
-    const entry = await this.keyspace.get(this.key, options);
-    const document = await edit(entry.json() as T | undefined);
-    const value = keepNumbers(entry.text() ?? "", stringifyJson(document));
-    await entry.put(value, keepMetadata(entry, this.keyspace.options(options), "application/json"));
-    return document;
+  async update(
+    edit: (document: T | undefined) => T | Promise<T>,
+    options?: QueryOptions & PutOptions & DocumentUpdateOptions<T>,
+  ): Promise<T> {
+    let document: T | undefined;
+    const decide = async (entry: Entry): Promise<Round> => {
+      if (options?.onConflict && entry.exists && entry.siblings.length > 1) {
+        const resolved = await options.onConflict(entry.values.map((value) => parseJson(value) as T));
+        return { resolution: keepNumbers(entry.values.join(" "), stringifyJson(resolved)) };
+      }
+      document = await edit(entry.json() as T | undefined);
+      return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
+    };
+    const { merge } = await update(this.keyspace, this.key, decide, options, "application/json");
+    if (merge) options?.onMerge?.(merge);
+    return document as T;
   }
 }

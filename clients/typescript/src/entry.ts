@@ -9,9 +9,6 @@ import * as requests from "./requests.js";
 import type { Written } from "./results.js";
 import type { Store } from "./store.js";
 
-/** For this long after a get, the node finds the base of a put by itself, unless a plugin computed it. */
-const BASE_KNOWN_MS = 1000;
-
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
 export interface SavedEntry {
   keyspace: string;
@@ -29,18 +26,17 @@ export class Entry {
   /** Empty if the key has no sort key. */
   readonly sortKey: Buffer;
   readonly #store: Store;
-  readonly #readAt: number;
   #reply: wire.GetReply;
-  /** A copy of the value that was read, because the caller may edit the original in place. */
+  /** A copy of the value that was read or put, because the caller may edit the original in place. */
   #base: Buffer | undefined;
+  #merge: wire.WriteMerge | undefined;
 
   /** @internal */
-  constructor(store: Store, { key, sortKey }: KeyParts, reply: wire.GetReply, readAt: number) {
+  constructor(store: Store, { key, sortKey }: KeyParts, reply: wire.GetReply) {
     this.key = key;
     this.sortKey = sortKey;
     this.#store = store;
     this.#reply = reply;
-    this.#readAt = readAt;
     const base = reply.acceptsBase ? this.values.at(0) : undefined;
     this.#base = base && Buffer.from(base);
   }
@@ -79,6 +75,29 @@ export class Entry {
     return this.#base !== undefined;
   }
 
+  /** What to store beside `context`, and to pass to a put or patch with it. Do not change it. */
+  get base(): Buffer | undefined {
+    return this.#base;
+  }
+
+  /** @internal */
+  get mergesAtWrite(): boolean {
+    return this.#reply.mergesAtWrite;
+  }
+
+  /** What a three-way plugin discarded, if it merged the value for this read. */
+  get report(): wire.MergeReport | undefined {
+    return this.#reply.resolution?.report;
+  }
+
+  /**
+   * How the last write was merged with others, if it was. The entry then holds the value that was sent, and further
+   * puts need no read. A conditional write or a delete does, because the entry has not seen the stored value.
+   */
+  get merge(): wire.WriteMerge | undefined {
+    return this.#merge;
+  }
+
   /** Why the keyspace's plugin did not resolve a conflict, if it did not. */
   get unresolved(): string | undefined {
     const { resolution } = this.#reply;
@@ -112,7 +131,10 @@ export class Entry {
     return this.#put(value, { ...this.#store.options(options), ifUnchangedSince: this.context });
   }
 
-  /** Deletes the versions of this entry. Fails with `ContextRequired` if the key was never written. */
+  /**
+   * Deletes the versions of this entry. Any other version stays, such as the result of a merged put; `siblings` in the
+   * result is then above 1. Fails with `ContextRequired` if the key was never written.
+   */
   async delete(options?: WriteOptions): Promise<Written> {
     return this.#delete({ ...this.#store.options(options), context: this.context });
   }
@@ -147,7 +169,7 @@ export class Entry {
       context: fromBase64(saved.context),
       acceptsBase: saved.acceptsBase,
     });
-    return new Entry(store, toKey([fromBase64(saved.key), fromBase64(saved.sortKey)]), reply, -Infinity);
+    return new Entry(store, toKey([fromBase64(saved.key), fromBase64(saved.sortKey)]), reply);
   }
 
   /** Quarantined lattice operands are listed next to the value, but do not conflict with it. */
@@ -156,9 +178,8 @@ export class Entry {
   }
 
   #put(value: Bytes, options: PutOptions & requests.Basis): Promise<Written> {
-    const wasResolved = this.#reply.resolution?.kind === wire.Resolution_Kind.KIND_RESOLVED;
-    const base = wasResolved || performance.now() - this.#readAt > BASE_KNOWN_MS ? this.#base : undefined;
-    const write = requests.put(this.#store.target(this, options), value, { ...options, base });
+    const write = requests.put(this.#store.target(this, options), value, { ...options, base: this.#base });
+    write.put.canSendBase = this.mergesAtWrite && write.put.base !== undefined;
     return this.#write(write, options, write.put);
   }
 
@@ -168,13 +189,14 @@ export class Entry {
 
   #write(write: requests.Write, options: WriteOptions, put: wire.PutRequest | undefined): Promise<Written> {
     const before = this.#reply;
-    const onWritten = ({ context, acks, dot }: Written): void => {
+    const onWritten = ({ context, acks, dot, acceptsBase, merge }: Written): void => {
       // A late retry must not take the entry back behind a newer write.
       if (this.#reply !== before) return;
       const siblings = put ? [{ value: put.value, contentType: put.contentType, dots: dot ? [dot] : [] }] : [];
       const state = put ? wire.State.STATE_FOUND : wire.State.STATE_DELETED;
-      this.#reply = wire.GetReply.create({ state, siblings, context, acks });
-      this.#base = undefined;
+      this.#reply = wire.GetReply.create({ state, siblings, context, acks, mergesAtWrite: before.mergesAtWrite });
+      this.#base = put && acceptsBase ? Buffer.from(put.value) : undefined;
+      this.#merge = merge;
     };
     return this.#store.write(write, options, { onWritten });
   }

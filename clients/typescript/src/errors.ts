@@ -149,6 +149,11 @@ export class ContextRequired extends MerganserError {
   readonly code = "context_required";
 }
 
+/** The node no longer has the value that a patch is based on. Pass it as `base`. */
+export class BaseNeeded extends MerganserError {
+  readonly code = "base_needed";
+}
+
 /** The context is corrupt, or belongs to another key or cluster. */
 export class InvalidContext extends MerganserError {
   readonly code = "invalid_context";

@@ -28,6 +28,7 @@ const BY_DETAIL: [keyof Problem, ErrorClass][] = [
   ["diskFull", errors.DiskFull],
   ["notServing", errors.NotServing],
   ["changed", errors.Changed],
+  ["baseNeeded", errors.BaseNeeded],
   ["conflict", errors.Conflict],
   ["limitReached", errors.LimitReached],
   ["missingRight", errors.MissingRight],
@@ -85,7 +86,7 @@ export function fromStatus(address: string, error: ServiceError): errors.Mergans
     code === status.UNIMPLEMENTED
       ? "not a Merganser node, or a different version"
       : details.replace(/\. Resolution note: *$/, "");
-  return new errors.Unavailable(`${address}: ${reason}`, true);
+  return new errors.Unavailable(`${address}: ${reason}`, code !== status.UNIMPLEMENTED);
 }
 
 /** Finds the `Problem` in a `google.rpc.Status`. If that cannot be decoded, the code alone classifies the error. */

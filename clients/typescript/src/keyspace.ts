@@ -1,12 +1,12 @@
 // The handle through which a program reads and writes one keyspace.
 
-import { wait } from "./abort.js";
 import { batchGet, type BatchWrite, batchWrite, type BatchWriteWithId } from "./batch.js";
 import { Conflicts } from "./conflicts.js";
 import { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
 import { Entry, type SavedEntry } from "./entry.js";
-import { Changed, InvalidArgument } from "./errors.js";
-import { type Bytes, type Key, type KeyParts, refuseRequestId, toKey } from "./input.js";
+import { InvalidArgument } from "./errors.js";
+import { PatchRequest_Format as Format } from "./generated/merganser/v1/kv.js";
+import { type Bytes, type Key, type KeyParts, toKey } from "./input.js";
 import type { Json } from "./json.js";
 import type * as option from "./options.js";
 import * as requests from "./requests.js";
@@ -14,11 +14,8 @@ import type { Outcome, QueryResult, Result, Written } from "./results.js";
 import * as scan from "./scan.js";
 import { Session } from "./session.js";
 import { Store, type WriteId } from "./store.js";
-import { keepMetadata } from "./update.js";
+import { type Round, update } from "./update.js";
 import { watch, type WatchEvent } from "./watch.js";
-
-const UPDATE_TRIES_MAX = 16;
-const UPDATE_PAUSE_MAX_MS = 250;
 
 /** A handle on one keyspace, from `Client.keyspace`. */
 export class Keyspace {
@@ -98,32 +95,44 @@ export class Keyspace {
    * Replaces a key's values with what `change` makes of them, or deletes them if it returns null. `values` is empty
    * for a missing key, and has several items if there are siblings.
    *
-   * If the key is written in between, it is read again and `change` runs again; the 16th time, the update fails with
-   * `Changed`. This is not a lock: updates at different nodes can still race, and then leave a conflict.
+   * If the key is written in between, it is read again and `change` runs again. In a keyspace that merges at write,
+   * that happens only if both changed the same part of the value; see `ifUnchanged`. The 100th time, the update fails
+   * with `Changed`. This is not a lock: updates on both sides of a network partition can both succeed.
    *
    * The value keeps its expiry and its content type, unless `options` or the handle sets them.
    */
   async update(
     key: Key,
     change: (values: Buffer[]) => Bytes | null | Promise<Bytes | null>,
-    options?: option.ReadOptions & option.PutOptions,
+    options?: option.ReadOptions & option.PutOptions & option.UpdateOptions,
   ): Promise<Entry> {
-    refuseRequestId("an update", options);
-    for (let tries = 1; ; tries++) {
-      const entry = await this.get(key, options);
-      const value = await change(entry.values);
-      if ((value as unknown) === undefined) {
+    const decide = async (entry: Entry): Promise<Round> => {
+      const edit = await change(entry.values);
+      if ((edit as unknown) === undefined) {
         throw new InvalidArgument("`change` must return the new value, or null to delete the key");
       }
-      try {
-        if (value !== null) await entry.putIfUnchanged(value, keepMetadata(entry, this.options(options)));
-        else if (entry.exists) await entry.deleteIfUnchanged(options);
-        return entry;
-      } catch (error) {
-        if (!(error instanceof Changed) || tries === UPDATE_TRIES_MAX) throw error;
-      }
-      await wait(Math.random() * Math.min(5 * 2 ** tries, UPDATE_PAUSE_MAX_MS), this.#store.options(options).signal);
-    }
+      return { edit };
+    };
+    return update(this, key, decide, options);
+  }
+
+  /**
+   * Applies a JSON Patch (RFC 6902), or its text, in a keyspace that merges at write. Fails with `InvalidValue` if it
+   * does not fit the document. The result's context covers no version, so read the key before a put.
+   */
+  patch(key: Key, operations: readonly object[] | Bytes, options?: option.PatchOptions): Promise<Written> {
+    return this.#patch(key, operations, Format.FORMAT_JSON_PATCH, options);
+  }
+
+  /** Like `patch`, with a JSON Merge Patch (RFC 7396). It creates a missing document. */
+  mergePatch(key: Key, fields: object | Bytes, options?: option.PatchOptions): Promise<Written> {
+    return this.#patch(key, fields, Format.FORMAT_MERGE_PATCH, options);
+  }
+
+  async #patch(key: Key, patch: object | Bytes, format: Format, options?: option.PatchOptions): Promise<Written> {
+    const store = this.#store;
+    const all = store.options(options);
+    return store.write(requests.patch(store.target(toKey(key), all), patch, format, all), all);
   }
 
   /** Applies an operation to a replicated type, in its plugin's format. Retries count once. */

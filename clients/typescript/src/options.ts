@@ -1,5 +1,6 @@
 // The options of the client and of its calls.
 
+import type { WriteMerge } from "./generated/merganser/v1/kv.js";
 import type { Bytes } from "./input.js";
 
 /** The PEM files of a TLS client, each as a path or as its contents in a `Uint8Array`. */
@@ -80,7 +81,39 @@ export interface PutOptions extends WriteOptions {
   ttlMs?: number;
   /** @internal The expiry that an update keeps. */
   expiresAtMs?: bigint;
+  /** @internal */
+  refuseOverlap?: boolean;
   contentType?: string;
+}
+
+export interface UpdateOptions {
+  /**
+   * Which concurrent writes make the update start again. With true, all do, which protects a rule across fields. With
+   * false, none do: the keyspace's policy settles the conflict, and may discard a change. Default: in a keyspace that
+   * merges at write, those that changed the same part of the value; in others, all.
+   */
+  ifUnchanged?: boolean;
+}
+
+export interface DocumentUpdateOptions<T> extends UpdateOptions {
+  /** Resolves siblings that the plugin could not merge. The result is stored, and then edited. */
+  onConflict?: (siblings: T[]) => T | Promise<T>;
+  /** Gets the report if the edit was merged with concurrent writes. */
+  onMerge?: (merge: WriteMerge) => void;
+}
+
+export interface PatchOptions extends WriteOptions {
+  /**
+   * Applies the patch to the document that was read with this context, and merges the result like a put. Use this if
+   * the patch has array indexes, which other writes may shift.
+   */
+  context?: Uint8Array;
+  /** The `Entry.base` that belongs to the context. */
+  base?: Bytes;
+  /** Fails with `Changed` if the key has a version that this context does not cover. */
+  ifUnchangedSince?: Uint8Array;
+  /** The time after which the document reads as deleted; 0 means never. Default: it keeps its expiry. */
+  ttlMs?: number;
 }
 
 export interface ApplyOptions extends WriteOptions {
@@ -102,7 +135,7 @@ export type DeleteBasis =
 
 /** What a put is based on. With `ifAbsent`, it fails with `Changed` if the key has a value. */
 export type PutBasis = (DeleteBasis | { ifAbsent: true }) & {
-  /** The value that was read with the context, if that entry had `acceptsBase`. `Entry.put` sends it by itself. */
+  /** The value that was read or put with the context, if that result had `acceptsBase`. `Entry.put` supplies it. */
   base?: Bytes;
 };
 

@@ -1,6 +1,6 @@
 // Builds the messages of requests from the caller's arguments.
 
-import { InvalidArgument } from "./errors.js";
+import { ContextRequired, InvalidArgument } from "./errors.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import {
   type Bytes,
@@ -13,10 +13,15 @@ import {
   UINT32_MAX,
   wholeNumber,
 } from "./input.js";
-import type { ApplyOptions, PutOptions, Quorum, WriteOptions } from "./options.js";
+import { stringifyJson } from "./json.js";
+import type { ApplyOptions, PatchOptions, PutOptions, Quorum, WriteOptions } from "./options.js";
 
 /** A write without its deadline, which differs for each attempt. */
-export type Write = { put: wire.PutRequest } | { delete: wire.DeleteRequest } | { apply: wire.ApplyRequest };
+export type Write =
+  | { put: wire.PutRequest }
+  | { delete: wire.DeleteRequest }
+  | { apply: wire.ApplyRequest }
+  | { patch: wire.PatchRequest };
 
 /** The fields of `PutBasis` and `DeleteBasis`. */
 export interface Basis {
@@ -32,6 +37,9 @@ export interface Target extends KeyParts {
   readonly keyspace: string;
   readonly requestId: Buffer;
 }
+
+/** A node's limit on a request, less room for all fields but the value, the base and the context. */
+const PUT_BYTES_MAX = (2 << 20) - 2048;
 
 const LEVELS = {
   one: wire.Quorum_Level.LEVEL_ONE,
@@ -72,11 +80,47 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     contentType: options.contentType ?? "",
     ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
     expiresAtMs: options.expiresAtMs,
+    canSendBase: false,
+    refuseOverlap: options.refuseOverlap === true,
     timeoutMs: 0,
     until: undefined,
     retryOfMsAgo: 0n,
   };
+  // The node can look for the base itself, so a put is never refused for the size of both values.
+  const otherBytes = request.value.length + request.context.length + request.ifUnchangedSince.length;
+  if (request.base && request.base.length + otherBytes > PUT_BYTES_MAX) request.base = undefined;
   return { put: request };
+}
+
+export function patch(
+  target: Target,
+  given: object | Bytes,
+  format: wire.PatchRequest_Format,
+  options: PatchOptions,
+): Write {
+  checkBasis(options);
+  const { ifUnchangedSince, ttlMs, base } = options;
+  // On the wire, an empty condition would mean no condition.
+  if (ifUnchangedSince?.length === 0) throw new ContextRequired("a conditional patch needs the context of a document");
+  const isText = typeof given === "string" || given instanceof Uint8Array;
+  const request = wire.PatchRequest.create({
+    ...target,
+    patch: toValue("the patch", isText ? given : stringifyJson(given)),
+    format,
+    context: orEmpty("the context", options.context),
+    ifUnchangedSince: orEmpty("the context", ifUnchangedSince),
+    base: base === undefined ? undefined : toValue("the base", base),
+    ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
+    write: quorum(options.write, options.strict),
+  });
+  return { patch: request };
+}
+
+/** Returns a copy without the base if a node would ask for that, and otherwise `write` itself. */
+export function withoutBase(write: Write): Write {
+  if ("put" in write && write.put.canSendBase) return { put: { ...write.put, base: undefined } };
+  if ("patch" in write && write.patch.base) return { patch: { ...write.patch, base: undefined } };
+  return write;
 }
 
 export function remove(target: Target, options: WriteOptions & Basis): Write {
@@ -116,12 +160,13 @@ function checkBasis({ context, ifUnchangedSince, blind, ifAbsent }: Basis): void
 }
 
 export function targetOf(write: Write): Target {
+  if ("patch" in write) return write.patch;
   return "put" in write ? write.put : "delete" in write ? write.delete : write.apply;
 }
 
 /** Returns the context that a write replaces. The context of its reply covers it. */
 export function replacedBy(write: Write): Buffer {
-  if ("apply" in write) return EMPTY;
+  if ("apply" in write || "patch" in write) return EMPTY;
   const { context, ifUnchangedSince } = "put" in write ? write.put : write.delete;
   return context.length > 0 ? context : ifUnchangedSince;
 }
@@ -130,5 +175,6 @@ export function replacedBy(write: Write): Buffer {
 export function timed(write: Write, until: wire.Moment, timeoutMs: number, retryOfMsAgo: bigint): Write {
   if ("put" in write) return { put: { ...write.put, until, timeoutMs, retryOfMsAgo } };
   if ("delete" in write) return { delete: { ...write.delete, until, timeoutMs, retryOfMsAgo } };
+  if ("patch" in write) return { patch: { ...write.patch, until, timeoutMs, retryOfMsAgo } };
   return { apply: { ...write.apply, until, timeoutMs } };
 }

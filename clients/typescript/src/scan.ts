@@ -22,13 +22,12 @@ export interface Page {
 export async function* pages(store: Store, partition: Bytes | undefined, options: ScanOptions): AsyncGenerator<Page> {
   const request = requestOf(store, partition, options, wire.ScanRequest_Show.SHOW_VALUES);
   for await (const reply of replies(store, request, options)) {
-    const readAt = performance.now();
     const outdated = outdatedKeys(store, request.key, reply);
     const items = new Map<string, Page["items"][number]>();
     for (const item of reply.items) {
       const { key, sortKey } = item;
       if (outdated.has(idOf(item))) continue;
-      const result = settle(() => entryOf(store, item, readAt));
+      const result = settle(() => entryOf(store, item));
       // Siblings that do not fit into a page can still be read with a get.
       if (!result.ok && result.error instanceof TooLarge) outdated.set(idOf(item), item);
       items.set(idOf(item), { key, sortKey, ...result });
@@ -109,9 +108,9 @@ export async function* paged<Reply extends { next: Buffer }>(
   } while (page.length > 0);
 }
 
-function entryOf(store: Store, { key, sortKey, reply, problem }: wire.ScanItem, readAt: number): Entry {
+function entryOf(store: Store, { key, sortKey, reply, problem }: wire.ScanItem): Entry {
   if (!reply) throw problem ? fromProblem(problem) : new ServerError("a scanned key has no value");
-  return store.entry({ key, sortKey, atLeast: [] }, reply, readAt);
+  return store.entry({ key, sortKey, atLeast: [] }, reply);
 }
 
 /** Returns the keys in a page's range for which the session has seen something other than what the page shows. */

@@ -19,6 +19,7 @@ const COMPACTION = {
   "size-tiered": wire.Compaction.COMPACTION_SIZE_TIERED,
   leveled: wire.Compaction.COMPACTION_LEVELED,
 };
+const MERGE = { read: wire.Merge.MERGE_READ, write: wire.Merge.MERGE_WRITE };
 const ON_UNVALIDATED = {
   keep: wire.OnUnvalidated.ON_UNVALIDATED_KEEP,
   refuse: wire.OnUnvalidated.ON_UNVALIDATED_REFUSE,
@@ -47,6 +48,7 @@ export interface KeyspaceSettings {
   ancestors?: number;
   conflictLogMs?: number;
   compaction?: "size-tiered" | "leveled";
+  merge?: "read" | "write";
 }
 
 /** The settings to change. Null restores a setting's default, and `writeBackNever: false` the default delay. */
@@ -93,6 +95,7 @@ const ENCODERS: Encoders = {
   ancestors: count,
   conflictLogMs: duration,
   compaction: (name, value) => choice(name, value, COMPACTION),
+  merge: (name, value) => choice(name, value, MERGE),
 };
 
 /** Returns the message for `changes`, and the settings that an update must name to reset them. */
@@ -127,6 +130,7 @@ export function decodeKeyspace(keyspace: wire.Keyspace | undefined): KeyspaceInf
       quorums: nameOf(settings.quorums, QUORUMS),
       onUnvalidated: nameOf(settings.onUnvalidated, ON_UNVALIDATED),
       compaction: nameOf(settings.compaction, COMPACTION),
+      merge: nameOf(settings.merge, MERGE),
       conflictLogMs: settings.conflictLogMs === undefined ? undefined : Number(settings.conflictLogMs),
       ttlMs: settings.ttlMs === undefined ? undefined : Number(settings.ttlMs),
     },

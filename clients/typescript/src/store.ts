@@ -2,13 +2,15 @@
 
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
-import { type PendingWrite, ServerError, Uncertain } from "./errors.js";
+import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
+import { typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
 import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOptions, WriteOptions } from "./options.js";
-import { quorum, replacedBy, type Target, targetOf, timed, type Write } from "./requests.js";
+import { quorum, replacedBy, type Target, targetOf, timed, withoutBase, type Write } from "./requests.js";
 import type { Outcome, QueryResult, Written } from "./results.js";
+import { mayHaveApplied } from "./retry.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
 
 /** Identifies a write for a lookup. */
@@ -73,29 +75,28 @@ export class Store {
   }
 
   async get(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<Entry> {
-    const began = performance.now();
-    return this.entry(request, await this.#inSession(request, this.getReply(request, limits, failed)), began);
+    return this.entry(request, await this.#inSession(request, this.getReply(request, limits, failed)));
   }
 
   getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
     return this.cluster.run({ kind: "read", limits, failed, send: (link, attempt) => link.get(request, attempt) });
   }
 
-  /** Makes an entry of the reply to a get that was requested at `readAt`, and records it in the session. */
-  entry(request: KeyParts & { atLeast: Buffer[] }, reply: wire.GetReply, readAt: number): Entry {
-    const entry = this.checkedEntry(request, reply, readAt);
+  /** Makes an entry of the reply to a get, and records it in the session. */
+  entry(request: KeyParts & { atLeast: Buffer[] }, reply: wire.GetReply): Entry {
+    const entry = this.checkedEntry(request, reply);
     this.#recordRead(request, reply);
     return entry;
   }
 
-  checkedEntry(parts: KeyParts, reply: wire.GetReply, readAt: number): Entry {
+  checkedEntry(parts: KeyParts, reply: wire.GetReply): Entry {
     if (reply.siblings.some(({ value, tombstone }) => value === undefined && tombstone === undefined)) {
       throw new ServerError("a sibling has no content");
     }
     if (reply.state === wire.State.STATE_FOUND && reply.siblings.length === 0) {
       throw new ServerError("the key is reported as found but has no value");
     }
-    return new Entry(this, parts, reply, readAt);
+    return new Entry(this, parts, reply);
   }
 
   async query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<QueryResult> {
@@ -139,14 +140,28 @@ export class Store {
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
     const { earlier, failed, onWritten, firstSent = performance.now() } = sending;
-    const send = (link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> =>
+    const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> =>
       link.write(attempt, (until, timeoutMs) => {
         const ago = isRetry || earlier ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
-        const item = timed(write, until, timeoutMs, ago);
+        const item = timed(message, until, timeoutMs, ago);
         if ("put" in item) return link.call(wire.KvService.put, item.put, attempt);
         if ("delete" in item) return link.call(wire.KvService.delete, item.delete, attempt);
+        if ("patch" in item) return link.call(wire.KvService.patch, item.patch, attempt);
         return link.call(wire.KvService.apply, item.apply, attempt);
       });
+    const send = async (link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> => {
+      // The node usually has the base, so it is withheld until the node asks for it.
+      for (let message = withoutBase(write); ; message = write) {
+        try {
+          return await call(message, link, attempt, isRetry);
+        } catch (error) {
+          if (error instanceof BaseNeeded && message !== write) continue;
+          // A retry could overlap with this attempt.
+          if ("put" in write && mayHaveApplied(typed(error))) write.put.refuseOverlap = false;
+          throw error;
+        }
+      }
+    };
     try {
       const limits = sending.limits ?? this.cluster.begin(options);
       const written = this.recordWrite(write, await this.cluster.run({ kind: "write", limits, earlier, failed, send }));

@@ -1,10 +1,75 @@
-// What an update carries over from the value that it replaces.
+// Read-modify-write, for values and for documents.
 
+import { wait } from "./abort.js";
 import type { Entry } from "./entry.js";
-import type { PutOptions } from "./options.js";
+import { Changed, Uncertain, Unresolved } from "./errors.js";
+import { type Bytes, type Key, refuseRequestId } from "./input.js";
+import type { Keyspace } from "./keyspace.js";
+import type { PutOptions, UpdateOptions } from "./options.js";
+
+const ROUNDS_MAX = 100;
+/** The longest pause doubles this often, starting from the duration of a round. */
+const DOUBLINGS_MAX = 5;
+const PAUSE_MAX_MS = 2000;
+
+/** What one round writes: an edit (null to delete), or a replacement for siblings, which the next round edits. */
+export type Round = { edit: Bytes | null } | { resolution: Bytes };
+
+/** Reads a key and writes what `decide` returns, starting over if the node refuses that for a concurrent write. */
+export async function update(
+  keyspace: Keyspace,
+  key: Key,
+  decide: (entry: Entry) => Promise<Round>,
+  given: (PutOptions & UpdateOptions) | undefined,
+  defaultContentType = "",
+): Promise<Entry> {
+  refuseRequestId("an update", given);
+  for (let number = 1; number <= ROUNDS_MAX; number++) {
+    const began = performance.now();
+    const entry = await keyspace.get(key, given);
+    const round = await decide(entry);
+    const options = keepMetadata(entry, keyspace.options(given), defaultContentType);
+    if ("edit" in round) {
+      try {
+        await writeEdit(entry, round.edit, given?.ifUnchanged, options);
+        return entry;
+      } catch (error) {
+        if (!(error instanceof Changed) || number === ROUNDS_MAX) throw error;
+      }
+    } else {
+      try {
+        await entry.putIfUnchanged(round.resolution, options);
+        continue;
+      } catch (error) {
+        // The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
+        if (!(error instanceof Changed || error instanceof Uncertain)) throw error;
+      }
+    }
+    // Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
+    const longestMs = (performance.now() - began) * 2 ** Math.min(number, DOUBLINGS_MAX);
+    await wait(Math.random() * Math.min(longestMs, PAUSE_MAX_MS), options.signal);
+  }
+  throw new Unresolved(`the key still had siblings after ${ROUNDS_MAX} rounds`);
+}
+
+/** Overlaps are defined only against a base, so a missing key or one with siblings gets a condition instead. */
+async function writeEdit(
+  entry: Entry,
+  value: Bytes | null,
+  ifUnchanged: boolean | undefined,
+  options: PutOptions,
+): Promise<void> {
+  if (value === null) {
+    if (entry.exists) await (ifUnchanged === false ? entry.delete(options) : entry.deleteIfUnchanged(options));
+  } else if (ifUnchanged === undefined && entry.mergesAtWrite && entry.acceptsBase) {
+    await entry.put(value, { ...options, refuseOverlap: true });
+  } else {
+    await (ifUnchanged === false ? entry.put(value, options) : entry.putIfUnchanged(value, options));
+  }
+}
 
 /** Adds the entry's expiry and content type where `options` has none. Siblings combine as in a plugin's resolution. */
-export function keepMetadata(entry: Entry, options: PutOptions, defaultContentType = ""): PutOptions {
+function keepMetadata(entry: Entry, options: PutOptions, defaultContentType: string): PutOptions {
   const versions = entry.siblings.filter(({ value, apart }) => value !== undefined && apart === "");
   const types = [...new Set(versions.map(({ contentType }) => contentType))];
   const commonType = types.length === 1 ? types[0] : "";

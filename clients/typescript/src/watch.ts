@@ -88,7 +88,6 @@ export async function* watch(
   for (;;) {
     try {
       const { items, cursor, reset, listingDone, more } = await poll();
-      const readAt = performance.now();
       hasStarted = true;
       // If an item cannot be read, the range is listed again.
       request.cursor = Buffer.alloc(0);
@@ -96,7 +95,7 @@ export async function* watch(
       for (const item of items) {
         if (signal?.aborted) throw abortError(signal);
         const reply = item.reply ?? (await fetch(item));
-        yield* differences.record(store.checkedEntry(item, reply, readAt), wire.GetReply.encode(reply).finish());
+        yield* differences.record(store.checkedEntry(item, reply), wire.GetReply.encode(reply).finish());
       }
       request.cursor = Buffer.from(cursor);
       yield* differences.endReply(listingDone, more, cursor);

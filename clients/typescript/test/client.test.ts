@@ -96,7 +96,7 @@ test("an update gives up on a key that keeps changing", async (t) => {
   const db = await scripted(t, { get: () => found(["tea"]), put: () => failure({ changed: {} }) });
   const change = t.mock.fn(() => "milk");
   await assert.rejects(db.keyspace("carts").update("ada", change), Changed);
-  assert.equal(change.mock.callCount(), 16);
+  assert.equal(change.mock.callCount(), 100);
 });
 
 test("large integers stay exact", async (t) => {

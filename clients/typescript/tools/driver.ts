@@ -3,7 +3,19 @@
 import { isUtf8 } from "node:buffer";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
-import type { Bytes, Client, Counter, Entry, Json, Key, Keyspace, Quorum, Result, WatchEvent } from "../src/index.js";
+import type {
+  Bytes,
+  Client,
+  Counter,
+  Entry,
+  Json,
+  Key,
+  Keyspace,
+  Quorum,
+  Result,
+  WatchEvent,
+  Written,
+} from "../src/index.js";
 import { connect, MerganserError, Uncertain } from "../src/index.js";
 import { stringifyJson } from "../src/json.js";
 
@@ -26,7 +38,9 @@ interface Command {
   read?: string;
   write?: string;
   session?: boolean;
-  mode: "blind" | "if_absent" | "context" | "entry" | "if_unchanged";
+  mode: "blind" | "if_absent" | "context" | "entry" | "saved" | "if_unchanged";
+  if_unchanged?: boolean;
+  resolve?: boolean;
   request_id?: string;
   abandon_ms?: number;
   value: Data;
@@ -73,6 +87,24 @@ const codeOf = (error: unknown): string => (error instanceof MerganserError ? er
 const valuesOf = ({ values }: Entry): object => ({ values: values.map(encode) });
 const nothing = (): object => ({});
 
+function written({ siblings, merge }: Written): object {
+  return {
+    siblings,
+    discarded: merge?.report?.discarded ?? [],
+    log_entry: merge?.logEntry ?? "",
+    duplicate: merge?.duplicate ?? false,
+  };
+}
+
+function basisOf({ mode }: Command): { context: Buffer; base?: Buffer } | { blind: true } {
+  if (mode === "saved") return { context: kept(entry).context, base: kept(entry).base };
+  return mode === "context" ? { context: kept(entry).context } : { blind: true };
+}
+
+function requestIdOf({ request_id }: Command): Buffer | undefined {
+  return request_id === undefined ? undefined : Buffer.from(request_id, "hex");
+}
+
 function kept<T>(value: T | undefined): T {
   if (value === undefined) throw new Error("an earlier command is missing");
   return value;
@@ -117,8 +149,11 @@ async function perform(command: Command): Promise<object> {
       return { applied: (await kept(uncertain).outcome()) !== "unknown" };
     case "create_keyspace": {
       const copies = command.copies && Object.fromEntries(command.copies.map(({ datacenter, n }) => [datacenter, n]));
-      const { settings } = await kept(db).createKeyspace(command.name, { policy: command.policy, copies });
-      return { copies: Object.entries(settings.copies ?? {}).map(([datacenter, n]) => ({ datacenter, n })) };
+      const { settings, prepared } = await kept(db).createKeyspace(command.name, { policy: command.policy, copies });
+      return {
+        copies: Object.entries(settings.copies ?? {}).map(([datacenter, n]) => ({ datacenter, n })),
+        waiting: prepared?.waiting.length,
+      };
     }
     case "configure_keyspace": {
       const { settings } = await kept(db).configureKeyspace(command.name, { siblingsMax: command.siblings_max });
@@ -150,8 +185,8 @@ async function perform(command: Command): Promise<object> {
     case "batch_write": {
       const writes = command.items.map((item) =>
         Object.hasOwn(item, "operation")
-          ? { apply: keyOf(item), operation: decode(item.operation) }
-          : { put: keyOf(item), value: decode(item.value), blind: true as const },
+          ? { apply: keyOf(item), operation: decode(item.operation), requestId: requestIdOf(item) }
+          : { put: keyOf(item), value: decode(item.value), ...basisOf(item) },
       );
       return itemsOf(await keyspaceOf(command).batchWrite(writes), nothing);
     }
@@ -162,24 +197,32 @@ async function perform(command: Command): Promise<object> {
 
 async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise<object> {
   const { mode, member, field, json } = command;
-  const requestId = command.request_id === undefined ? undefined : Buffer.from(command.request_id, "hex");
+  const requestId = requestIdOf(command);
   const options = { ttlMs: command.ttl_ms, contentType: command.content_type, requestId };
-  const basis = mode === "context" ? { context: kept(entry).context } : ({ blind: true } as const);
+  const basis = basisOf(command);
   switch (command.op) {
     case "get":
       return valuesOf((entry = await keyspace.get(key)));
     case "put": {
       const value = decode(command.value);
-      if (mode === "entry") return kept(entry).put(value).then(nothing);
-      if (mode === "if_unchanged") return kept(entry).putIfUnchanged(value).then(nothing);
+      if (mode === "entry") return kept(entry).put(value).then(written);
+      if (mode === "if_unchanged") return kept(entry).putIfUnchanged(value).then(written);
       return keyspace
         .put(key, value, { ...(mode === "if_absent" ? { ifAbsent: true } : basis), ...options })
-        .then(nothing);
+        .then(written);
     }
     case "delete":
-      if (mode === "entry") return kept(entry).delete().then(nothing);
-      if (mode === "if_unchanged") return kept(entry).deleteIfUnchanged().then(nothing);
-      return keyspace.delete(key, { ...basis, requestId }).then(nothing);
+      if (mode === "entry") return kept(entry).delete().then(written);
+      if (mode === "if_unchanged") return kept(entry).deleteIfUnchanged().then(written);
+      return keyspace.delete(key, { ...basis, requestId }).then(written);
+    case "patch":
+    case "merge_patch": {
+      const patchOptions = { ...(mode === "saved" ? basis : {}), requestId };
+      if (command.op === "patch") return keyspace.patch(key, json as object[], patchOptions).then(written);
+      return keyspace.mergePatch(key, json as object, patchOptions).then(written);
+    }
+    case "document_edit":
+      return editDocument(keyspace, key, command);
     case "update": {
       const append = (values: Buffer[]): Buffer => {
         const sorted = values.sort((one, other) => one.compare(other));
@@ -235,6 +278,21 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
     default:
       throw new Error(`unknown op ${command.op}`);
   }
+}
+
+async function editDocument(keyspace: Keyspace, key: Key, command: Command): Promise<object> {
+  const { field, json } = command;
+  const edit = (old: Record<string, Json> = {}): Record<string, Json> => ({
+    ...old,
+    [field]: Object.hasOwn(command, "json") ? [...((old[field] ?? []) as Json[]), json] : Number(old[field] ?? 0) + 1,
+  });
+  const discarded: string[] = [];
+  await keyspace.document<Record<string, Json>>(key).update(edit, {
+    ifUnchanged: command.if_unchanged,
+    onConflict: command.resolve ? (siblings) => ({ siblings: siblings.length }) : undefined,
+    onMerge: ({ report }) => discarded.push(...(report?.discarded ?? [])),
+  });
+  return { discarded };
 }
 
 async function scan(keyspace: Keyspace, command: Command): Promise<object> {

@@ -46,20 +46,21 @@ type command struct {
 
 	Key, Value, Append, Operation, Path, Prefix, From, To, Cursor blob
 
-	Addresses                 []string
-	Keys                      []blob
-	Items                     []command
-	Session, Backwards, Force bool
-	Copies                    []*merganser.Copies
-	Pick                      *int
-	Count, Concurrency        int
-	Amount                    int64
-	JSON                      json.RawMessage
+	Addresses                          []string
+	Keys                               []blob
+	Items                              []command
+	Session, Backwards, Force, Resolve bool
+	Copies                             []*merganser.Copies
+	Pick                               *int
+	Count, Concurrency                 int
+	Amount                             int64
+	JSON                               json.RawMessage
 
 	SortKey          blob    `json:"sort_key"`
 	LocalDatacenter  *string `json:"local_datacenter"`
 	ContentType      string  `json:"content_type"`
 	RequestID        *string `json:"request_id"`
+	IfUnchanged      *bool   `json:"if_unchanged"`
 	AbandonMs        int64   `json:"abandon_ms"`
 	TTLMs            *int64  `json:"ttl_ms"`
 	TimeoutMs        int64   `json:"timeout_ms"`

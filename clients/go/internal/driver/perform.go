@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -52,10 +54,8 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.AbandonMs)*time.Millisecond)
 		defer cancel()
 	}
-	basis := bases[c.Mode]
-	if c.Mode == "context" {
-		basis = merganser.Replacing(d.entry.Context)
-	}
+	basis := d.basis(c.Mode)
+	var written *merganser.Written
 	switch c.Op {
 	case "new_request_id":
 		out["request_id"] = hex.EncodeToString(d.client.NewRequestID())
@@ -73,21 +73,27 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 	case "put":
 		switch c.Mode {
 		case "entry":
-			_, err = d.entry.Put(ctx, []byte(c.Value))
+			written, err = d.entry.Put(ctx, []byte(c.Value))
 		case "if_unchanged":
-			_, err = d.entry.PutIfUnchanged(ctx, []byte(c.Value))
+			written, err = d.entry.PutIfUnchanged(ctx, []byte(c.Value))
 		default:
-			_, err = keys.Put(ctx, key, []byte(c.Value), basis)
+			written, err = keys.Put(ctx, key, []byte(c.Value), basis)
 		}
 	case "delete":
 		switch c.Mode {
 		case "entry":
-			_, err = d.entry.Delete(ctx)
+			written, err = d.entry.Delete(ctx)
 		case "if_unchanged":
-			_, err = d.entry.DeleteIfUnchanged(ctx)
+			written, err = d.entry.DeleteIfUnchanged(ctx)
 		default:
-			_, err = keys.Delete(ctx, key, basis)
+			written, err = keys.Delete(ctx, key, basis)
 		}
+	case "patch":
+		written, err = keys.Patch(ctx, key, c.JSON, basis)
+	case "merge_patch":
+		written, err = keys.MergePatch(ctx, key, c.JSON, basis)
+	case "document_edit":
+		return editDocument(ctx, keys, key, c, out)
 	case "update":
 		_, err = keys.Update(ctx, key, func(values [][]byte) ([]byte, error) {
 			slices.SortFunc(values, bytes.Compare)
@@ -108,11 +114,12 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 	case "batch_get":
 		out["items"] = batchGet(ctx, keys, c)
 	case "batch_write":
-		out["items"] = batchWrite(ctx, keys, c)
+		out["items"] = d.batchWrite(ctx, keys, c)
 	case "increments":
 		out["acknowledged"], out["errors"] = increments(ctx, keys.Counter(key), c)
 	case "create_keyspace":
 		keyspace, err := d.client.CreateKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{Policy: c.Policy, Copies: c.Copies})
+		out["waiting"] = len(keyspace.GetPrepared().GetWaiting())
 		out["copies"] = append([]*merganser.Copies{}, keyspace.GetSettings().GetCopies()...)
 		return err
 	case "configure_keyspace":
@@ -148,7 +155,49 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 	default:
 		return performTyped(ctx, keys, key, c, out)
 	}
+	if written != nil {
+		merge := written.GetMerge()
+		out["siblings"], out["log_entry"], out["duplicate"] = written.GetSiblings(), merge.GetLogEntry(), merge.GetDuplicate()
+		out["discarded"] = append([]string{}, merge.GetReport().GetDiscarded()...)
+	}
 	return err
+}
+
+func (d *driver) basis(mode string) merganser.Basis {
+	switch mode {
+	case "context":
+		return merganser.Replacing(d.entry.Context)
+	case "saved":
+		return merganser.Replacing(d.entry.Context).WithBase(d.entry.Base())
+	}
+	return bases[mode]
+}
+
+func editDocument(ctx context.Context, keys *merganser.Keyspace, key string, c *command, out object) error {
+	if c.IfUnchanged != nil {
+		keys = keys.WithConditionalUpdates(*c.IfUnchanged)
+	}
+	document := merganser.DocumentAt[object](keys, key).OnMerge(func(merge *merganser.WriteMerge) {
+		out["discarded"] = merge.GetReport().GetDiscarded()
+	})
+	if c.Resolve {
+		document = document.OnConflict(func(siblings []object) (object, error) { return object{"siblings": len(siblings)}, nil })
+	}
+	return document.Update(ctx, func(document *object) error {
+		if *document == nil {
+			*document = object{}
+		}
+		fields := *document
+		if c.JSON != nil {
+			items, _ := fields[c.Field].([]any)
+			fields[c.Field] = append(items, c.JSON)
+			return nil
+		}
+		number, _ := fields[c.Field].(json.Number)
+		count, err := cmp.Or(number, "0").Int64()
+		fields[c.Field] = count + 1
+		return err
+	})
 }
 
 func performTyped(ctx context.Context, keys *merganser.Keyspace, key string, c *command, out object) (err error) {
@@ -266,13 +315,18 @@ func batchGet(ctx context.Context, keys *merganser.Keyspace, c *command) []objec
 	return itemsOf(keys.BatchGet(ctx, wanted...), func(entry *merganser.Entry) object { return object{"values": valuesOf(entry)} })
 }
 
-func batchWrite(ctx context.Context, keys *merganser.Keyspace, c *command) []object {
+func (d *driver) batchWrite(ctx context.Context, keys *merganser.Keyspace, c *command) []object {
 	batch := keys.Batch()
 	for _, item := range c.Items {
+		if item.RequestID != nil {
+			// The client refuses what a malformed id decodes to.
+			id, _ := hex.DecodeString(*item.RequestID)
+			batch.WithRequestID(id)
+		}
 		if item.Operation != "" {
 			batch.Apply(string(item.Key), []byte(item.Operation))
 		} else {
-			batch.Put(string(item.Key), []byte(item.Value), merganser.Blind())
+			batch.Put(string(item.Key), []byte(item.Value), d.basis(cmp.Or(item.Mode, "blind")))
 		}
 	}
 	return itemsOf(batch.Send(ctx), func(*merganser.Written) object { return object{} })

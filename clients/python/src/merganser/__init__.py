@@ -27,6 +27,7 @@ from merganser._typed import Counter, Document, Map, Set
 from merganser._watch import Watch
 from merganser.errors import (
     AlreadyExists,
+    BaseNeeded,
     Changed,
     ClockSkew,
     Conflict,
@@ -60,7 +61,7 @@ from merganser.errors import (
     UnknownSeal,
     Unresolved,
 )
-from merganser.v1.kv_pb2 import WriteReply
+from merganser.v1.kv_pb2 import WriteMerge, WriteReply
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -69,6 +70,7 @@ __all__ = [
     "Admin",
     "AlreadyExists",
     "Apply",
+    "BaseNeeded",
     "Changed",
     "Client",
     "ClockSkew",
@@ -129,6 +131,7 @@ __all__ = [
     "Unresolved",
     "Watch",
     "WatchEvent",
+    "WriteMerge",
     "WriteReply",
     "aio",
     "connect",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from time import monotonic
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from google.protobuf.message import Message
@@ -35,10 +37,11 @@ _GET_CHANGE = Method("Cluster/GetChange", cluster_pb2.GetChangeRequest, cluster_
 
 # A change can wait for every node to compile a plugin.
 TIMEOUT_MIN = 30
+_POLL_INTERVAL = 0.1
 _MODULE_BYTES_MAX = 8 << 20
 _CHUNK_BYTES = 256 << 10
 _DURATIONS = ("ttl", "write_back_delay", "conflict_log")
-_ENUMS = ("delete_semantics", "durability", "quorums", "on_unvalidated", "compaction")
+_ENUMS = ("delete_semantics", "durability", "quorums", "on_unvalidated", "compaction", "merge")
 # In an update, the zero value of these fields means "unchanged". It is their default, so a reset sets it.
 _ZERO_BY_RESET = ("plugin_config", "plugin_budget", "delete_semantics", "durability", "key_rate_max")
 
@@ -68,6 +71,8 @@ class KeyspaceSettings(TypedDict, total=False):
     conflict_log: Duration
     """How long resolutions are logged. 0 turns the log off."""
     compaction: Literal["size_tiered", "leveled"]
+    merge: Literal["read", "write"]
+    """When a three-way plugin merges concurrent puts."""
 
 
 class Admin(Handle[Mode]):
@@ -87,16 +92,21 @@ class Admin(Handle[Mode]):
         allow_unlawful_plugin: bool = False,
         **settings: Unpack[KeyspaceSettings],
     ) -> ks.Keyspace:
-        """Creates a keyspace. With `exist_ok`, an existing one is returned, whatever its settings."""
+        """Creates a keyspace. With `exist_ok`, an existing one is returned, whatever its settings.
+
+        It waits until the reachable nodes of the client's datacenter have compiled the plugin, because puts
+        are neither validated nor merged before that. After a timeout, `prepared` lists those that have not.
+        """
         request = ks.CreateKeyspaceRequest(
             name=name, settings=_to_wire(settings), allow_unlawful_plugin=allow_unlawful_plugin
         )
         try:
-            return (await self._change(_CREATE, request)).keyspace
+            keyspace = (await self._change(_CREATE, request)).keyspace
         except errors.AlreadyExists:
             if not exist_ok:
                 raise
-        return (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
+            keyspace = (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
+        return await self._wait_until_prepared(keyspace)
 
     @operation
     async def configure_keyspace(
@@ -188,6 +198,18 @@ class Admin(Handle[Mode]):
     async def change_applied(self, change: str) -> bool:
         """Returns whether the change with an `UncertainChange.change` id was applied. The answer is final."""
         return (await self._read(_GET_CHANGE, cluster_pb2.GetChangeRequest(change=change))).holds
+
+    async def _wait_until_prepared(self, keyspace: ks.Keyspace) -> ks.Keyspace:
+        deadline = monotonic() + self._timeout
+        # The keyspace exists, so its creation must not be reported as failed.
+        with suppress(errors.Error):
+            while keyspace.plugin_hash and keyspace.prepared.waiting and monotonic() < deadline:
+                topology = await self._cluster.read(lambda node, limit: node.topology(limit), self._timeout)
+                if not any(node.up and node.name in keyspace.prepared.waiting for node in topology.nodes):
+                    break
+                await self._cluster.pause(_POLL_INTERVAL)
+                keyspace = (await self._read(_GET, ks.GetKeyspaceRequest(name=keyspace.name))).keyspace
+        return keyspace
 
     async def _read(self, method: Method[Reply], request: Message) -> Reply:
         cluster = self._cluster

@@ -14,7 +14,7 @@ from merganser import errors
 from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
-from merganser._node import Node, WriteRequest, timeout_ms
+from merganser._node import BatchableRequest, Node, timeout_ms
 from merganser._retry import most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
@@ -110,7 +110,7 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
 
 
 async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteReply | errors.Error]:
-    def request_of(write: Write) -> WriteRequest:
+    def request_of(write: Write) -> BatchableRequest:
         if not isinstance(write, Put | Delete | Apply):
             raise invalid("writes", f"expected Put, Delete or Apply, not {type(write).__name__}")
         arguments = {**vars(write), "key": key_parts(write.key)}
@@ -120,13 +120,13 @@ async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteRep
             return scope.delete_request(**arguments)
         return scope.apply_request(**arguments)
 
-    async def send(node: Node, items: list[_Item[WriteRequest]], limit: float) -> Outcomes:
+    async def send(node: Node, items: list[_Item[BatchableRequest]], limit: float) -> Outcomes:
         first_sent = items[0].first_sent if items[0].failures else None
         limit = await node.stamp([item.request for item in items], monotonic() + limit, first_sent)
         batch = kv.BatchWriteRequest(items=[_write_item(item.request) for item in items])
         return (await node.transport.call(_BATCH_WRITE, batch, limit)).items
 
-    def result(item: _Item[WriteRequest]) -> kv.WriteReply | errors.Error:
+    def result(item: _Item[BatchableRequest]) -> kv.WriteReply | errors.Error:
         if isinstance(item.reply, kv.WriteReply):
             scope.record_write(item.request, item.reply)
             return item.reply
@@ -145,7 +145,7 @@ def _prepare(request_of: Callable[[Any], Request], given: object) -> _Item[Reque
         return error
 
 
-def _write_item(request: WriteRequest) -> kv.WriteItem:
+def _write_item(request: BatchableRequest) -> kv.WriteItem:
     if isinstance(request, kv.PutRequest):
         return kv.WriteItem(put=request)
     if isinstance(request, kv.DeleteRequest):

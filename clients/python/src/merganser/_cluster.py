@@ -17,7 +17,7 @@ from merganser._node import Node, WriteRequest
 from merganser._retry import Step, may_have_had_effect, most_informative, next_step, write_outcome
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
-from merganser.v1.kv_pb2 import WriteReply
+from merganser.v1.kv_pb2 import PutRequest, WriteReply
 
 T = TypeVar("T")
 
@@ -124,10 +124,15 @@ class Cluster:
     def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> Awaitable[WriteReply]:
         """Sends a write. `first_sent` is set if an earlier call has sent it."""
 
-        def attempt(node: Node, limit: float) -> Awaitable[WriteReply]:
+        async def attempt(node: Node, limit: float) -> WriteReply:
             nonlocal first_sent
             earlier, first_sent = first_sent, first_sent or monotonic()
-            return node.write(request, limit, earlier)
+            try:
+                return await node.write(request, limit, earlier)
+            except errors.Error as error:
+                if isinstance(request, PutRequest) and may_have_had_effect(error):
+                    request.refuse_overlap = False  # A retry could overlap with this attempt.
+                raise
 
         return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome)
 

@@ -19,6 +19,7 @@ INTERNAL = 13
 _BY_DETAIL: dict[str, type[errors.Error]] = {
     kind.code: kind
     for kind in (
+        errors.BaseNeeded,
         errors.Changed,
         errors.ClockSkew,
         errors.Conflict,

@@ -2,29 +2,15 @@
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Awaitable, Callable, Sequence
-from time import monotonic, time
-from typing import Any, TypeAlias, TypeVar
+from collections.abc import Sequence
 
 from merganser import errors
-from merganser._cluster import jitter
 from merganser._data import Data, KeyParts
-from merganser._decode import invalid, protocol_error
+from merganser._decode import protocol_error
 from merganser._modes import Handle, Mode, operation
 from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
-
-A = TypeVar("A")
-R = TypeVar("R")
-Change: TypeAlias = Callable[[A], R | Awaitable[R]]
-"""The function of an update. In the asyncio client it may be a coroutine function."""
-
-# A node finds the base of a put by itself if the read is at most this many seconds old.
-_BASE_KNOWN_FOR = 1
-_UPDATE_ROUNDS_MAX = 20
-_UPDATE_PAUSE_MAX = 0.1
 
 
 class Entry(Handle[Mode]):
@@ -90,8 +76,17 @@ class Entry(Handle[Mode]):
 
     @property
     def resolution(self) -> kv.Resolution:
-        """How the read handled conflicting versions."""
+        """How the read handled conflicting versions. Its `report` says what a merge discarded."""
         return self._reply.resolution
+
+    @property
+    def merge(self) -> kv.WriteMerge | None:
+        """How the last write was merged with others, and what that discarded. None if it was not merged.
+
+        After a merge, the entry holds the value that was sent, and further puts need no read. A conditional
+        write or a delete needs a `refresh`, because the entry has not seen the stored value.
+        """
+        return self._merge
 
     @property
     def acks(self) -> kv.Acks:
@@ -115,7 +110,10 @@ class Entry(Handle[Mode]):
     async def delete(
         self, *, if_unchanged: bool = False, request_id: bytes | None = None
     ) -> kv.WriteReply | None:
-        """Deletes this entry's versions. Returns None if the read found nothing to delete."""
+        """Deletes this entry's versions. Returns None if the read found nothing to delete.
+
+        Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
+        """
         if not self.context:
             return None
         request = self._scope.delete_request(
@@ -142,7 +140,7 @@ class Entry(Handle[Mode]):
             if sibling.WhichOneof("content") is None:
                 raise protocol_error("a sibling has no content")
         self._reply = reply
-        self._read_at = monotonic()
+        self._merge: kv.WriteMerge | None = None
 
     def _put_request(
         self,
@@ -152,17 +150,18 @@ class Entry(Handle[Mode]):
         content_type: str | None,
         request_id: bytes | None,
     ) -> kv.PutRequest:
-        resolved = self._reply.resolution.kind == kv.Resolution.KIND_RESOLVED
-        return self._scope.put_request(
+        request = self._scope.put_request(
             self._key,
             value,
             context=self.context,
             if_unchanged=if_unchanged,
-            base=self.base if resolved or monotonic() - self._read_at > _BASE_KNOWN_FOR else None,
+            base=self.base,
             ttl=ttl,
             content_type=content_type,
             request_id=request_id,
         )
+        request.can_send_base = self._reply.merges_at_write and request.HasField("base")
+        return request
 
     async def _write(self, request: kv.PutRequest | kv.DeleteRequest) -> kv.WriteReply:
         before = self._reply
@@ -171,71 +170,13 @@ class Entry(Handle[Mode]):
             if self._reply is not before:
                 return  # The entry has been read or written again before this write was retried.
             self._reply = kv.GetReply(state=kv.STATE_DELETED, context=reply.context, acks=reply.acks)
+            self._reply.merges_at_write = before.merges_at_write
+            self._merge = reply.merge if reply.HasField("merge") else None
             if isinstance(request, kv.PutRequest):
+                self._reply.accepts_base = reply.accepts_base
                 self._reply.state = kv.STATE_FOUND
                 self._reply.siblings.add(
                     value=request.value, dots=[reply.dot], content_type=request.content_type
                 )
 
         return await self._scope.write(request, on_written)
-
-
-async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
-    result = change(argument)
-    if not isinstance(result, Awaitable):
-        return result
-    if scope.cluster.blocking:
-        if inspect.iscoroutine(result):
-            result.close()
-        raise invalid("change", "only the asyncio client can await its result")
-    awaited: R = await result
-    return awaited
-
-
-async def update(
-    scope: Scope,
-    key: KeyParts,
-    change: Callable[[Entry[Any]], Awaitable[Data]],
-    *,
-    if_unchanged: bool,
-    ttl: Duration | None,
-    content_type: str | None,
-    default_content_type: str = "",
-) -> Entry[Any]:
-    """Reads a key and puts `change(entry)`, starting over if another write came in between."""
-    deadline, rounds = monotonic() + scope.timeout, 0
-    while True:
-        entry: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key)))
-        request = entry._put_request(await change(entry), if_unchanged, ttl, content_type, None)
-        versions = [sibling for sibling in entry.siblings if sibling.HasField("value") and not sibling.apart]
-        if not request.HasField("ttl_ms"):
-            _keep_expiry(request, versions)
-        if content_type is None and scope.options.get("content_type") is None:
-            request.content_type = _common_content_type(versions) or default_content_type
-        try:
-            await entry._write(request)
-        except errors.Changed:
-            rounds += 1
-            if rounds == _UPDATE_ROUNDS_MAX or monotonic() >= deadline:
-                raise
-            await scope.cluster.pause(min(0.005 * (1 << rounds), _UPDATE_PAUSE_MAX) * jitter())
-        else:
-            return entry
-
-
-def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:
-    """Makes a put expire with the last of the versions that it replaces, as a plugin's resolution does."""
-    if not versions or not all(version.HasField("expires_at_ms") for version in versions):
-        return
-    expiries = [version.expires_at_ms for version in versions]
-    if 0 in expiries:
-        request.ttl_ms = 0
-        return
-    request.expires_at_ms = max(expiries)
-    # Nodes of earlier releases know only this field, which depends on the client's clock.
-    request.ttl_ms = max(request.expires_at_ms - int(time() * 1000), 1)
-
-
-def _common_content_type(versions: list[kv.Sibling]) -> str:
-    types = {version.content_type for version in versions}
-    return types.pop() if len(types) == 1 else ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from merganser import errors
@@ -10,15 +10,16 @@ from merganser._batch import Write, batch_get, batch_write
 from merganser._conflicts import Conflicts
 from merganser._data import Data, Key, key_parts, opaque_bytes, to_bytes
 from merganser._decode import invalid
-from merganser._entry import Change, Entry, call_change, update
+from merganser._entry import Entry
 from merganser._modes import Handle, Mode, operation
 from merganser._scan import Scan
 from merganser._scope import KeyspaceOptions, Outcome, Scope
 from merganser._session import Session
 from merganser._settings import Duration
 from merganser._typed import Counter, Document, Map, Set
+from merganser._update import Change, call_change, update
 from merganser._watch import Watch
-from merganser.v1.kv_pb2 import ScanRequest, WatchRequest, WriteReply
+from merganser.v1.kv_pb2 import PatchRequest, ScanRequest, WatchRequest, WriteReply
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -84,11 +85,13 @@ class Keyspace(Handle[Mode]):
         Except in a lattice keyspace, one of these is required:
 
         - `context` replaces the versions that it covers. With `if_unchanged`, the put raises `Changed` if the
-          key has others. `base` is the `Entry.base` of the read that returned the context.
+          key has others. `base` is the `Entry.base` of the read that returned the context, or the value
+          of the put that returned it, if that reply has `accepts_base`.
         - `if_absent` raises `Changed` if the key has a value.
         - `blind` adds a sibling to the existing versions, or overwrites them in an `lww` keyspace.
 
         A condition is not a lock: two concurrent puts may both succeed, which the reply's `siblings` shows.
+        In a keyspace that merges at write, the reply's `merge` says what a merge discarded.
 
         Like every write, it takes a `request_id` of 16 bytes; see `Client.new_request_id`.
         """
@@ -129,17 +132,22 @@ class Keyspace(Handle[Mode]):
         key: Key,
         change: Change[list[bytes], Data],
         *,
-        if_unchanged: bool = True,
+        if_unchanged: bool | None = None,
         ttl: Duration | None = None,
         content_type: str | None = None,
     ) -> Entry[Mode]:
         """Replaces a key's values with `change(values)`, and returns the written entry.
 
         `values` is empty for a missing key, and has several items if the key has siblings. If another write
-        comes in between, `change` is called again with the new values; after 20 rounds or the timeout, this
-        raises `Changed`. That check needs R primaries. With `if_unchanged=False` there is none, and a
-        concurrent write becomes a conflict for the keyspace's policy. Even with the check, two simultaneous
-        updates can both succeed and conflict, so count with a `counter`.
+        comes in between, `change` is called again with the new values. After 100 rounds this raises
+        `Changed`; the timeout applies to each request. `if_unchanged` selects which writes count:
+
+        - By default, in a keyspace that merges at write, only those that changed the same part of the value.
+          In other keyspaces, all do.
+        - With True, all do, which protects a rule across fields. That check needs R primaries.
+        - With False, none do. The keyspace's policy settles the conflict, and may discard a change.
+
+        The check is not a lock: updates on both sides of a network partition can both succeed.
 
         The value keeps its expiry and its content type, unless this call or the handle sets them.
         """
@@ -152,6 +160,64 @@ class Keyspace(Handle[Mode]):
             ttl=ttl,
             content_type=content_type,
         )
+
+    @operation
+    async def patch(
+        self,
+        key: Key,
+        operations: Sequence[Mapping[str, object]] | Data,
+        *,
+        context: bytes = b"",
+        base: bytes | None = None,
+        if_unchanged: bool = False,
+        ttl: Duration | None = None,
+        request_id: bytes | None = None,
+    ) -> WriteReply:
+        """Applies a JSON Patch (RFC 6902), or its text, in a keyspace that merges at write.
+
+        It edits the current document, and raises `InvalidValue` if it does not fit. With an entry's `context`
+        and `base`, it edits the document of that entry, and the result is merged like a put. Use that if the
+        patch has array indexes, which other writes may shift. See `put` for the other arguments.
+
+        The document keeps its expiry, unless this call or the handle sets one. The reply's context covers no
+        version, so read the key before a put.
+        """
+        request = self._scope.patch_request(
+            key_parts(key),
+            operations,
+            PatchRequest.FORMAT_JSON_PATCH,
+            context=context,
+            base=base,
+            if_unchanged=if_unchanged,
+            ttl=ttl,
+            request_id=request_id,
+        )
+        return await self._scope.write(request)
+
+    @operation
+    async def merge_patch(
+        self,
+        key: Key,
+        fields: Mapping[str, object] | Data,
+        *,
+        context: bytes = b"",
+        base: bytes | None = None,
+        if_unchanged: bool = False,
+        ttl: Duration | None = None,
+        request_id: bytes | None = None,
+    ) -> WriteReply:
+        """Like `patch`, with a JSON Merge Patch (RFC 7396). It creates a missing document."""
+        request = self._scope.patch_request(
+            key_parts(key),
+            dict(fields) if isinstance(fields, Mapping) else fields,
+            PatchRequest.FORMAT_MERGE_PATCH,
+            context=context,
+            base=base,
+            if_unchanged=if_unchanged,
+            ttl=ttl,
+            request_id=request_id,
+        )
+        return await self._scope.write(request)
 
     @operation
     async def apply(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
+from copy import deepcopy
 from time import monotonic
 from typing import TypeAlias
 
@@ -13,7 +15,8 @@ from merganser._transport import Method, Reply, Transport
 from merganser.v1 import kv_pb2 as kv
 from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
 
-WriteRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
+BatchableRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
+WriteRequest: TypeAlias = BatchableRequest | kv.PatchRequest
 ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
 
 _NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
@@ -22,6 +25,7 @@ _GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
 _TOPOLOGY = Method("Cluster/Topology", TopologyRequest, TopologyReply, "unary_stream")
 _WRITES: dict[type, Method[kv.WriteReply]] = {
     kv.PutRequest: Method("Kv/Put", kv.PutRequest, kv.WriteReply),
+    kv.PatchRequest: Method("Kv/Patch", kv.PatchRequest, kv.WriteReply),
     kv.DeleteRequest: Method("Kv/Delete", kv.DeleteRequest, kv.WriteReply),
     kv.ApplyRequest: Method("Kv/Apply", kv.ApplyRequest, kv.WriteReply),
 }
@@ -60,7 +64,15 @@ class Node:
         return assembly.finish()
 
     async def write(self, request: WriteRequest, limit: float, first_sent: float | None) -> kv.WriteReply:
-        method, deadline = _WRITES[type(request)], monotonic() + limit
+        deadline = monotonic() + limit
+        # The node usually has the base, so it is withheld until the node asks for it.
+        if (without_base := _without_base(request)) is not None:
+            with suppress(errors.BaseNeeded):
+                return await self._write(without_base, deadline, first_sent)
+        return await self._write(request, deadline, first_sent)
+
+    async def _write(self, request: WriteRequest, deadline: float, first_sent: float | None) -> kv.WriteReply:
+        method = _WRITES[type(request)]
         try:
             return await self.transport.call(
                 method, request, await self.stamp([request], deadline, first_sent)
@@ -122,6 +134,18 @@ class Node:
             raise errors.Unavailable(str(error), sent=False) from None
         clock = self._clock = reply.moment.session, reply.moment.running_ms, monotonic()
         return clock
+
+
+def _without_base(request: WriteRequest) -> WriteRequest | None:
+    """Returns a copy without the base, if it has one that a node would ask for."""
+    is_asked_for = (
+        request.can_send_base if isinstance(request, kv.PutRequest) else isinstance(request, kv.PatchRequest)
+    )
+    if not is_asked_for or not request.HasField("base"):
+        return None
+    request = deepcopy(request)
+    request.ClearField("base")
+    return request
 
 
 def timeout_ms(limit: float) -> int:

@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias, TypedDict
 
 from merganser import errors
 from merganser._cluster import Cluster
-from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, value_bytes
+from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import invalid, protocol_error
 from merganser._node import ReadRequest, WriteRequest
 from merganser._retry import write_outcome
@@ -152,6 +152,36 @@ class Scope:
         request.request_id = self._request_id(request_id)
         return request
 
+    def patch_request(
+        self,
+        key: KeyParts,
+        patch: object,
+        patch_format: kv.PatchRequest.Format,
+        *,
+        context: bytes,
+        base: bytes | None,
+        if_unchanged: bool,
+        ttl: Duration | None,
+        request_id: bytes | None,
+    ) -> kv.PatchRequest:
+        context = opaque_bytes("context", context)
+        if not context and (if_unchanged or base is not None):
+            raise errors.ContextRequired("`if_unchanged` and `base` require the context of a document")
+        text = patch if isinstance(patch, str | bytes | bytearray | memoryview) else to_json(patch)
+        return kv.PatchRequest(
+            keyspace=self.name,
+            key=key[0],
+            sort_key=key[1],
+            patch=value_bytes("patch", text),
+            format=patch_format,
+            context=None if if_unchanged else context,
+            if_unchanged_since=context if if_unchanged else None,
+            base=None if base is None else value_bytes("base", base),
+            ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
+            write=self.write_quorum,
+            request_id=self._request_id(request_id),
+        )
+
     def delete_request(
         self,
         key: KeyParts,
@@ -280,7 +310,7 @@ def _covered_by(request: kv.GetRequest | kv.QueryRequest | WriteRequest) -> Sequ
     """Returns the contexts of a request that the context of its reply covers."""
     if isinstance(request, kv.PutRequest | kv.DeleteRequest):
         return request.context, request.if_unchanged_since
-    return () if isinstance(request, kv.ApplyRequest) else request.at_least
+    return () if isinstance(request, kv.ApplyRequest | kv.PatchRequest) else request.at_least
 
 
 def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum | None:

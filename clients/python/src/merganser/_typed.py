@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, TypeVar
 
 from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
 from merganser._decode import invalid
-from merganser._entry import Change, Entry, call_change, update
+from merganser._entry import Entry
 from merganser._modes import Handle, Mode, operation
 from merganser._numbers import Numbers
 from merganser._scope import Scope
 from merganser._settings import Duration
-from merganser.v1.kv_pb2 import WriteReply
+from merganser._update import Change, call_change, update
+from merganser.v1.kv_pb2 import WriteMerge, WriteReply
 
 T = TypeVar("T")
 
@@ -111,42 +113,51 @@ class Map(_View[Mode]):
 
 
 class Document(_View[Mode]):
-    """A key of a `json-merge` keyspace: a JSON object whose concurrent edits are merged field by field.
-
-    Both methods raise `Unresolved` if the plugin left siblings. Merge those with `Keyspace.update`.
-    """
+    """A key of a `json-merge` keyspace: a JSON object whose concurrent edits are merged field by field."""
 
     @operation
     async def get(self) -> dict[str, Any] | None:
-        """Returns the document, or None for a missing key."""
-        return _document(
-            Entry(self._scope, self._key, await self._scope.get(self._scope.get_request(self._key)))
-        )
+        """Returns the document, or None for a missing key. Raises `Unresolved` if it has siblings."""
+        reply = await self._scope.get(self._scope.get_request(self._key))
+        value = Entry(self._scope, self._key, reply).value
+        return None if value is None else _document(value)
 
     @operation
     async def update(
         self,
         change: Change[dict[str, Any], dict[str, Any]],
         *,
-        if_unchanged: bool = True,
+        if_unchanged: bool | None = None,
         ttl: Duration | None = None,
+        on_conflict: Change[list[dict[str, Any]], dict[str, Any]] | None = None,
+        on_merge: Change[WriteMerge, object] | None = None,
     ) -> dict[str, Any]:
         """Replaces the document (`{}` if missing) with `change(document)`, and returns the result.
 
         Numbers that `change` does not touch keep all their digits. See `Keyspace.update` for `if_unchanged`
         and `ttl`, and for how often `change` is called.
+
+        Siblings that the plugin could not merge are passed to `on_conflict`. Its result is stored, and then
+        edited. Without it, they raise `Unresolved`. If the edit is merged with concurrent writes, `on_merge`
+        gets the report; the returned document does not include those writes.
         """
         document: dict[str, Any] = {}
 
         async def edit(entry: Entry[Any]) -> str:
             nonlocal document
-            numbers = Numbers()
-            document = await call_change(self._scope, change, _document(entry, numbers.parse) or {})
-            if not isinstance(document, dict):
-                raise invalid("change", f"it must return the new document, not {type(document).__name__}")
-            return numbers.to_json(document)
+            numbers, value = Numbers(), entry.value
+            document = await call_change(
+                self._scope, change, {} if value is None else _document(value, numbers.parse)
+            )
+            return _text_of("change", document, numbers)
 
-        await update(
+        async def resolve(choose: Change[list[dict[str, Any]], dict[str, Any]], entry: Entry[Any]) -> str:
+            numbers = Numbers()
+            siblings = [_document(value, numbers.parse) for value in entry.values]
+            resolved: dict[str, Any] = await call_change(self._scope, choose, siblings)
+            return _text_of("on_conflict", resolved, numbers)
+
+        written = await update(
             self._scope,
             self._key,
             edit,
@@ -154,14 +165,20 @@ class Document(_View[Mode]):
             ttl=ttl,
             content_type=None,
             default_content_type="application/json",
+            resolve=None if on_conflict is None else partial(resolve, on_conflict),
         )
+        if on_merge is not None and written.merge is not None:
+            await call_change(self._scope, on_merge, written.merge)
         return document
 
 
-def _document(entry: Entry[Any], parse_float: Callable[[str], float] | None = None) -> dict[str, Any] | None:
-    value = entry.value
-    if value is None:
-        return None
+def _text_of(function: str, document: object, numbers: Numbers) -> str:
+    if not isinstance(document, dict):
+        raise invalid(function, f"it must return the new document, not {type(document).__name__}")
+    return numbers.to_json(document)
+
+
+def _document(value: bytes, parse_float: Callable[[str], float] | None = None) -> dict[str, Any]:
     document = from_json(value, parse_float)
     if not isinstance(document, dict):
         raise unexpected_value("the value is not a JSON object")

@@ -139,6 +139,12 @@ class ContextRequired(Error):
     code = "context_required"
 
 
+class BaseNeeded(Error):
+    """The node no longer has the value that a patch is based on. Pass it as `base`."""
+
+    code = "base_needed"
+
+
 class InvalidContext(Error):
     """The context is corrupt, or belongs to another key or cluster."""
 

@@ -18,7 +18,7 @@ class Content(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., size_bytes: _Optional[int] = ..., content_type: _Optional[str] = ...) -> None: ...
 
 class KeyVersion(_message.Message):
-    __slots__ = ("content", "dots", "writers", "stamp", "expires_at_ms", "receipt", "apart")
+    __slots__ = ("content", "dots", "writers", "stamp", "expires_at_ms", "receipt", "apart", "submitted")
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     DOTS_FIELD_NUMBER: _ClassVar[int]
     WRITERS_FIELD_NUMBER: _ClassVar[int]
@@ -26,6 +26,7 @@ class KeyVersion(_message.Message):
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     APART_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_FIELD_NUMBER: _ClassVar[int]
     content: Content
     dots: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Dot]
     writers: _containers.RepeatedScalarFieldContainer[str]
@@ -33,7 +34,8 @@ class KeyVersion(_message.Message):
     expires_at_ms: int
     receipt: _kv_pb2.Receipt
     apart: str
-    def __init__(self, content: _Optional[_Union[Content, _Mapping]] = ..., dots: _Optional[_Iterable[_Union[_kv_pb2.Dot, _Mapping]]] = ..., writers: _Optional[_Iterable[str]] = ..., stamp: _Optional[_Union[_kv_pb2.Stamp, _Mapping]] = ..., expires_at_ms: _Optional[int] = ..., receipt: _Optional[_Union[_kv_pb2.Receipt, _Mapping]] = ..., apart: _Optional[str] = ...) -> None: ...
+    submitted: bool
+    def __init__(self, content: _Optional[_Union[Content, _Mapping]] = ..., dots: _Optional[_Iterable[_Union[_kv_pb2.Dot, _Mapping]]] = ..., writers: _Optional[_Iterable[str]] = ..., stamp: _Optional[_Union[_kv_pb2.Stamp, _Mapping]] = ..., expires_at_ms: _Optional[int] = ..., receipt: _Optional[_Union[_kv_pb2.Receipt, _Mapping]] = ..., apart: _Optional[str] = ..., submitted: bool = ...) -> None: ...
 
 class CommonAncestor(_message.Message):
     __slots__ = ("kind", "contents")
@@ -43,10 +45,12 @@ class CommonAncestor(_message.Message):
         KIND_NONE: _ClassVar[CommonAncestor.Kind]
         KIND_VALUE: _ClassVar[CommonAncestor.Kind]
         KIND_MERGED: _ClassVar[CommonAncestor.Kind]
+        KIND_REPLAYED: _ClassVar[CommonAncestor.Kind]
     KIND_LOST: CommonAncestor.Kind
     KIND_NONE: CommonAncestor.Kind
     KIND_VALUE: CommonAncestor.Kind
     KIND_MERGED: CommonAncestor.Kind
+    KIND_REPLAYED: CommonAncestor.Kind
     KIND_FIELD_NUMBER: _ClassVar[int]
     CONTENTS_FIELD_NUMBER: _ClassVar[int]
     kind: CommonAncestor.Kind
@@ -54,7 +58,7 @@ class CommonAncestor(_message.Message):
     def __init__(self, kind: _Optional[_Union[CommonAncestor.Kind, str]] = ..., contents: _Optional[_Iterable[_Union[Content, _Mapping]]] = ...) -> None: ...
 
 class PolicyAnswer(_message.Message):
-    __slots__ = ("kind", "content", "reason", "plugin_hash", "input_id")
+    __slots__ = ("kind", "content", "reason", "plugin_hash", "input_id", "report")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_UNSPECIFIED: _ClassVar[PolicyAnswer.Kind]
@@ -74,12 +78,14 @@ class PolicyAnswer(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
     INPUT_ID_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
     kind: PolicyAnswer.Kind
     content: Content
     reason: str
     plugin_hash: bytes
     input_id: str
-    def __init__(self, kind: _Optional[_Union[PolicyAnswer.Kind, str]] = ..., content: _Optional[_Union[Content, _Mapping]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., input_id: _Optional[str] = ...) -> None: ...
+    report: _kv_pb2.MergeReport
+    def __init__(self, kind: _Optional[_Union[PolicyAnswer.Kind, str]] = ..., content: _Optional[_Union[Content, _Mapping]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., input_id: _Optional[str] = ..., report: _Optional[_Union[_kv_pb2.MergeReport, _Mapping]] = ...) -> None: ...
 
 class ListConflictsRequest(_message.Message):
     __slots__ = ("keyspace", "limit", "page", "read")
@@ -232,7 +238,7 @@ class GetConflictEntryRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., id: _Optional[str] = ..., whole: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ...) -> None: ...
 
 class UndoRequest(_message.Message):
-    __slots__ = ("keyspace", "id", "input", "force", "ttl_ms", "write", "request_id")
+    __slots__ = ("keyspace", "id", "input", "force", "ttl_ms", "write", "request_id", "keep_later")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     INPUT_FIELD_NUMBER: _ClassVar[int]
@@ -240,6 +246,7 @@ class UndoRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     WRITE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    KEEP_LATER_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     id: str
     input: _kv_pb2.Dot
@@ -247,7 +254,8 @@ class UndoRequest(_message.Message):
     ttl_ms: int
     write: _kv_pb2.Quorum
     request_id: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., id: _Optional[str] = ..., input: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., force: bool = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    keep_later: bool
+    def __init__(self, keyspace: _Optional[str] = ..., id: _Optional[str] = ..., input: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., force: bool = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., keep_later: bool = ...) -> None: ...
 
 class ResolveRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "context", "pick", "value", "delete", "content_type", "ttl_ms", "write", "request_id")
@@ -292,20 +300,22 @@ class DryRunRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., plugin: _Optional[str] = ..., module: _Optional[bytes] = ..., plugin_config: _Optional[bytes] = ..., plugin_budget: _Optional[int] = ..., page: _Optional[bytes] = ...) -> None: ...
 
 class DryRunReply(_message.Message):
-    __slots__ = ("open", "logged", "findings", "cost", "next", "plugin_hash")
+    __slots__ = ("open", "logged", "findings", "cost", "next", "plugin_hash", "without_base")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     LOGGED_FIELD_NUMBER: _ClassVar[int]
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
     COST_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
     PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_BASE_FIELD_NUMBER: _ClassVar[int]
     open: int
     logged: int
     findings: _containers.RepeatedCompositeFieldContainer[DryRunFinding]
     cost: PluginCost
     next: bytes
     plugin_hash: bytes
-    def __init__(self, open: _Optional[int] = ..., logged: _Optional[int] = ..., findings: _Optional[_Iterable[_Union[DryRunFinding, _Mapping]]] = ..., cost: _Optional[_Union[PluginCost, _Mapping]] = ..., next: _Optional[bytes] = ..., plugin_hash: _Optional[bytes] = ...) -> None: ...
+    without_base: int
+    def __init__(self, open: _Optional[int] = ..., logged: _Optional[int] = ..., findings: _Optional[_Iterable[_Union[DryRunFinding, _Mapping]]] = ..., cost: _Optional[_Union[PluginCost, _Mapping]] = ..., next: _Optional[bytes] = ..., plugin_hash: _Optional[bytes] = ..., without_base: _Optional[int] = ...) -> None: ...
 
 class DryRunFinding(_message.Message):
     __slots__ = ("key", "sort_key", "entry_id", "before", "after", "diff")

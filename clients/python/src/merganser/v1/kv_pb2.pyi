@@ -142,7 +142,7 @@ class Receipt(_message.Message):
     def __init__(self, merged_from: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ...) -> None: ...
 
 class Resolution(_message.Message):
-    __slots__ = ("kind", "reason", "plugin_hash", "policy_epoch")
+    __slots__ = ("kind", "reason", "plugin_hash", "policy_epoch", "report")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_NONE_NEEDED: _ClassVar[Resolution.Kind]
@@ -157,11 +157,23 @@ class Resolution(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
     POLICY_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
     kind: Resolution.Kind
     reason: str
     plugin_hash: bytes
     policy_epoch: int
-    def __init__(self, kind: _Optional[_Union[Resolution.Kind, str]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ...) -> None: ...
+    report: MergeReport
+    def __init__(self, kind: _Optional[_Union[Resolution.Kind, str]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ..., report: _Optional[_Union[MergeReport, _Mapping]] = ...) -> None: ...
+
+class MergeReport(_message.Message):
+    __slots__ = ("discarded", "coincided", "unknown")
+    DISCARDED_FIELD_NUMBER: _ClassVar[int]
+    COINCIDED_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    discarded: _containers.RepeatedScalarFieldContainer[str]
+    coincided: _containers.RepeatedScalarFieldContainer[str]
+    unknown: bool
+    def __init__(self, discarded: _Optional[_Iterable[str]] = ..., coincided: _Optional[_Iterable[str]] = ..., unknown: bool = ...) -> None: ...
 
 class Acks(_message.Message):
     __slots__ = ("replicas", "needed", "sloppy", "stand_ins", "thin")
@@ -186,7 +198,7 @@ class Thin(_message.Message):
     def __init__(self, copies: _Optional[int] = ..., wanted: _Optional[int] = ...) -> None: ...
 
 class GetReply(_message.Message):
-    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base")
+    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write")
     STATE_FIELD_NUMBER: _ClassVar[int]
     SIBLINGS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
@@ -194,6 +206,7 @@ class GetReply(_message.Message):
     ACKS_FIELD_NUMBER: _ClassVar[int]
     HEEDS_AT_LEAST_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
+    MERGES_AT_WRITE_FIELD_NUMBER: _ClassVar[int]
     state: State
     siblings: _containers.RepeatedCompositeFieldContainer[Sibling]
     context: bytes
@@ -201,7 +214,8 @@ class GetReply(_message.Message):
     acks: Acks
     heeds_at_least: bool
     accepts_base: bool
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ...) -> None: ...
+    merges_at_write: bool
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ...) -> None: ...
 
 class GetFrame(_message.Message):
     __slots__ = ("header", "chunk")
@@ -221,7 +235,7 @@ class GetFrame(_message.Message):
     def __init__(self, header: _Optional[_Union[GetReply, _Mapping]] = ..., chunk: _Optional[_Union[GetFrame.Chunk, _Mapping]] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms")
+    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -239,6 +253,8 @@ class PutRequest(_message.Message):
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
     BASE_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CAN_SEND_BASE_FIELD_NUMBER: _ClassVar[int]
+    REFUSE_OVERLAP_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     value: bytes
@@ -256,7 +272,49 @@ class PutRequest(_message.Message):
     sort_key: bytes
     base: bytes
     expires_at_ms: int
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    can_send_base: bool
+    refuse_overlap: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ...) -> None: ...
+
+class PatchRequest(_message.Message):
+    __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago")
+    class Format(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        FORMAT_UNSPECIFIED: _ClassVar[PatchRequest.Format]
+        FORMAT_MERGE_PATCH: _ClassVar[PatchRequest.Format]
+        FORMAT_JSON_PATCH: _ClassVar[PatchRequest.Format]
+    FORMAT_UNSPECIFIED: PatchRequest.Format
+    FORMAT_MERGE_PATCH: PatchRequest.Format
+    FORMAT_JSON_PATCH: PatchRequest.Format
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    PATCH_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    CONTEXT_FIELD_NUMBER: _ClassVar[int]
+    BASE_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    IF_UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OF_MS_AGO_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    key: bytes
+    sort_key: bytes
+    patch: bytes
+    format: PatchRequest.Format
+    context: bytes
+    base: bytes
+    ttl_ms: int
+    if_unchanged_since: bytes
+    write: Quorum
+    request_id: bytes
+    timeout_ms: int
+    until: Moment
+    retry_of_ms_ago: int
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
     __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key")
@@ -471,20 +529,36 @@ class WatchReply(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ...) -> None: ...
 
 class WriteReply(_message.Message):
-    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability")
+    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base")
     DOT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
     SIBLINGS_FIELD_NUMBER: _ClassVar[int]
     UNVALIDATED_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    MERGE_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     context: bytes
     acks: Acks
     siblings: int
     unvalidated: str
     durability: _keyspaces_pb2.Durability
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ...) -> None: ...
+    merge: WriteMerge
+    accepts_base: bool
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ...) -> None: ...
+
+class WriteMerge(_message.Message):
+    __slots__ = ("report", "log_entry", "unlogged", "duplicate")
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    LOG_ENTRY_FIELD_NUMBER: _ClassVar[int]
+    UNLOGGED_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    report: MergeReport
+    log_entry: str
+    unlogged: bool
+    duplicate: bool
+    def __init__(self, report: _Optional[_Union[MergeReport, _Mapping]] = ..., log_entry: _Optional[str] = ..., unlogged: bool = ..., duplicate: bool = ...) -> None: ...
 
 class OutcomeRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "request_id", "dot", "read", "timeout_ms")
@@ -613,7 +687,7 @@ class PipelineReply(_message.Message):
     def __init__(self, id: _Optional[int] = ..., get: _Optional[_Union[GetReply, _Mapping]] = ..., write: _Optional[_Union[WriteReply, _Mapping]] = ..., query: _Optional[_Union[QueryReply, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., scan: _Optional[_Union[ScanReply, _Mapping]] = ..., get_outcome: _Optional[_Union[OutcomeReply, _Mapping]] = ...) -> None: ...
 
 class Problem(_message.Message):
-    __slots__ = ("code", "message", "not_enough_replicas", "uncertain", "sibling_limit", "too_large", "invalid_value", "context_required", "invalid_context", "unknown_keyspace", "overloaded", "invalid_argument", "unresolved", "clock_skew", "key_too_hot", "late", "request_id_reused", "operand_limit", "stale", "disk_full", "not_serving", "changed", "conflict", "limit_reached", "missing_right", "effect", "retry", "context_omitted")
+    __slots__ = ("code", "message", "not_enough_replicas", "uncertain", "sibling_limit", "too_large", "invalid_value", "context_required", "invalid_context", "unknown_keyspace", "overloaded", "invalid_argument", "unresolved", "clock_skew", "key_too_hot", "late", "request_id_reused", "operand_limit", "stale", "disk_full", "not_serving", "changed", "base_needed", "conflict", "limit_reached", "missing_right", "effect", "retry", "context_omitted")
     class Effect(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         EFFECT_UNSPECIFIED: _ClassVar[Problem.Effect]
@@ -654,6 +728,7 @@ class Problem(_message.Message):
     DISK_FULL_FIELD_NUMBER: _ClassVar[int]
     NOT_SERVING_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
+    BASE_NEEDED_FIELD_NUMBER: _ClassVar[int]
     CONFLICT_FIELD_NUMBER: _ClassVar[int]
     LIMIT_REACHED_FIELD_NUMBER: _ClassVar[int]
     MISSING_RIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -682,13 +757,14 @@ class Problem(_message.Message):
     disk_full: DiskFull
     not_serving: NotServing
     changed: Changed
+    base_needed: BaseNeeded
     conflict: Conflict
     limit_reached: LimitReached
     missing_right: MissingRight
     effect: Problem.Effect
     retry: Problem.Retry
     context_omitted: bool
-    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., not_enough_replicas: _Optional[_Union[NotEnoughReplicas, _Mapping]] = ..., uncertain: _Optional[_Union[Uncertain, _Mapping]] = ..., sibling_limit: _Optional[_Union[SiblingLimit, _Mapping]] = ..., too_large: _Optional[_Union[TooLarge, _Mapping]] = ..., invalid_value: _Optional[_Union[InvalidValue, _Mapping]] = ..., context_required: _Optional[_Union[ContextRequired, _Mapping]] = ..., invalid_context: _Optional[_Union[InvalidContext, _Mapping]] = ..., unknown_keyspace: _Optional[_Union[UnknownKeyspace, _Mapping]] = ..., overloaded: _Optional[_Union[Overloaded, _Mapping]] = ..., invalid_argument: _Optional[_Union[InvalidArgument, _Mapping]] = ..., unresolved: _Optional[_Union[Unresolved, _Mapping]] = ..., clock_skew: _Optional[_Union[ClockSkew, _Mapping]] = ..., key_too_hot: _Optional[_Union[KeyTooHot, _Mapping]] = ..., late: _Optional[_Union[Late, _Mapping]] = ..., request_id_reused: _Optional[_Union[RequestIdReused, _Mapping]] = ..., operand_limit: _Optional[_Union[OperandLimit, _Mapping]] = ..., stale: _Optional[_Union[Stale, _Mapping]] = ..., disk_full: _Optional[_Union[DiskFull, _Mapping]] = ..., not_serving: _Optional[_Union[NotServing, _Mapping]] = ..., changed: _Optional[_Union[Changed, _Mapping]] = ..., conflict: _Optional[_Union[Conflict, _Mapping]] = ..., limit_reached: _Optional[_Union[LimitReached, _Mapping]] = ..., missing_right: _Optional[_Union[MissingRight, _Mapping]] = ..., effect: _Optional[_Union[Problem.Effect, str]] = ..., retry: _Optional[_Union[Problem.Retry, str]] = ..., context_omitted: bool = ...) -> None: ...
+    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., not_enough_replicas: _Optional[_Union[NotEnoughReplicas, _Mapping]] = ..., uncertain: _Optional[_Union[Uncertain, _Mapping]] = ..., sibling_limit: _Optional[_Union[SiblingLimit, _Mapping]] = ..., too_large: _Optional[_Union[TooLarge, _Mapping]] = ..., invalid_value: _Optional[_Union[InvalidValue, _Mapping]] = ..., context_required: _Optional[_Union[ContextRequired, _Mapping]] = ..., invalid_context: _Optional[_Union[InvalidContext, _Mapping]] = ..., unknown_keyspace: _Optional[_Union[UnknownKeyspace, _Mapping]] = ..., overloaded: _Optional[_Union[Overloaded, _Mapping]] = ..., invalid_argument: _Optional[_Union[InvalidArgument, _Mapping]] = ..., unresolved: _Optional[_Union[Unresolved, _Mapping]] = ..., clock_skew: _Optional[_Union[ClockSkew, _Mapping]] = ..., key_too_hot: _Optional[_Union[KeyTooHot, _Mapping]] = ..., late: _Optional[_Union[Late, _Mapping]] = ..., request_id_reused: _Optional[_Union[RequestIdReused, _Mapping]] = ..., operand_limit: _Optional[_Union[OperandLimit, _Mapping]] = ..., stale: _Optional[_Union[Stale, _Mapping]] = ..., disk_full: _Optional[_Union[DiskFull, _Mapping]] = ..., not_serving: _Optional[_Union[NotServing, _Mapping]] = ..., changed: _Optional[_Union[Changed, _Mapping]] = ..., base_needed: _Optional[_Union[BaseNeeded, _Mapping]] = ..., conflict: _Optional[_Union[Conflict, _Mapping]] = ..., limit_reached: _Optional[_Union[LimitReached, _Mapping]] = ..., missing_right: _Optional[_Union[MissingRight, _Mapping]] = ..., effect: _Optional[_Union[Problem.Effect, str]] = ..., retry: _Optional[_Union[Problem.Retry, str]] = ..., context_omitted: bool = ...) -> None: ...
 
 class NotEnoughReplicas(_message.Message):
     __slots__ = ("needed", "reachable", "refilling", "of_voters")
@@ -815,6 +891,10 @@ class InvalidValue(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ContextRequired(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BaseNeeded(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 

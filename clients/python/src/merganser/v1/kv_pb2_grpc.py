@@ -34,6 +34,11 @@ class KvStub(object):
                 request_serializer=merganser_dot_v1_dot_kv__pb2.PutRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
                 )
+        self.Patch = channel.unary_unary(
+                '/merganser.v1.Kv/Patch',
+                request_serializer=merganser_dot_v1_dot_kv__pb2.PatchRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
+                )
         self.Delete = channel.unary_unary(
                 '/merganser.v1.Kv/Delete',
                 request_serializer=merganser_dot_v1_dot_kv__pb2.DeleteRequest.SerializeToString,
@@ -109,6 +114,13 @@ class KvServicer(object):
 
     def Put(self, request, context):
         """Stores a value. In a lattice keyspace, merges it into the state.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Patch(self, request, context):
+        """Edits a JSON document in a keyspace that merges at write.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -204,6 +216,11 @@ def add_KvServicer_to_server(servicer, server):
             'Put': grpc.unary_unary_rpc_method_handler(
                     servicer.Put,
                     request_deserializer=merganser_dot_v1_dot_kv__pb2.PutRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_kv__pb2.WriteReply.SerializeToString,
+            ),
+            'Patch': grpc.unary_unary_rpc_method_handler(
+                    servicer.Patch,
+                    request_deserializer=merganser_dot_v1_dot_kv__pb2.PatchRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_kv__pb2.WriteReply.SerializeToString,
             ),
             'Delete': grpc.unary_unary_rpc_method_handler(
@@ -325,6 +342,23 @@ class Kv(object):
             metadata=None):
         return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Put',
             merganser_dot_v1_dot_kv__pb2.PutRequest.SerializeToString,
+            merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Patch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Patch',
+            merganser_dot_v1_dot_kv__pb2.PatchRequest.SerializeToString,
             merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

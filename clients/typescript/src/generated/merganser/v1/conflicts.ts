@@ -15,7 +15,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { Dot, Quorum, Receipt, Stamp, WriteReply } from "./kv.js";
+import { Dot, MergeReport, Quorum, Receipt, Stamp, WriteReply } from "./kv.js";
 
 export interface Content {
   value: Buffer;
@@ -31,6 +31,7 @@ export interface KeyVersion {
   expiresAtMs: bigint;
   receipt: Receipt | undefined;
   apart: string;
+  submitted: boolean;
 }
 
 export interface CommonAncestor {
@@ -43,6 +44,7 @@ export enum CommonAncestor_Kind {
   KIND_NONE = 1,
   KIND_VALUE = 2,
   KIND_MERGED = 3,
+  KIND_REPLAYED = 4,
   UNRECOGNIZED = -1,
 }
 
@@ -52,6 +54,7 @@ export interface PolicyAnswer {
   reason: string;
   pluginHash: Buffer;
   inputId: string;
+  report: MergeReport | undefined;
 }
 
 export enum PolicyAnswer_Kind {
@@ -158,6 +161,7 @@ export interface UndoRequest {
   ttlMs?: bigint | undefined;
   write: Quorum | undefined;
   requestId: Buffer;
+  keepLater: boolean;
 }
 
 export interface ResolveRequest {
@@ -190,6 +194,7 @@ export interface DryRunReply {
   cost: PluginCost | undefined;
   next: Buffer;
   pluginHash: Buffer;
+  withoutBase: number;
 }
 
 export interface DryRunFinding {
@@ -300,6 +305,7 @@ function createBaseKeyVersion(): KeyVersion {
     expiresAtMs: 0n,
     receipt: undefined,
     apart: "",
+    submitted: false,
   };
 }
 
@@ -328,6 +334,9 @@ export const KeyVersion: MessageFns<KeyVersion> = {
     }
     if (message.apart !== "") {
       writer.uint32(58).string(message.apart);
+    }
+    if (message.submitted !== false) {
+      writer.uint32(64).bool(message.submitted);
     }
     return writer;
   },
@@ -401,6 +410,14 @@ export const KeyVersion: MessageFns<KeyVersion> = {
             message.apart = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.submitted = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -431,6 +448,7 @@ export const KeyVersion: MessageFns<KeyVersion> = {
       ? Receipt.fromPartial(object.receipt)
       : undefined;
     message.apart = object.apart ?? "";
+    message.submitted = object.submitted ?? false;
     return message;
   },
 };
@@ -503,7 +521,7 @@ export const CommonAncestor: MessageFns<CommonAncestor> = {
 };
 
 function createBasePolicyAnswer(): PolicyAnswer {
-  return { kind: 0, content: undefined, reason: "", pluginHash: Buffer.alloc(0), inputId: "" };
+  return { kind: 0, content: undefined, reason: "", pluginHash: Buffer.alloc(0), inputId: "", report: undefined };
 }
 
 export const PolicyAnswer: MessageFns<PolicyAnswer> = {
@@ -522,6 +540,9 @@ export const PolicyAnswer: MessageFns<PolicyAnswer> = {
     }
     if (message.inputId !== "") {
       writer.uint32(42).string(message.inputId);
+    }
+    if (message.report !== undefined) {
+      MergeReport.encode(message.report, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -579,6 +600,14 @@ export const PolicyAnswer: MessageFns<PolicyAnswer> = {
             message.inputId = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.report = MergeReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -603,6 +632,9 @@ export const PolicyAnswer: MessageFns<PolicyAnswer> = {
     message.reason = object.reason ?? "";
     message.pluginHash = object.pluginHash ?? Buffer.alloc(0);
     message.inputId = object.inputId ?? "";
+    message.report = (object.report !== undefined && object.report !== null)
+      ? MergeReport.fromPartial(object.report)
+      : undefined;
     return message;
   },
 };
@@ -1798,6 +1830,7 @@ function createBaseUndoRequest(): UndoRequest {
     ttlMs: undefined,
     write: undefined,
     requestId: Buffer.alloc(0),
+    keepLater: false,
   };
 }
 
@@ -1826,6 +1859,9 @@ export const UndoRequest: MessageFns<UndoRequest> = {
     }
     if (message.requestId.length !== 0) {
       writer.uint32(58).bytes(message.requestId);
+    }
+    if (message.keepLater !== false) {
+      writer.uint32(64).bool(message.keepLater);
     }
     return writer;
   },
@@ -1899,6 +1935,14 @@ export const UndoRequest: MessageFns<UndoRequest> = {
             message.requestId = Buffer.from(reader.bytes());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.keepLater = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1925,6 +1969,7 @@ export const UndoRequest: MessageFns<UndoRequest> = {
       ? Quorum.fromPartial(object.write)
       : undefined;
     message.requestId = object.requestId ?? Buffer.alloc(0);
+    message.keepLater = object.keepLater ?? false;
     return message;
   },
 };
@@ -2244,7 +2289,15 @@ export const DryRunRequest: MessageFns<DryRunRequest> = {
 };
 
 function createBaseDryRunReply(): DryRunReply {
-  return { open: 0, logged: 0, findings: [], cost: undefined, next: Buffer.alloc(0), pluginHash: Buffer.alloc(0) };
+  return {
+    open: 0,
+    logged: 0,
+    findings: [],
+    cost: undefined,
+    next: Buffer.alloc(0),
+    pluginHash: Buffer.alloc(0),
+    withoutBase: 0,
+  };
 }
 
 export const DryRunReply: MessageFns<DryRunReply> = {
@@ -2266,6 +2319,9 @@ export const DryRunReply: MessageFns<DryRunReply> = {
     }
     if (message.pluginHash.length !== 0) {
       writer.uint32(50).bytes(message.pluginHash);
+    }
+    if (message.withoutBase !== 0) {
+      writer.uint32(56).uint32(message.withoutBase);
     }
     return writer;
   },
@@ -2331,6 +2387,14 @@ export const DryRunReply: MessageFns<DryRunReply> = {
             message.pluginHash = Buffer.from(reader.bytes());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.withoutBase = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2356,6 +2420,7 @@ export const DryRunReply: MessageFns<DryRunReply> = {
       : undefined;
     message.next = object.next ?? Buffer.alloc(0);
     message.pluginHash = object.pluginHash ?? Buffer.alloc(0);
+    message.withoutBase = object.withoutBase ?? 0;
     return message;
   },
 };

@@ -31,6 +31,13 @@ export enum Durability {
   UNRECOGNIZED = -1,
 }
 
+export enum Merge {
+  MERGE_UNSPECIFIED = 0,
+  MERGE_READ = 1,
+  MERGE_WRITE = 2,
+  UNRECOGNIZED = -1,
+}
+
 export enum Compaction {
   COMPACTION_UNSPECIFIED = 0,
   COMPACTION_SIZE_TIERED = 1,
@@ -72,6 +79,7 @@ export interface KeyspaceSettings {
   conflictLogMs?: bigint | undefined;
   compaction: Compaction;
   copies: Copies[];
+  merge: Merge;
 }
 
 export interface Keyspace {
@@ -167,6 +175,7 @@ function createBaseKeyspaceSettings(): KeyspaceSettings {
     conflictLogMs: undefined,
     compaction: 0,
     copies: [],
+    merge: 0,
   };
 }
 
@@ -234,6 +243,9 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     }
     for (const v of message.copies) {
       Copies.encode(v!, writer.uint32(202).fork()).join();
+    }
+    if (message.merge !== 0) {
+      writer.uint32(208).int32(message.merge);
     }
     return writer;
   },
@@ -403,6 +415,14 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
             message.copies.push(Copies.decode(reader, reader.uint32()));
             continue;
           }
+          case 26: {
+            if (tag !== 208) {
+              break;
+            }
+
+            message.merge = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -441,6 +461,7 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
       : undefined;
     message.compaction = object.compaction ?? 0;
     message.copies = object.copies?.map((e) => Copies.fromPartial(e)) || [];
+    message.merge = object.merge ?? 0;
     return message;
   },
 };

@@ -113,6 +113,7 @@ export interface Resolution {
   reason: string;
   pluginHash: Buffer;
   policyEpoch: bigint;
+  report: MergeReport | undefined;
 }
 
 export enum Resolution_Kind {
@@ -121,6 +122,12 @@ export enum Resolution_Kind {
   KIND_UNRESOLVED = 2,
   KIND_SIBLINGS = 3,
   UNRECOGNIZED = -1,
+}
+
+export interface MergeReport {
+  discarded: string[];
+  coincided: string[];
+  unknown: boolean;
 }
 
 export interface Acks {
@@ -144,6 +151,7 @@ export interface GetReply {
   acks: Acks | undefined;
   heedsAtLeast: boolean;
   acceptsBase: boolean;
+  mergesAtWrite: boolean;
 }
 
 export interface GetFrame {
@@ -175,6 +183,32 @@ export interface PutRequest {
   sortKey: Buffer;
   base?: Buffer | undefined;
   expiresAtMs?: bigint | undefined;
+  canSendBase: boolean;
+  refuseOverlap: boolean;
+}
+
+export interface PatchRequest {
+  keyspace: string;
+  key: Buffer;
+  sortKey: Buffer;
+  patch: Buffer;
+  format: PatchRequest_Format;
+  context: Buffer;
+  base?: Buffer | undefined;
+  ttlMs?: bigint | undefined;
+  ifUnchangedSince: Buffer;
+  write: Quorum | undefined;
+  requestId: Buffer;
+  timeoutMs: number;
+  until: Moment | undefined;
+  retryOfMsAgo: bigint;
+}
+
+export enum PatchRequest_Format {
+  FORMAT_UNSPECIFIED = 0,
+  FORMAT_MERGE_PATCH = 1,
+  FORMAT_JSON_PATCH = 2,
+  UNRECOGNIZED = -1,
 }
 
 export interface DeleteRequest {
@@ -303,6 +337,15 @@ export interface WriteReply {
   siblings: number;
   unvalidated: string;
   durability?: Durability | undefined;
+  merge: WriteMerge | undefined;
+  acceptsBase: boolean;
+}
+
+export interface WriteMerge {
+  report: MergeReport | undefined;
+  logEntry: string;
+  unlogged: boolean;
+  duplicate: boolean;
 }
 
 export interface OutcomeRequest {
@@ -405,6 +448,7 @@ export interface Problem {
   diskFull?: DiskFull | undefined;
   notServing?: NotServing | undefined;
   changed?: Changed | undefined;
+  baseNeeded?: BaseNeeded | undefined;
   conflict?: Conflict | undefined;
   limitReached?: LimitReached | undefined;
   missingRight?: MissingRight | undefined;
@@ -505,6 +549,9 @@ export interface InvalidValue {
 }
 
 export interface ContextRequired {
+}
+
+export interface BaseNeeded {
 }
 
 export interface InvalidContext {
@@ -1331,7 +1378,7 @@ export const Receipt: MessageFns<Receipt> = {
 };
 
 function createBaseResolution(): Resolution {
-  return { kind: 0, reason: "", pluginHash: Buffer.alloc(0), policyEpoch: 0n };
+  return { kind: 0, reason: "", pluginHash: Buffer.alloc(0), policyEpoch: 0n, report: undefined };
 }
 
 export const Resolution: MessageFns<Resolution> = {
@@ -1350,6 +1397,9 @@ export const Resolution: MessageFns<Resolution> = {
         throw new globalThis.Error("value provided for field message.policyEpoch of type uint64 too large");
       }
       writer.uint32(32).uint64(message.policyEpoch);
+    }
+    if (message.report !== undefined) {
+      MergeReport.encode(message.report, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1399,6 +1449,14 @@ export const Resolution: MessageFns<Resolution> = {
             message.policyEpoch = reader.uint64() as bigint;
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.report = MergeReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1422,6 +1480,88 @@ export const Resolution: MessageFns<Resolution> = {
     message.policyEpoch = (object.policyEpoch !== undefined && object.policyEpoch !== null)
       ? BigInt(object.policyEpoch)
       : 0n;
+    message.report = (object.report !== undefined && object.report !== null)
+      ? MergeReport.fromPartial(object.report)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseMergeReport(): MergeReport {
+  return { discarded: [], coincided: [], unknown: false };
+}
+
+export const MergeReport: MessageFns<MergeReport> = {
+  encode(message: MergeReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.discarded) {
+      writer.uint32(10).string(v!);
+    }
+    for (const v of message.coincided) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.unknown !== false) {
+      writer.uint32(24).bool(message.unknown);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MergeReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMergeReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.discarded.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.coincided.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.unknown = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MergeReport>): MergeReport {
+    return MergeReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MergeReport>): MergeReport {
+    const message = createBaseMergeReport();
+    message.discarded = object.discarded?.map((e) => e) || [];
+    message.coincided = object.coincided?.map((e) => e) || [];
+    message.unknown = object.unknown ?? false;
     return message;
   },
 };
@@ -1605,6 +1745,7 @@ function createBaseGetReply(): GetReply {
     acks: undefined,
     heedsAtLeast: false,
     acceptsBase: false,
+    mergesAtWrite: false,
   };
 }
 
@@ -1630,6 +1771,9 @@ export const GetReply: MessageFns<GetReply> = {
     }
     if (message.acceptsBase !== false) {
       writer.uint32(56).bool(message.acceptsBase);
+    }
+    if (message.mergesAtWrite !== false) {
+      writer.uint32(64).bool(message.mergesAtWrite);
     }
     return writer;
   },
@@ -1703,6 +1847,14 @@ export const GetReply: MessageFns<GetReply> = {
             message.acceptsBase = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mergesAtWrite = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1729,6 +1881,7 @@ export const GetReply: MessageFns<GetReply> = {
     message.acks = (object.acks !== undefined && object.acks !== null) ? Acks.fromPartial(object.acks) : undefined;
     message.heedsAtLeast = object.heedsAtLeast ?? false;
     message.acceptsBase = object.acceptsBase ?? false;
+    message.mergesAtWrite = object.mergesAtWrite ?? false;
     return message;
   },
 };
@@ -1902,6 +2055,8 @@ function createBasePutRequest(): PutRequest {
     sortKey: Buffer.alloc(0),
     base: undefined,
     expiresAtMs: undefined,
+    canSendBase: false,
+    refuseOverlap: false,
   };
 }
 
@@ -1966,6 +2121,12 @@ export const PutRequest: MessageFns<PutRequest> = {
         throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
       }
       writer.uint32(136).uint64(message.expiresAtMs);
+    }
+    if (message.canSendBase !== false) {
+      writer.uint32(144).bool(message.canSendBase);
+    }
+    if (message.refuseOverlap !== false) {
+      writer.uint32(152).bool(message.refuseOverlap);
     }
     return writer;
   },
@@ -2119,6 +2280,22 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.expiresAtMs = reader.uint64() as bigint;
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.canSendBase = reader.bool();
+            continue;
+          }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.refuseOverlap = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2161,6 +2338,246 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.expiresAtMs = (object.expiresAtMs !== undefined && object.expiresAtMs !== null)
       ? BigInt(object.expiresAtMs)
       : undefined;
+    message.canSendBase = object.canSendBase ?? false;
+    message.refuseOverlap = object.refuseOverlap ?? false;
+    return message;
+  },
+};
+
+function createBasePatchRequest(): PatchRequest {
+  return {
+    keyspace: "",
+    key: Buffer.alloc(0),
+    sortKey: Buffer.alloc(0),
+    patch: Buffer.alloc(0),
+    format: 0,
+    context: Buffer.alloc(0),
+    base: undefined,
+    ttlMs: undefined,
+    ifUnchangedSince: Buffer.alloc(0),
+    write: undefined,
+    requestId: Buffer.alloc(0),
+    timeoutMs: 0,
+    until: undefined,
+    retryOfMsAgo: 0n,
+  };
+}
+
+export const PatchRequest: MessageFns<PatchRequest> = {
+  encode(message: PatchRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== "") {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.sortKey.length !== 0) {
+      writer.uint32(26).bytes(message.sortKey);
+    }
+    if (message.patch.length !== 0) {
+      writer.uint32(34).bytes(message.patch);
+    }
+    if (message.format !== 0) {
+      writer.uint32(40).int32(message.format);
+    }
+    if (message.context.length !== 0) {
+      writer.uint32(50).bytes(message.context);
+    }
+    if (message.base !== undefined) {
+      writer.uint32(58).bytes(message.base);
+    }
+    if (message.ttlMs !== undefined) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.ttlMs);
+    }
+    if (message.ifUnchangedSince.length !== 0) {
+      writer.uint32(74).bytes(message.ifUnchangedSince);
+    }
+    if (message.write !== undefined) {
+      Quorum.encode(message.write, writer.uint32(82).fork()).join();
+    }
+    if (message.requestId.length !== 0) {
+      writer.uint32(90).bytes(message.requestId);
+    }
+    if (message.timeoutMs !== 0) {
+      writer.uint32(96).uint32(message.timeoutMs);
+    }
+    if (message.until !== undefined) {
+      Moment.encode(message.until, writer.uint32(106).fork()).join();
+    }
+    if (message.retryOfMsAgo !== 0n) {
+      if (BigInt.asUintN(64, message.retryOfMsAgo) !== message.retryOfMsAgo) {
+        throw new globalThis.Error("value provided for field message.retryOfMsAgo of type uint64 too large");
+      }
+      writer.uint32(112).uint64(message.retryOfMsAgo);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PatchRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePatchRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sortKey = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.patch = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.format = reader.int32() as any;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.context = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.base = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.ifUnchangedSince = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.write = Quorum.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.requestId = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.until = Moment.decode(reader, reader.uint32());
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.retryOfMsAgo = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PatchRequest>): PatchRequest {
+    return PatchRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PatchRequest>): PatchRequest {
+    const message = createBasePatchRequest();
+    message.keyspace = object.keyspace ?? "";
+    message.key = object.key ?? Buffer.alloc(0);
+    message.sortKey = object.sortKey ?? Buffer.alloc(0);
+    message.patch = object.patch ?? Buffer.alloc(0);
+    message.format = object.format ?? 0;
+    message.context = object.context ?? Buffer.alloc(0);
+    message.base = object.base ?? undefined;
+    message.ttlMs = (object.ttlMs !== undefined && object.ttlMs !== null) ? BigInt(object.ttlMs) : undefined;
+    message.ifUnchangedSince = object.ifUnchangedSince ?? Buffer.alloc(0);
+    message.write = (object.write !== undefined && object.write !== null)
+      ? Quorum.fromPartial(object.write)
+      : undefined;
+    message.requestId = object.requestId ?? Buffer.alloc(0);
+    message.timeoutMs = object.timeoutMs ?? 0;
+    message.until = (object.until !== undefined && object.until !== null)
+      ? Moment.fromPartial(object.until)
+      : undefined;
+    message.retryOfMsAgo = (object.retryOfMsAgo !== undefined && object.retryOfMsAgo !== null)
+      ? BigInt(object.retryOfMsAgo)
+      : 0n;
     return message;
   },
 };
@@ -3687,6 +4104,8 @@ function createBaseWriteReply(): WriteReply {
     siblings: 0,
     unvalidated: "",
     durability: undefined,
+    merge: undefined,
+    acceptsBase: false,
   };
 }
 
@@ -3709,6 +4128,12 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     if (message.durability !== undefined) {
       writer.uint32(48).int32(message.durability);
+    }
+    if (message.merge !== undefined) {
+      WriteMerge.encode(message.merge, writer.uint32(58).fork()).join();
+    }
+    if (message.acceptsBase !== false) {
+      writer.uint32(64).bool(message.acceptsBase);
     }
     return writer;
   },
@@ -3774,6 +4199,22 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.durability = reader.int32() as any;
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.merge = WriteMerge.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.acceptsBase = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3797,6 +4238,103 @@ export const WriteReply: MessageFns<WriteReply> = {
     message.siblings = object.siblings ?? 0;
     message.unvalidated = object.unvalidated ?? "";
     message.durability = object.durability ?? undefined;
+    message.merge = (object.merge !== undefined && object.merge !== null)
+      ? WriteMerge.fromPartial(object.merge)
+      : undefined;
+    message.acceptsBase = object.acceptsBase ?? false;
+    return message;
+  },
+};
+
+function createBaseWriteMerge(): WriteMerge {
+  return { report: undefined, logEntry: "", unlogged: false, duplicate: false };
+}
+
+export const WriteMerge: MessageFns<WriteMerge> = {
+  encode(message: WriteMerge, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.report !== undefined) {
+      MergeReport.encode(message.report, writer.uint32(10).fork()).join();
+    }
+    if (message.logEntry !== "") {
+      writer.uint32(18).string(message.logEntry);
+    }
+    if (message.unlogged !== false) {
+      writer.uint32(24).bool(message.unlogged);
+    }
+    if (message.duplicate !== false) {
+      writer.uint32(32).bool(message.duplicate);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteMerge {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteMerge();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.report = MergeReport.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.logEntry = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.unlogged = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.duplicate = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteMerge>): WriteMerge {
+    return WriteMerge.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WriteMerge>): WriteMerge {
+    const message = createBaseWriteMerge();
+    message.report = (object.report !== undefined && object.report !== null)
+      ? MergeReport.fromPartial(object.report)
+      : undefined;
+    message.logEntry = object.logEntry ?? "";
+    message.unlogged = object.unlogged ?? false;
+    message.duplicate = object.duplicate ?? false;
     return message;
   },
 };
@@ -4804,6 +5342,7 @@ function createBaseProblem(): Problem {
     diskFull: undefined,
     notServing: undefined,
     changed: undefined,
+    baseNeeded: undefined,
     conflict: undefined,
     limitReached: undefined,
     missingRight: undefined,
@@ -4880,6 +5419,9 @@ export const Problem: MessageFns<Problem> = {
     }
     if (message.changed !== undefined) {
       Changed.encode(message.changed, writer.uint32(194).fork()).join();
+    }
+    if (message.baseNeeded !== undefined) {
+      BaseNeeded.encode(message.baseNeeded, writer.uint32(202).fork()).join();
     }
     if (message.conflict !== undefined) {
       Conflict.encode(message.conflict, writer.uint32(322).fork()).join();
@@ -5091,6 +5633,14 @@ export const Problem: MessageFns<Problem> = {
             message.changed = Changed.decode(reader, reader.uint32());
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.baseNeeded = BaseNeeded.decode(reader, reader.uint32());
+            continue;
+          }
           case 40: {
             if (tag !== 322) {
               break;
@@ -5213,6 +5763,9 @@ export const Problem: MessageFns<Problem> = {
       : undefined;
     message.changed = (object.changed !== undefined && object.changed !== null)
       ? Changed.fromPartial(object.changed)
+      : undefined;
+    message.baseNeeded = (object.baseNeeded !== undefined && object.baseNeeded !== null)
+      ? BaseNeeded.fromPartial(object.baseNeeded)
       : undefined;
     message.conflict = (object.conflict !== undefined && object.conflict !== null)
       ? Conflict.fromPartial(object.conflict)
@@ -6310,6 +6863,49 @@ export const ContextRequired: MessageFns<ContextRequired> = {
   },
 };
 
+function createBaseBaseNeeded(): BaseNeeded {
+  return {};
+}
+
+export const BaseNeeded: MessageFns<BaseNeeded> = {
+  encode(_: BaseNeeded, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BaseNeeded {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBaseNeeded();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BaseNeeded>): BaseNeeded {
+    return BaseNeeded.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<BaseNeeded>): BaseNeeded {
+    const message = createBaseBaseNeeded();
+    return message;
+  },
+};
+
 function createBaseInvalidContext(): InvalidContext {
   return { reason: 0 };
 }
@@ -6803,6 +7399,15 @@ export const KvService = {
     responseSerialize: (value: WriteReply): Buffer => Buffer.from(WriteReply.encode(value).finish()),
     responseDeserialize: (value: Buffer): WriteReply => WriteReply.decode(value),
   },
+  patch: {
+    path: "/merganser.v1.Kv/Patch" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PatchRequest): Buffer => Buffer.from(PatchRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PatchRequest => PatchRequest.decode(value),
+    responseSerialize: (value: WriteReply): Buffer => Buffer.from(WriteReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WriteReply => WriteReply.decode(value),
+  },
   delete: {
     path: "/merganser.v1.Kv/Delete" as const,
     requestStream: false as const,
@@ -6891,6 +7496,7 @@ export interface KvServer extends UntypedServiceImplementation {
   get: handleUnaryCall<GetRequest, GetReply>;
   getStream: handleServerStreamingCall<GetRequest, GetFrame>;
   put: handleUnaryCall<PutRequest, WriteReply>;
+  patch: handleUnaryCall<PatchRequest, WriteReply>;
   delete: handleUnaryCall<DeleteRequest, WriteReply>;
   apply: handleUnaryCall<ApplyRequest, WriteReply>;
   query: handleUnaryCall<QueryRequest, QueryReply>;
@@ -6937,6 +7543,18 @@ export interface KvClient extends Client {
   ): ClientUnaryCall;
   put(
     request: PutRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: WriteReply) => void,
+  ): ClientUnaryCall;
+  patch(request: PatchRequest, callback: (error: ServiceError | null, response: WriteReply) => void): ClientUnaryCall;
+  patch(
+    request: PatchRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: WriteReply) => void,
+  ): ClientUnaryCall;
+  patch(
+    request: PatchRequest,
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: WriteReply) => void,

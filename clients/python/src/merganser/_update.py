@@ -1,0 +1,113 @@
+"""Read-modify-write, for values and for documents."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from time import monotonic, time
+from typing import Any, TypeAlias, TypeVar
+
+from merganser import errors
+from merganser._cluster import jitter
+from merganser._data import Data, KeyParts
+from merganser._decode import invalid
+from merganser._entry import Entry
+from merganser._scope import Scope
+from merganser._settings import Duration
+from merganser.v1 import kv_pb2 as kv
+
+A = TypeVar("A")
+R = TypeVar("R")
+Change: TypeAlias = Callable[[A], R | Awaitable[R]]
+"""The function of an update. In the asyncio client it may be a coroutine function."""
+
+_ROUNDS_MAX = 100
+# The longest pause doubles this often, starting from the duration of a round.
+_DOUBLINGS_MAX = 5
+_PAUSE_MAX = 2.0
+
+
+async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
+    result = change(argument)
+    if not isinstance(result, Awaitable):
+        return result
+    if scope.cluster.blocking:
+        if inspect.iscoroutine(result):
+            result.close()
+        raise invalid("change", "only the asyncio client can await its result")
+    awaited: R = await result
+    return awaited
+
+
+async def update(
+    scope: Scope,
+    key: KeyParts,
+    change: Callable[[Entry[Any]], Awaitable[Data]],
+    *,
+    if_unchanged: bool | None,
+    ttl: Duration | None,
+    content_type: str | None,
+    default_content_type: str = "",
+    resolve: Callable[[Entry[Any]], Awaitable[Data]] | None = None,
+) -> Entry[Any]:
+    """Reads a key and puts `change(entry)`, starting over if the node refuses that for a concurrent write.
+
+    With `resolve`, siblings are first replaced with its result, so that the edit has a base.
+    """
+
+    def put_request(entry: Entry[Any], value: Data, conditional: bool | None) -> kv.PutRequest:
+        # Overlaps are defined only against a base, so a missing key or one with siblings gets a condition.
+        refuse_overlap = conditional is None and entry._reply.merges_at_write and entry.base is not None
+        if conditional is None:
+            conditional = not refuse_overlap
+        request = entry._put_request(value, conditional, ttl, content_type, None)
+        request.refuse_overlap = refuse_overlap
+        versions = [sibling for sibling in entry.siblings if sibling.HasField("value") and not sibling.apart]
+        if not request.HasField("ttl_ms"):
+            _keep_expiry(request, versions)
+        if content_type is None and scope.options.get("content_type") is None:
+            request.content_type = _common_content_type(versions) or default_content_type
+        return request
+
+    for number in range(1, _ROUNDS_MAX + 1):
+        began = monotonic()
+        entry: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key)))
+        if resolve is not None and entry.found and len(entry.siblings) > 1:
+            request = put_request(entry, await resolve(entry), True)
+            try:
+                await entry._write(request)
+                continue
+            except (errors.Changed, errors.Uncertain):
+                # The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
+                pass
+        else:
+            request = put_request(entry, await change(entry), if_unchanged)
+            try:
+                await entry._write(request)
+            except errors.Changed:
+                if number == _ROUNDS_MAX:
+                    raise
+            else:
+                return entry
+        # Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
+        longest = (monotonic() - began) * (1 << min(number, _DOUBLINGS_MAX))
+        await scope.cluster.pause(min(longest, _PAUSE_MAX) * jitter())
+    raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
+
+
+def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:
+    """Makes a put expire with the last of the versions that it replaces, as a plugin's resolution does."""
+    if not versions or not all(version.HasField("expires_at_ms") for version in versions):
+        return
+    expiries = [version.expires_at_ms for version in versions]
+    if 0 in expiries:
+        request.ttl_ms = 0
+        return
+    request.expires_at_ms = max(expiries)
+    # Nodes of earlier releases know only this field, which depends on the client's clock.
+    request.ttl_ms = max(request.expires_at_ms - int(time() * 1000), 1)
+
+
+def _common_content_type(versions: list[kv.Sibling]) -> str:
+    types = {version.content_type for version in versions}
+    return types.pop() if len(types) == 1 else ""
