@@ -1,9 +1,9 @@
 //! The `merganser` program: a node, a client, and the tools around them.
 //!
 //! `command_line` defines the command line, and `failure` the exit codes. Most commands have a module of the same
-//! name. The exceptions are `kv` (get, put, patch, del, apply, query), `scan` (scan, keys, count), `tree` (import,
-//! export), `conflicts` (also explain), `watch_keys` (watch) and `reference` (completions, manual). A node's logic
-//! is not here, but in the `core` and `server` crates.
+//! name. The exceptions are `kv` (get, put, patch, del, apply, query), `scan` (scan, keys, count), `import_export`,
+//! `conflicts` (also explain), `watch_keys` (watch) and `reference` (completions, manual). A node's logic is not
+//! here, but in the `core` and `server` crates.
 
 mod args;
 mod backup;

@@ -100,7 +100,7 @@ pub(super) async fn undo(args: UndoArgs, conflicts: &Conflicts, output: Output) 
         Ok(reply) => return print_written(&reply.into(), output),
         Err(Error::Changed { .. }) if args.keep_later => {
             let what = "the undo cannot be merged with the later writes without loss; nothing was changed";
-            let hint = "print the value with `merganser conflicts show --pick`, and put what you need of it";
+            let hint = "see the values with `merganser conflicts show`, and put what you need of them";
             Failure::new("changed", what, hint).with_exit(Exit::Changed)
         }
         Err(Error::Changed { .. }) => {

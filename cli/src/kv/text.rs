@@ -81,10 +81,11 @@ pub(super) fn print_merge(merge: &proto::WriteMerge, keyspace: &str, output: Out
         output.note(format!("discarded: {paths}"));
     }
     if !merge.log_entry.is_empty() {
-        let entry = format!("{keyspace} {}", merge.log_entry);
-        output.note(format!("  see both values: merganser conflicts show {entry}"));
-        output
-            .note(format!("  take this write back: merganser conflicts undo {entry} --pick 1 --keep-later"));
+        let entry = &merge.log_entry;
+        output.note(format!("  see both values: merganser conflicts show {keyspace} {entry}"));
+        output.note(format!(
+            "  take this write back: merganser conflicts undo {keyspace} {entry} --pick 1 --keep-later"
+        ));
     }
     if merge.unlogged {
         output
