@@ -71,7 +71,9 @@ async fn every_operation_refuses_callers_without_authentication_or_the_required_
                     refused.refused(401, "missing_right");
                     assert_eq!(refused.header("www-authenticate"), "Bearer");
                 }
-                let reply = http.send(&method, &path, &[("authorization", &bob)], "").await;
+                let headers =
+                    [("authorization", bob.as_str()), ("content-type", "application/merge-patch+json")];
+                let reply = http.send(&method, &path, &headers, "").await;
                 assert_eq!(reply.status, status, "{id}");
             }
         }

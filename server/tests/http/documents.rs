@@ -104,6 +104,7 @@ async fn missing_base_is_asked_for() {
     // This empties the node's cache of values.
     cluster.stop_node(0);
     cluster.start_node(0);
+    cluster.formed().await;
     put_title(&http, "a?can_send_base", &created, "late").await.refused(428, "base_needed");
 
     let (path, headers) = (key("a?with_base"), [FORM, ("merganser-context", created.context())]);
@@ -152,10 +153,13 @@ async fn merged_put_claims_nothing_unseen() {
     set(&http, json!({ "unseen": true })).await;
     let merged = put_title(&http, "a", &created, "mine").await.is(200);
     assert_eq!(merged.header("etag"), "");
-    let deleted =
-        http.send("DELETE", &key("a"), &[("merganser-context", merged.context())], "").await.is(200);
-    assert!(deleted.header("merganser-warning").contains("may still have a value"));
-    assert_eq!(stored(&http).await["unseen"], true);
+    let patched = http.send("PATCH", &key("b"), &[MERGE_PATCH], r#"{"unseen":true}"#).await.is(200);
+    for (path, written) in [(key("a"), merged), (key("b"), patched)] {
+        let deleted =
+            http.send("DELETE", &path, &[("merganser-context", written.context())], "").await.is(200);
+        assert!(deleted.header("merganser-warning").contains("may still have a value"));
+        assert_eq!(http.get(&path).await.is(200).json()["unseen"], true);
+    }
 }
 
 #[tokio::test]
