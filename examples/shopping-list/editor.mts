@@ -4,10 +4,15 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { connect, type Keyspace } from "merganser";
 
-const USAGE = "usage: editor FILE show | add NAME [QUANTITY] | remove NAME | sync";
+const USAGE = "usage: editor FILE show | add NAME [QUANTITY] | remove NAME | sync | resolve";
 const KEY = "shopping";
 
 type List = Map<string, number>;
+
+/** A list as it is stored. */
+interface Document {
+  items: { name: string; quantity: number }[];
+}
 
 /** The contents of the local file. */
 interface Copy {
@@ -16,26 +21,45 @@ interface Copy {
   synced: List;
   /** The causal context of `synced`, in hexadecimal. */
   context: string;
-  /** The exact bytes that were read with that context, in hexadecimal. */
-  base?: string | null;
+  /** The exact bytes that were read or put with that context, in hexadecimal. */
+  base?: string;
+  /** A list that was sent with that context, but not acknowledged. */
+  sending?: List;
 }
 
-function toList(value: unknown): List {
-  const isObject = value instanceof Object && !Array.isArray(value);
-  if (isObject && Object.values(value).every(Number.isSafeInteger)) return new Map(Object.entries(value));
-  throw new Error("a shopping list must be an object of whole numbers");
+function toList(document: unknown): List {
+  const items = (document as Partial<Document> | null)?.items;
+  if (
+    Array.isArray(items) &&
+    items.every(({ name, quantity }) => typeof name === "string" && Number.isSafeInteger(quantity))
+  ) {
+    return new Map(items.map(({ name, quantity }) => [name, quantity]));
+  }
+  throw new Error("a shopping list must have `items` with a name and a quantity");
+}
+
+function toDocument(list: List): Document {
+  return { items: [...list].map(([name, quantity]) => ({ name, quantity })) };
 }
 
 function toJson(value: List | Copy): string {
-  return JSON.stringify(value, (_, inner: unknown) => (inner instanceof Map ? Object.fromEntries(inner) : inner));
+  return JSON.stringify(value, (_, inner: unknown) => (inner instanceof Map ? toDocument(inner as List) : inner));
+}
+
+function unite(siblings: Document[]): Document {
+  const items: List = new Map();
+  for (const sibling of siblings) {
+    for (const [name, quantity] of toList(sibling)) items.set(name, Math.max(quantity, items.get(name) ?? quantity));
+  }
+  return toDocument(items);
 }
 
 function load(file: string): Copy {
   if (!existsSync(file)) return { items: new Map(), synced: new Map(), context: "" };
   const text = new TextDecoder().decode(readFileSync(file));
   try {
-    const { items, synced, context, base } = JSON.parse(text) as Copy;
-    return { items: toList(items), synced: toList(synced), context, base };
+    const { items, synced, context, base, sending } = JSON.parse(text) as Copy;
+    return { items: toList(items), synced: toList(synced), context, base, sending: sending && toList(sending) };
   } catch (cause) {
     throw new Error(`${file} is not a file of this editor`, { cause });
   }
@@ -46,25 +70,40 @@ function save(file: string, copy: Copy): void {
   renameSync(`${file}.partial`, file);
 }
 
-async function sync(file: string, copy: Copy, lists: Keyspace): Promise<Copy> {
-  if (!isDeepStrictEqual(copy.items, copy.synced)) {
-    const base = copy.base ? Buffer.from(copy.base, "hex") : undefined;
-    const written = await lists.put(KEY, toJson(copy.items), { context: Buffer.from(copy.context, "hex"), base });
-    // If the read below fails, the next sync must not send these edits again.
-    save(file, { items: copy.items, synced: copy.items, context: written.context.toString("hex") });
-  }
+async function send(file: string, copy: Copy, items: List, lists: Keyspace): Promise<Copy> {
+  save(file, { ...copy, sending: items });
+  const value = Buffer.from(toJson(items));
+  const base = copy.base ? Buffer.from(copy.base, "hex") : undefined;
+  const written = await lists.put(KEY, value, { context: Buffer.from(copy.context, "hex"), base });
+  for (const path of written.merge?.report?.discarded ?? [])
+    console.error(`one of two changes to ${JSON.stringify(path)} was discarded`);
+  const sent = {
+    items: copy.items,
+    synced: items,
+    context: written.context.toString("hex"),
+    base: written.acceptsBase ? value.toString("hex") : undefined,
+  };
+  save(file, sent);
+  return sent;
+}
 
-  const entry = await lists.get(KEY);
-  const items: List = new Map();
-  for (const value of entry.values) {
-    for (const [name, quantity] of toList(JSON.parse(new TextDecoder().decode(value)))) {
-      items.set(name, Math.max(quantity, items.get(name) ?? quantity));
-    }
+async function fetchList(copy: Copy, lists: Keyspace): Promise<Copy> {
+  const entry = await lists.get(KEY, { atLeast: Buffer.from(copy.context, "hex") });
+  if (!entry.exists) await entry.put(toJson(new Map()));
+  const items = toList(entry.json());
+  return { items, synced: items, context: entry.context.toString("hex"), base: entry.base?.toString("hex") };
+}
+
+async function sync(file: string, copy: Copy, lists: Keyspace): Promise<Copy> {
+  if (copy.context === "") {
+    // A new editor adds its items to the shared list.
+    const shared = await fetchList(copy, lists);
+    copy = { ...shared, items: new Map([...shared.items, ...copy.items]) };
   }
-  // There are several values only if the cluster no longer has their common ancestor.
-  if (entry.values.length > 1) await entry.put(toJson(items));
-  const base = entry.acceptsBase ? entry.value?.toString("hex") : undefined;
-  return { items, synced: items, context: entry.context.toString("hex"), base };
+  // The cluster recognizes a resend only if it is unchanged.
+  if (copy.sending) copy = await send(file, copy, copy.sending, lists);
+  if (!isDeepStrictEqual(copy.items, copy.synced)) copy = await send(file, copy, copy.items, lists);
+  return fetchList(copy, lists);
 }
 
 async function run(file: string, [command, ...operands]: string[]): Promise<number> {
@@ -74,10 +113,12 @@ async function run(file: string, [command, ...operands]: string[]): Promise<numb
     copy.items.set(name, Number(number));
   } else if (command === "remove" && operands.length === 1) {
     copy.items.delete(name);
-  } else if (command === "sync" && operands.length === 0) {
+  } else if ((command === "sync" || command === "resolve") && operands.length === 0) {
     const { MERGANSER_NODE: nodes = "localhost:7401", MERGANSER_TLS: tls = "merganser-data/client" } = process.env;
     const db = await connect(nodes, { tls: tls === "none" ? undefined : tls });
-    const lists = db.keyspace("lists", { contentType: "application/json" }).session();
+    const lists = db.keyspace("lists", { contentType: "application/json" });
+    if (command === "resolve")
+      await lists.document<Document>(KEY).update((old) => old ?? { items: [] }, { onConflict: unite });
     copy = await sync(file, copy, lists).finally(() => db.close());
   } else if (command !== "show" || operands.length > 0) {
     console.error(USAGE);

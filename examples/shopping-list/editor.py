@@ -5,10 +5,11 @@ import os
 import sys
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 
 import merganser
 
-USAGE = "usage: editor.py FILE show | add NAME [QUANTITY] | remove NAME | sync"
+USAGE = "usage: editor.py FILE show | add NAME [QUANTITY] | remove NAME | sync | resolve"
 KEY = "shopping"
 
 
@@ -22,19 +23,34 @@ class Copy:
     context: str = ""
     """The causal context of `synced`, in hexadecimal."""
     base: str | None = None
-    """The exact bytes that were read with that context, in hexadecimal."""
+    """The exact bytes that were read or put with that context, in hexadecimal."""
+    sending: dict[str, int] | None = None
+    """A list that was sent with that context, but not acknowledged."""
 
 
-def parse_list(value: object) -> dict[str, int]:
-    if not isinstance(value, dict) or not all(isinstance(quantity, int) for quantity in value.values()):
-        raise ValueError("a shopping list must be an object of whole numbers")
-    return dict(value)
+def from_document(document: Any) -> dict[str, int]:
+    try:
+        return {str(item["name"]): int(item["quantity"]) for item in document["items"]}
+    except (KeyError, TypeError):
+        raise ValueError("a shopping list must have `items` with a name and a quantity") from None
+
+
+def to_document(items: dict[str, int]) -> dict[str, Any]:
+    return {"items": [{"name": name, "quantity": quantity} for name, quantity in items.items()]}
+
+
+def unite(siblings: list[dict[str, Any]]) -> dict[str, Any]:
+    items: dict[str, int] = {}
+    for sibling in siblings:
+        for name, quantity in from_document(sibling).items():
+            items[name] = max(quantity, items.get(name, quantity))
+    return to_document(items)
 
 
 def load(file: Path) -> Copy:
     try:
         copy = Copy(**json.loads(file.read_bytes()))
-        copy.items = parse_list(copy.items)
+        copy.items = dict(copy.items)
     except FileNotFoundError:
         return Copy()
     except (TypeError, ValueError):
@@ -48,21 +64,38 @@ def save(file: Path, copy: Copy) -> None:
     partial.replace(file)
 
 
-def sync(file: Path, copy: Copy, lists: merganser.Keyspace) -> Copy:
-    if copy.items != copy.synced:
-        base = None if copy.base is None else bytes.fromhex(copy.base)
-        written = lists.put(KEY, json.dumps(copy.items), context=bytes.fromhex(copy.context), base=base)
-        # If the read below fails, the next sync must not send these edits again.
-        save(file, Copy(copy.items, copy.items, written.context.hex()))
+def send(file: Path, copy: Copy, items: dict[str, int], lists: merganser.Keyspace) -> Copy:
+    copy.sending = items
+    save(file, copy)
+    value = json.dumps(to_document(items)).encode()
+    base = None if copy.base is None else bytes.fromhex(copy.base)
+    written = lists.put(KEY, value, context=bytes.fromhex(copy.context), base=base)
+    for path in written.merge.report.discarded:
+        print(f"one of two changes to {json.dumps(path)} was discarded", file=sys.stderr)
+    copy = Copy(copy.items, items, written.context.hex(), value.hex() if written.accepts_base else None)
+    save(file, copy)
+    return copy
 
-    entry = lists.get(KEY)
-    items: dict[str, int] = {}
-    for value in entry.values:
-        for name, quantity in parse_list(json.loads(value)).items():
-            items[name] = max(quantity, items.get(name, quantity))
-    if len(entry.values) > 1:  # The cluster no longer has the common ancestor.
-        entry.put(json.dumps(items))
-    return Copy(items, items, entry.context.hex(), None if entry.base is None else entry.base.hex())
+
+def fetch(copy: Copy, lists: merganser.Keyspace) -> Copy:
+    entry = lists.get(KEY, after=bytes.fromhex(copy.context))
+    value = entry.value
+    if value is None:
+        value = json.dumps(to_document({})).encode()
+        entry.put(value)
+    items = from_document(json.loads(value))
+    return Copy(dict(items), items, entry.context.hex(), None if entry.base is None else entry.base.hex())
+
+
+def sync(file: Path, copy: Copy, lists: merganser.Keyspace) -> Copy:
+    if not copy.context:  # A new editor adds its items to the shared list.
+        added, copy = copy.items, fetch(copy, lists)
+        copy.items |= added
+    if copy.sending is not None:  # The cluster recognizes a resend only if it is unchanged.
+        copy = send(file, copy, copy.sending, lists)
+    if copy.items != copy.synced:
+        copy = send(file, copy, copy.items, lists)
+    return fetch(copy, lists)
 
 
 def run(file: Path, command: list[str]) -> int:
@@ -76,11 +109,14 @@ def run(file: Path, command: list[str]) -> int:
             copy.items[name] = int(number)
         case ["remove", name]:
             copy.items.pop(name, None)
-        case ["sync"]:
+        case ["sync" | "resolve" as verb]:
             nodes = os.environ.get("MERGANSER_NODE", "localhost:7401")
             tls = os.environ.get("MERGANSER_TLS", "merganser-data/client")
             with merganser.connect(nodes, tls=None if tls == "none" else tls) as db:
-                copy = sync(file, copy, db.keyspace("lists", content_type="application/json").with_session())
+                lists = db.keyspace("lists", content_type="application/json")
+                if verb == "resolve":
+                    lists.document(KEY).update(lambda old: old or to_document({}), on_conflict=unite)
+                copy = sync(file, copy, lists)
         case _:
             print(USAGE, file=sys.stderr)
             return 2

@@ -9,13 +9,14 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 /// The keyspaces of these scenarios, with their policies.
-pub(crate) const KEYSPACES: [(&str, &str); 6] = [
+pub(crate) const KEYSPACES: [(&str, &str); 7] = [
     ("kept", "siblings"),
     ("latest", "lww"),
     ("counters", "lattice:pn-counter"),
     ("sets", "lattice:or-set"),
     ("maps", "lattice:lww-map"),
     ("documents", "json-merge"),
+    ("lists", "json-merge"),
 ];
 
 fn own(driver: &Driver, keyspace: &str, key: &str) -> Key {
@@ -264,7 +265,6 @@ pub(crate) async fn typed_helpers_work(driver: &mut Driver) -> Result<()> {
 pub(crate) async fn concurrent_edits_of_a_document_merge(driver: &mut Driver) -> Result<()> {
     let key = own(driver, "documents", "list");
     driver.ok(key.put(r#"{"milk":1,"tea":1}"#, "blind")).await?;
-    // From the second round on, the entry holds a value that the plugin resolved, so it is sent as the base.
     let rounds = [
         ("eggs", r#"{"tea":1}"#, json!({"eggs": 6, "tea": 1})),
         ("jam", r#"{"eggs":6}"#, json!({"eggs": 6, "jam": 6})),
@@ -287,7 +287,7 @@ pub(crate) async fn a_plugin_is_uploaded_and_attached(driver: &mut Driver) -> Re
     ensure!(code.starts_with("invalid_"), "a text was uploaded as a plugin: {code}");
 
     let create = json!({"op": "create_keyspace", "name": name, "policy": format!("resolver:{name}")});
-    driver.ok(create.clone()).await?;
+    same!(driver.ok(create.clone()).await?["waiting"], 0);
     same!(driver.code(create).await?, "already_exists");
     let configured = driver.ok(json!({"op": "configure_keyspace", "name": name, "siblings_max": 7})).await?;
     same!(configured["siblings_max"], 7);

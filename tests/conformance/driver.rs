@@ -14,7 +14,7 @@ pub(crate) const CLIENTS: [&str; 5] = ["rust", "python", "python-asyncio", "type
 /// The exit status of a `run` script whose language is not prepared.
 const UNPREPARED: i32 = 77;
 /// How long a command or an example may take on a loaded machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the absolute path of a file in the repository. Cargo runs this test in `cli`.
 pub(crate) fn file(path: &str) -> PathBuf {
@@ -52,11 +52,9 @@ impl Driver {
         if merganser_long_tests::skipped() {
             return None;
         }
-        let (language, variant) = client.split_at(client.find('-').unwrap_or(client.len()));
-        let mut command = Command::new(file(&format!("clients/{language}/run")));
-        command.arg(format!("driver{variant}")).kill_on_drop(true);
+        let language = client.trim_end_matches("-asyncio");
         // A driver without input ends at once.
-        let status = command.stdin(Stdio::null()).status().await.unwrap();
+        let status = program(client).stdin(Stdio::null()).status().await.unwrap();
         if status.code() == Some(UNPREPARED) {
             let reason = format!("the {client} client: run clients/{language}/check first");
             let is_required = std::env::var("MERGANSER_TOOLCHAINS").is_ok_and(|value| value == "required");
@@ -65,29 +63,41 @@ impl Driver {
             return None;
         }
         assert!(status.success(), "the {client} driver ended with {status}");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        Some(Driver::spawn(client))
+    }
+
+    /// Starts a further driver of the same route.
+    pub(crate) fn another(&self) -> Result<Driver> {
+        Ok(match &self.kind {
+            Kind::Rust(_) => Driver { client: self.client, kind: Kind::Rust(Box::default()) },
+            Kind::Stateless(driver) => Driver::stateless(self.client, driver.another()?),
+            Kind::Process(_) => Driver::spawn(self.client),
+        })
+    }
+
+    fn spawn(client: &'static str) -> Driver {
+        let mut child = program(client).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let replies = BufReader::new(child.stdout.take().unwrap()).lines();
-        Some(Driver { client, kind: Kind::Process(Box::new((child, replies))) })
+        Driver { client, kind: Kind::Process(Box::new((child, replies))) }
     }
 
     /// Performs a command and returns the whole reply.
     pub(crate) async fn send(&mut self, command: &Value) -> Result<Value> {
         let (child, replies) = match &mut self.kind {
             Kind::Rust(driver) => {
-                return tokio::time::timeout(PATIENCE, driver.reply_to(command))
+                return tokio::time::timeout(TIMEOUT, driver.reply_to(command))
                     .await
                     .context("the driver hangs");
             }
             Kind::Stateless(driver) => {
-                return tokio::time::timeout(PATIENCE, driver.reply_to(command))
+                return tokio::time::timeout(TIMEOUT, driver.reply_to(command))
                     .await
                     .context("the driver hangs")?;
             }
             Kind::Process(process) => &mut **process,
         };
         child.stdin.as_mut().unwrap().write_all(format!("{command}\n").as_bytes()).await?;
-        let line =
-            tokio::time::timeout(PATIENCE, replies.next_line()).await.context("the driver hangs")??;
+        let line = tokio::time::timeout(TIMEOUT, replies.next_line()).await.context("the driver hangs")??;
         let line = line.context("the driver ended")?;
         serde_json::from_str(&line).with_context(|| format!("the driver printed {line:.500}"))
     }
@@ -112,6 +122,13 @@ impl Driver {
         let code = self.code(connect).await?;
         if code == "ok" { self.code(command).await } else { Ok(code) }
     }
+}
+
+fn program(client: &str) -> Command {
+    let (language, variant) = client.split_at(client.find('-').unwrap_or(client.len()));
+    let mut command = Command::new(file(&format!("clients/{language}/run")));
+    command.arg(format!("driver{variant}")).kill_on_drop(true);
+    command
 }
 
 /// Returns `command` with further fields.

@@ -35,10 +35,12 @@ mod datacenters;
 mod driver;
 mod examples;
 mod faults;
+mod merges;
 mod retries;
 mod routes;
 mod rust;
 mod script;
+mod shopping_list;
 mod stateless;
 mod tables;
 mod topology;
@@ -90,12 +92,18 @@ async fn check_on_scripted_nodes(client: &'static str) {
         wire::options_reach_the_node,
         wire::an_entry_writes_with_its_newest_context,
         wire::an_update_reads_again_after_a_change,
-        wire::the_base_is_sent_when_the_node_may_lack_it,
         wire::a_large_reply_is_streamed,
         wire::a_scan_follows_empty_pages,
         wire::batches_are_split_and_retried,
         wire::a_session_sends_what_it_has_seen,
         wire::a_session_drops_invalid_contexts,
+        merges::an_accepted_base_is_sent,
+        merges::the_base_is_sent_on_demand,
+        merges::updates_choose_their_check,
+        merges::an_uncertain_edit_runs_once,
+        merges::a_resolution_precedes_the_edit,
+        merges::a_patch_is_retried,
+        merges::batch_items_carry_bases_and_ids,
         watch::listings_become_differences,
         watch::a_resumed_caller_is_told_of_a_listing,
         watch::synced_follows_the_backlog,

@@ -10,8 +10,8 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use futures::future::join_all;
-use merganser_client::Client;
-use merganser_examples::{ensure_keyspace, local::LocalCluster};
+use merganser_client::{Client, Error};
+use merganser_examples::local::LocalCluster;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,9 @@ async fn run_table(driver: &mut Driver, connect: &Value, observer: &Client) -> R
     driver.ok(connect.clone()).await?;
     let route = driver.client;
     let mut failures = String::new();
-    for row in TABLE {
+    let chosen = std::env::var("MERGANSER_ROWS").unwrap_or_default();
+    ensure!(TABLE.iter().any(|row| row.name.contains(&chosen)), "no row matches `{chosen}`");
+    for row in TABLE.iter().filter(|row| row.name.contains(&chosen)) {
         for &policy in row.policies {
             let key = Key::new(policy.keyspace(), format!("{route} {}", row.name));
             let observer = observer.keyspace(policy.keyspace());
@@ -46,8 +48,12 @@ async fn behaviors_hold_on_all_routes() -> Result<()> {
     let builder = cluster.client()?.timeout(Duration::from_secs(60)).attempt_timeout(Duration::from_secs(20));
     let observer = builder.connect(cluster.addresses()).await?;
     let admin = observer.admin();
-    for policy in POLICIES {
-        eventually(async || Ok(ensure_keyspace(&admin, policy.keyspace(), policy.setting()).await?)).await?;
+    for policy in POLICIES.iter().chain(&[Policy::MergeAtRead, Policy::Undecided]) {
+        eventually(async || match admin.create_keyspace(policy.keyspace(), policy.settings()).await {
+            Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        })
+        .await?;
     }
     await_health(&cluster).await?;
     // Until a node has compiled the resolver, it stores values unvalidated and returns siblings.

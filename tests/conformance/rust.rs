@@ -1,4 +1,4 @@
-//! The driver of the Rust client, which runs inside the suite. That client has no typed helpers,
+//! The driver of the Rust client, which runs inside the suite. That client has no helpers for replicated types,
 //! so this driver builds them from its other calls.
 
 use bytes::Bytes;
@@ -7,8 +7,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use merganser_client::{
-    Client, Conflicts, Entry, Error, Keyspace, RequestId, State, Tls, Token, Uncertain, WatchEvent, Write,
-    key_parts,
+    Client, Conflicts, Context, Entry, Error, Keyspace, Patch, RequestId, State, Tls, Token, Uncertain,
+    WatchEvent, Write, Written, key_parts,
     proto::{self, KeyspaceSettings, dry_run_request::Candidate, resolve_request::Choice},
 };
 use serde_json::{Value, json};
@@ -30,8 +30,8 @@ pub(crate) struct RustDriver {
 
 impl RustDriver {
     pub(crate) async fn reply_to(&mut self, command: &Value) -> Value {
-        let patience = command["abandon_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis);
-        let Ok(result) = tokio::time::timeout(patience, self.perform(command)).await else {
+        let timeout = command["abandon_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis);
+        let Ok(result) = tokio::time::timeout(timeout, self.perform(command)).await else {
             return json!({"error": "untyped", "message": "the call was abandoned"});
         };
         match result {
@@ -66,9 +66,11 @@ impl RustDriver {
                 });
                 let (policy, copies) = (text(&command["policy"]).into(), copies.collect());
                 let settings = KeyspaceSettings { policy, copies, ..Default::default() };
-                let copies = admin().create_keyspace(name, settings).await?.settings.unwrap().copies;
+                let created = admin().create_keyspace(name, settings).await?;
+                let copies = created.settings.unwrap().copies;
+                let waiting = created.prepared.unwrap_or_default().waiting.len();
                 let copies = copies.iter().map(|it| json!({"datacenter": it.datacenter, "n": it.n}));
-                json!({"copies": Value::from_iter(copies)})
+                json!({"copies": Value::from_iter(copies), "waiting": waiting})
             }
             "configure_keyspace" => {
                 let siblings_max = command["siblings_max"].as_u64().unwrap() as u32;
@@ -109,15 +111,24 @@ impl RustDriver {
         let entry = self.entry.as_mut();
         Ok(match (op, text(&command["mode"])) {
             ("get", _) => describe(self.entry.insert(keys.get(key).await?)),
-            ("put", "blind") => done(keys.put_blind(key, value).await?),
-            ("put", "if_absent") => done(keys.put_if_absent(key, value).await?),
-            ("put", "context") => done(keys.put(key, value, entry.unwrap().context()).await?),
-            ("delete", "context") => done(keys.delete(key, entry.unwrap().context()).await?),
-            ("put", "entry") => done(entry.unwrap().put(value).await?),
-            ("put", "if_unchanged") => done(entry.unwrap().put_if_unchanged(value).await?),
-            ("delete", "blind") => done(keys.delete_blind(key).await?),
-            ("delete", "entry") => done(entry.unwrap().delete().await?),
-            ("delete", _) => done(keys.delete_if_unchanged(key, entry.unwrap().context()).await?),
+            ("put", "blind") => written(&keys.put_blind(key, value).await?),
+            ("put", "if_absent") => written(&keys.put_if_absent(key, value).await?),
+            ("put", "context") => written(&keys.put(key, value, &bare_context(entry.unwrap())).await?),
+            ("delete", "context") => written(&keys.delete(key, entry.unwrap().context()).await?),
+            ("put", "entry") => written(&entry.unwrap().put(value).await?),
+            ("put", "if_unchanged") => written(&entry.unwrap().put_if_unchanged(value).await?),
+            ("delete", "blind") => written(&keys.delete_blind(key).await?),
+            ("delete", "entry") => written(&entry.unwrap().delete().await?),
+            ("delete", _) => written(&keys.delete_if_unchanged(key, entry.unwrap().context()).await?),
+            ("put", "saved") => written(&keys.put(key, value, &saved_context(entry.unwrap())).await?),
+            ("patch" | "merge_patch", mode) => {
+                let text = command["json"].to_string();
+                let mut patch = if op == "patch" { Patch::json(text) } else { Patch::merge(text) };
+                if mode == "saved" {
+                    patch = patch.based_on(&saved_context(entry.unwrap()));
+                }
+                written(&keys.patch(key, patch).await?)
+            }
             ("update", _) => update(&keys, &key, decode(&command["append"])).await?,
             ("apply", _) => done(keys.apply(key, decode(&command["operation"])).await?),
             ("query", _) => {
@@ -129,8 +140,16 @@ impl RustDriver {
                 items(keys.batch_get(wanted).await, describe)
             }
             ("batch_write", _) => {
-                let writes = command["items"].as_array().unwrap().iter().map(batch_item);
-                items(keys.batch_write(writes).await, |written| done(written))
+                let given = command["items"].as_array().unwrap();
+                let writes = given.iter().map(|item| batch_item(item, self.entry.as_ref()));
+                match given.iter().map(request_id).collect::<Option<Vec<_>>>() {
+                    Some(ids) => {
+                        items(keys.batch_write_with_ids(ids.into_iter().zip(writes)).await, |written| {
+                            done(written)
+                        })
+                    }
+                    None => items(keys.batch_write(writes).await, |written| done(written)),
+                }
             }
             ("watch" | "watch_partition", _) => {
                 let bytes = |field: &str| decode(&command[field]);
@@ -178,8 +197,11 @@ impl RustDriver {
         if let Some(ttl_ms) = command["ttl_ms"].as_u64() {
             keys = keys.with_ttl(Duration::from_millis(ttl_ms));
         }
-        if let Some(id) = command["request_id"].as_str() {
-            keys = keys.with_request_id(RequestId(hex::FromHex::from_hex(id).unwrap()));
+        if let Some(id) = request_id(command) {
+            keys = keys.with_request_id(id);
+        }
+        if let Some(conditional) = command["if_unchanged"].as_bool() {
+            keys = keys.with_conditional_updates(conditional);
         }
         let level = |field: &str| text(&command[field]).parse().unwrap_or_default();
         let keys = keys.with_read_level(level("read")).with_write_level(level("write"));
@@ -189,7 +211,9 @@ impl RustDriver {
 
 async fn connect(command: &Value) -> Result<Client, Error> {
     let mut builder = match command["tls"].as_str() {
-        Some(directory) => Client::builder().tls(Tls::read(directory)?),
+        Some(directory) => {
+            Client::builder().tls(Tls::read(directory)?).follow_topology(command["follow_topology"] != false)
+        }
         // Scripted nodes have no ring, and count attempts.
         None => {
             Client::builder().follow_topology(command["follow_topology"] == true).hedge_after(Duration::MAX)
@@ -232,12 +256,17 @@ async fn perform_typed(keys: &Keyspace, key: &[u8], op: &str, command: &Value) -
         "map_set" => apply(json!({"set": {field: command["json"]}})).await?,
         "map_remove" => apply(json!({"remove": field})).await?,
         "map_get" => json!({"json": query(json!({})).await?}),
-        "document_get" => json!({"json": keys.get(key).await?.value()?.map(|value| parse(value))}),
-        "document_set" => {
-            let mut entry = keys.get(key).await?;
-            let mut document = entry.value()?.map_or(json!({}), |value| parse(value));
-            document[field] = command["json"].clone();
-            done(entry.put(document.to_string()).await?)
+        "document_get" => json!({"json": keys.document(key).get().await?}),
+        "document_set" | "document_edit" => {
+            let mut document = keys.document(key);
+            if command["resolve"] == true {
+                document = document.on_conflict(|siblings| Ok(json!({"siblings": siblings.len()})));
+            }
+            let change = |document: &mut Value| {
+                edit(document, command);
+                Ok::<_, Error>(())
+            };
+            written(&document.update(change).await?)
         }
         _ => panic!("unknown command {command}"),
     })
@@ -335,10 +364,42 @@ async fn increments(keys: &Keyspace, key: &[u8], command: &Value) -> Value {
     json!({"acknowledged": results.iter().flatten().count(), "errors": errors})
 }
 
-fn batch_item(item: &Value) -> Write {
+/// Makes the change of a `document_set` or a `document_edit`.
+pub(crate) fn edit(document: &mut Value, command: &Value) {
+    let field = &mut document[text(&command["field"])];
+    match (command.get("json"), field.as_array_mut()) {
+        (Some(value), _) if command["op"] == "document_set" => *field = value.clone(),
+        (Some(item), Some(items)) => items.push(item.clone()),
+        (Some(item), None) => *field = json!([item]),
+        (None, _) => *field = json!(field.as_u64().unwrap_or(0) + 1),
+    }
+}
+
+fn request_id(command: &Value) -> Option<RequestId> {
+    Some(RequestId(hex::FromHex::from_hex(command["request_id"].as_str()?).unwrap()))
+}
+
+fn bare_context(entry: &Entry) -> Context {
+    Context::from_bytes(entry.context().as_bytes().to_vec())
+}
+
+fn saved_context(entry: &Entry) -> Context {
+    bare_context(entry).with_base(entry.context().base().unwrap().clone())
+}
+
+fn written(written: &Written) -> Value {
+    let proto::WriteMerge { report, log_entry, duplicate, .. } = written.merge().cloned().unwrap_or_default();
+    let discarded = report.unwrap_or_default().discarded;
+    json!({"siblings": written.siblings, "discarded": discarded, "log_entry": log_entry, "duplicate": duplicate})
+}
+
+fn batch_item(item: &Value, entry: Option<&Entry>) -> Write {
     let key = decode(&item["key"]);
     match item.get("operation") {
         Some(operation) => Write::Apply { key, op: decode(operation) },
+        None if item["mode"] == "saved" => {
+            Write::Put { key, value: decode(&item["value"]), context: saved_context(entry.unwrap()) }
+        }
         None => Write::PutBlind { key, value: decode(&item["value"]) },
     }
 }

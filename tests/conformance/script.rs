@@ -305,7 +305,19 @@ impl kv_server::Kv for Node {
     }
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Reply<v1::WriteReply> {
-        self.call(request, |put| Some(Asked::Put(put))).await.map(|_| Response::new(self.written()))
+        let accepts_base = request.get_ref().can_send_base || request.get_ref().base.is_some();
+        self.call(request, |put| Some(Asked::Put(put))).await?;
+        Ok(Response::new(v1::WriteReply { accepts_base, ..self.written() }))
+    }
+
+    /// Records a patch as a put of its text, because `Asked` has no patches.
+    async fn patch(&self, request: Request<v1::PatchRequest>) -> Reply<v1::WriteReply> {
+        self.put(request.map(|patch| {
+            let v1::PatchRequest { patch: value, context, base, request_id, until, retry_of_ms_ago, .. } =
+                patch;
+            v1::PutRequest { value, context, base, request_id, until, retry_of_ms_ago, ..Default::default() }
+        }))
+        .await
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::WriteReply> {

@@ -51,6 +51,7 @@ fn detail(name: &str, failure: &Value) -> Detail {
         "clock_skew" => Detail::ClockSkew(Default::default()),
         "disk_full" => Detail::DiskFull(Default::default()),
         "late" => Detail::Late(Default::default()),
+        "base_needed" => Detail::BaseNeeded(Default::default()),
         "changed" => Detail::Changed(Default::default()),
         "sibling_limit" => Detail::SiblingLimit(Default::default()),
         "operand_limit" => Detail::OperandLimit(Default::default()),

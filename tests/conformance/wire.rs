@@ -5,7 +5,6 @@ use crate::{
     script::{Answer, RUNNING_MS, Script, found},
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use merganser_proto::v1::{
     self,
     get_frame::{Chunk, Frame},
@@ -14,10 +13,7 @@ use merganser_proto::v1::{
     quorum::{Kind, Level},
 };
 use serde_json::{Value, json};
-use std::{
-    collections::HashSet,
-    time::{Duration, Instant},
-};
+use std::{collections::HashSet, time::Instant};
 
 fn ada() -> Key {
     Key::new("carts", "ada")
@@ -129,39 +125,6 @@ pub(crate) async fn an_update_reads_again_after_a_change(driver: &mut Driver, sc
     script.answer([Answer::Healthy, Answer::failure("lost_reply"), Answer::failure("changed")]);
     same!(driver.code(update).await?, "uncertain");
     script.exactly::<3>().map(drop)
-}
-
-pub(crate) async fn the_base_is_sent_when_the_node_may_lack_it(
-    driver: &mut Driver,
-    script: &Script,
-) -> Result<()> {
-    use v1::resolution::Kind::{NoneNeeded, Resolved};
-    script.connect(driver, json!({})).await?;
-    let (fresh, old) = (Duration::ZERO, Duration::from_millis(1100));
-    let rows = [
-        (true, Resolved, fresh, "entry", "base", true),
-        (true, Resolved, fresh, "if_unchanged", "", true),
-        (true, NoneNeeded, old, "entry", "base", true),
-        (true, NoneNeeded, fresh, "entry", "base", false),
-        (false, Resolved, fresh, "entry", "base", false),
-    ];
-    for row @ (accepts_base, kind, age, mode, value, is_sent) in rows {
-        let resolution = Some(v1::Resolution { kind: kind.into(), ..Default::default() });
-        script.answer([Answer::Get(v1::GetReply { accepts_base, resolution, ..found(&[value], "read") })]);
-        let began = Instant::now();
-        driver.ok(ada().get()).await?;
-        // The age of the read is the condition.
-        tokio::time::sleep(age).await;
-        driver.ok(ada().put("first", mode)).await?;
-        let may_be_old = accepts_base && began.elapsed() > Duration::from_secs(1);
-        driver.ok(ada().put("second", mode)).await?;
-        let [_, first, second] = script.exactly()?;
-        if is_sent || !may_be_old {
-            same!((row, &first.put()?.base), (row, &is_sent.then(|| Bytes::from(value))));
-        }
-        same!(second.put()?.base, None);
-    }
-    Ok(())
 }
 
 pub(crate) async fn a_large_reply_is_streamed(driver: &mut Driver, script: &Script) -> Result<()> {

@@ -45,7 +45,9 @@ pub(super) async fn empty_value(cell: &mut Cell<'_>) -> Result<()> {
             cell.driver.ok(cell.key.put("", "blind")).await?;
             same!(cell.values().await?, json!([""]));
         }
-        Policy::Resolver => same!(cell.driver.code(cell.key.put("", "blind")).await?, "invalid_value"),
+        Policy::Resolver | Policy::MergeAtRead | Policy::Undecided => {
+            same!(cell.driver.code(cell.key.put("", "blind")).await?, "invalid_value")
+        }
         Policy::Lattice => same!(cell.driver.code(cell.key.apply("")).await?, "invalid_value"),
     }
     Ok(())

@@ -4,6 +4,7 @@
 //! and `clients/conformance/README.md` lists it.
 
 mod arguments;
+mod documents;
 mod ranges;
 mod retries;
 mod updates;
@@ -14,10 +15,13 @@ use crate::{
     driver::{Driver, Key},
     rust::decode,
 };
-use Policy::{Lattice, Lww, Resolver, Siblings};
+use Policy::{Lattice, Lww, MergeAtRead, Resolver, Siblings, Undecided};
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
-use merganser_client::{Entry, Keyspace};
+use merganser_client::{
+    Entry, Keyspace,
+    proto::{KeyspaceSettings, Merge},
+};
 use serde_json::{Value, json};
 
 macro_rules! table {
@@ -47,6 +51,16 @@ pub(crate) const TABLE: &[Row] = table! {
     updates::metadata_stays => &[Siblings, Lww],
     updates::metadata_can_be_set => &[Siblings, Lww],
     updates::untouched_fields_stay => &[Resolver],
+    documents::concurrent_updates => &[Resolver],
+    documents::discard_is_reported => &[Resolver],
+    documents::writer_far_behind => &[Resolver, MergeAtRead],
+    documents::saves_without_reading => &[Resolver, MergeAtRead],
+    documents::resend_changes_nothing => &[Resolver],
+    documents::merged_value_is_unseen => &[Resolver],
+    documents::patches => &[Resolver],
+    documents::patch_of_a_read => &[Resolver],
+    documents::patch_needs_merge_at_write => &[Siblings, MergeAtRead],
+    documents::conflict_callback => &[Undecided, Siblings],
     retries::repeated_put => REGISTERS,
     retries::repeated_condition => REGISTERS,
     retries::repeated_delete => &[Lww],
@@ -69,11 +83,15 @@ pub(crate) enum Policy {
     Lww,
     Resolver,
     Lattice,
+    /// `json-merge` as in the keyspaces of earlier releases.
+    MergeAtRead,
+    /// `json-merge` that leaves two changes of one field unresolved.
+    Undecided,
 }
 
 pub(crate) const POLICIES: &[Policy] = &[Siblings, Lww, Resolver, Lattice];
 /// The policies under which a put replaces a value.
-const REGISTERS: &[Policy] = &[Siblings, Lww, Resolver];
+const REGISTERS: &[Policy] = &[Siblings, Lww, Resolver, MergeAtRead];
 
 impl Policy {
     pub(crate) fn keyspace(self) -> &'static str {
@@ -82,16 +100,25 @@ impl Policy {
             Lww => "latest",
             Resolver => "documents",
             Lattice => "counters",
+            MergeAtRead => "merged-at-read",
+            Undecided => "undecided",
         }
     }
 
-    pub(crate) fn setting(self) -> &'static str {
-        match self {
+    pub(crate) fn settings(self) -> KeyspaceSettings {
+        let policy = match self {
             Siblings => "siblings",
             Lww => "lww",
-            Resolver => "json-merge",
+            Resolver | MergeAtRead | Undecided => "json-merge",
             Lattice => "lattice:pn-counter",
+        };
+        let mut settings = KeyspaceSettings { policy: policy.into(), ..Default::default() };
+        match self {
+            MergeAtRead => settings.set_merge(Merge::Read),
+            Undecided => settings.plugin_config = r#"{"rules":{"":["unresolved"]}}"#.into(),
+            _ => {}
         }
+        settings
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn untouched_fields_stay(cell: &mut Cell<'_>) -> Result<()> {
     let numbers = "[0.10000000000000001,12345678901234567.89,1.0,1E3,123456789012345678901]";
     let expiry = put_with_metadata(cell, &format!(r#"{{"n":1,"numbers":{numbers}}}"#)).await?;
     // The other routes have no documents: they pass bytes, and the caller parses them.
-    if !["rust", "http", "cli"].contains(&cell.driver.client) {
+    if !["http", "cli"].contains(&cell.driver.client) {
         cell.driver.ok(cell.key.op("document_set", json!({"field": "n", "json": 2}))).await?;
     }
     let values = cell.values().await?;

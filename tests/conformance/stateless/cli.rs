@@ -1,6 +1,6 @@
 //! Performs commands with the `merganser` program, one process for each.
 
-use super::{argument, list};
+use super::{argument, list, written};
 use crate::{
     cluster::executable,
     rust::{decode, text},
@@ -23,9 +23,9 @@ const FLAGS: [&str; 8] =
 const USAGE: i32 = 2;
 
 pub(super) struct Cli {
-    nodes: String,
+    pub(super) nodes: String,
     certificates: PathBuf,
-    /// Holds the files `context`, `cursor` and `value`.
+    /// Holds the files `context`, `saved`, `cursor` and `value`.
     directory: TempDir,
 }
 
@@ -33,6 +33,14 @@ impl Cli {
     pub(super) fn new(cluster: &LocalCluster) -> Result<Cli> {
         let certificates = cluster.certificates().into();
         Ok(Cli { nodes: cluster.addresses().join(","), certificates, directory: tempfile::tempdir()? })
+    }
+
+    pub(super) fn another(&self) -> Result<Cli> {
+        Ok(Cli {
+            nodes: self.nodes.clone(),
+            certificates: self.certificates.clone(),
+            directory: tempfile::tempdir()?,
+        })
     }
 
     fn build(&self, verb: &str, command: &Value) -> Command {
@@ -56,10 +64,21 @@ impl Cli {
 
     pub(super) async fn request(&self, command: &Value) -> Result<Value> {
         let op = text(&command["op"]);
-        let mut program = self.build(if op == "delete" { "del" } else { op }, command);
+        let verb = match op {
+            "delete" => "del",
+            "merge_patch" => "patch",
+            _ => op,
+        };
+        let mut program = self.build(verb, command);
+        program.args(command.get("json").map(Value::to_string));
         program.args(match (op, text(&command["mode"])) {
-            ("get", _) | (_, "context") => &["--context-file", "context"][..],
+            ("get", _) | (_, "context" | "entry") => &["--context-file", "context"][..],
             (_, "if_unchanged") => &["--context-file", "context", "--if-unchanged"],
+            (_, "refuse_overlap") => &["--context-file", "context", "--refuse-overlap"],
+            (_, "saved") => {
+                fs::copy(self.directory.path().join("context"), self.directory.path().join("saved"))?;
+                &["--context-file", "saved"]
+            }
             (_, "if_absent") => &["--if-absent"],
             (_, "blind") => &["--blind"],
             _ => &[],
@@ -83,7 +102,7 @@ impl Cli {
                 let items = list(&printed["items"]).iter().map(|item| json!({"values": values(item)}));
                 json!({"items": Value::from_iter(items)})
             }
-            _ => json!({}),
+            _ => written(&printed),
         };
         Ok(json!({"ok": result}))
     }

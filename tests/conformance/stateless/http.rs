@@ -1,21 +1,40 @@
 //! Performs commands over HTTP.
 
-use super::{argument, list};
+use super::{argument, list, written};
 use crate::rust::{decode, encode, text};
 use anyhow::{Result, bail};
+use bytes::Bytes;
 use merganser_examples::local::LocalCluster;
 use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 9] =
-    ["sort_key", "ttl_ms", "expires_at_ms", "read", "write", "prefix", "from", "to", "cursor"];
+const PARAMETERS: [&str; 12] = [
+    "sort_key",
+    "ttl_ms",
+    "expires_at_ms",
+    "read",
+    "write",
+    "prefix",
+    "from",
+    "to",
+    "cursor",
+    "refuse_overlap",
+    "can_send_base",
+    "with_base",
+];
 
+const BOUNDARY: &str = "conformance-boundary";
+
+#[derive(Clone)]
 pub(super) struct Http {
     client: Client,
-    address: String,
-    /// The context of the last get.
+    pub(super) address: String,
+    /// The context of the last get, or of the last put through it.
     context: String,
+    /// The value of that get or put, if it is accepted as a base.
+    base: Option<Bytes>,
+    merges_at_write: bool,
 }
 
 impl Http {
@@ -28,7 +47,13 @@ impl Http {
             .tls_certs_only([Certificate::from_pem(&read("ca.crt")?)?])
             .identity(Identity::from_pem(&[read("tls.crt")?, read("tls.key")?].concat())?)
             .build()?;
-        Ok(Http { client, address: cluster.addresses().remove(0), context: String::new() })
+        Ok(Http {
+            client,
+            address: cluster.addresses().remove(0),
+            context: String::new(),
+            base: None,
+            merges_at_write: false,
+        })
     }
 
     fn build(&self, method: Method, path: &str, command: &Value) -> Result<RequestBuilder> {
@@ -56,8 +81,57 @@ impl Http {
             "blind" => self.build(method, &format!("{path}?blind"), command)?,
             "if_absent" => request.header("If-None-Match", "*"),
             "if_unchanged" => request.header("If-Match", format!("\"{}\"", self.context)),
+            "" => request,
             _ => request.header("Merganser-Context", &self.context),
         })
+    }
+
+    /// Sends a put or a patch. The base is withheld if the node would ask for it.
+    async fn edit(&mut self, mut command: Value) -> Result<Value> {
+        let mode = text(&command["mode"]).to_owned();
+        let patch = Bytes::from(command["json"].to_string());
+        let (method, part, content_type, body) = match text(&command["op"]) {
+            "patch" => (Method::PATCH, "patch", "application/json-patch+json", patch),
+            "merge_patch" => (Method::PATCH, "patch", "application/merge-patch+json", patch),
+            _ => (Method::PUT, "value", "application/json", decode(&command["value"])),
+        };
+        let base =
+            self.base.clone().filter(|_| ["entry", "saved", "refuse_overlap"].contains(&mode.as_str()));
+        if mode == "refuse_overlap" {
+            command["refuse_overlap"] = true.into();
+        }
+        if method == Method::PATCH {
+            command["content_type"] = content_type.into();
+        } else if base.is_some() {
+            command["can_send_base"] = true.into();
+        }
+        let mut reply = json!({"problem": "base_needed"});
+        if base.is_none() || (self.merges_at_write && mode != "saved") {
+            let response = self.write(method.clone(), &command)?.body(body.clone()).send().await?;
+            reply = serde_json::from_slice(&response.bytes().await?)?;
+        }
+        if let Some(base) = base
+            && reply["problem"] == "base_needed"
+        {
+            command["with_base"] = true.into();
+            command["content_type"] = format!("multipart/form-data; boundary={BOUNDARY}").into();
+            let mut form = String::new();
+            for (name, value) in [(part, &body), ("base", &base)] {
+                form += &format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n");
+                form += &format!("Content-Type: {content_type}\r\n\r\n{}\r\n", str::from_utf8(value)?);
+            }
+            let response =
+                self.write(method, &command)?.body(format!("{form}--{BOUNDARY}--\r\n")).send().await?;
+            reply = serde_json::from_slice(&response.bytes().await?)?;
+        }
+        if reply["problem"].is_string() {
+            return Ok(failure(&reply));
+        }
+        if mode == "entry" {
+            self.context = text(&reply["context"]).into();
+            self.base = self.base.is_some().then_some(body);
+        }
+        Ok(json!({"ok": written(&reply)}))
     }
 
     pub(super) async fn request(&mut self, command: &Value) -> Result<Value> {
@@ -65,7 +139,7 @@ impl Http {
         let key = escaped_key(command);
         let request = match op {
             "get" => self.build(Method::GET, &format!("keys/{key}?json"), command)?,
-            "put" => self.write(Method::PUT, command)?.body(decode(&command["value"])),
+            "put" | "patch" | "merge_patch" => return self.edit(command.clone()).await,
             "delete" => self.write(Method::DELETE, command)?,
             "apply" => self
                 .build(Method::POST, &format!("keys/{key}/apply"), command)?
@@ -82,7 +156,12 @@ impl Http {
         if op == "query" && response.status().is_success() {
             return Ok(json!({"ok": {"result": encode(&response.bytes().await?)}}));
         }
+        let accepts_base = response.headers().contains_key("Merganser-Accepts-Base");
         let body: Value = serde_json::from_slice(&response.bytes().await?)?;
+        if op == "get" {
+            self.base = accepts_base.then(|| decode(&values(&body)[0]));
+            self.merges_at_write = body["merges_at_write"] == true;
+        }
         Ok(match body["problem"].as_str() {
             None | Some("key_not_found") => {
                 json!({"ok": {"values": values(&body), "siblings": body["siblings"]}})

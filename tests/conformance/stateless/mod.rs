@@ -4,8 +4,11 @@
 mod cli;
 mod http;
 
-use crate::{driver::with, rust::text};
-use anyhow::Result;
+use crate::{
+    driver::{Key, with},
+    rust::{edit, text},
+};
+use anyhow::{Result, bail};
 use merganser_examples::local::LocalCluster;
 use serde_json::{Value, json};
 
@@ -29,13 +32,28 @@ impl StatelessDriver {
         Ok(StatelessDriver::new(Route::Cli(cli::Cli::new(cluster)?)))
     }
 
+    pub(crate) fn another(&self) -> Result<StatelessDriver> {
+        Ok(StatelessDriver::new(match &self.route {
+            Route::Http(http) => Route::Http(http.clone()),
+            Route::Cli(cli) => Route::Cli(cli.another()?),
+        }))
+    }
+
     fn new(route: Route) -> StatelessDriver {
         StatelessDriver { route, watch: Value::Null }
     }
 
     pub(crate) async fn reply_to(&mut self, command: &Value) -> Result<Value> {
         match text(&command["op"]) {
-            "connect" => Ok(json!({"ok": {}})),
+            "connect" => {
+                let addresses: Vec<&str> = list(&command["addresses"]).iter().map(text).collect();
+                match &mut self.route {
+                    Route::Http(http) => http.address = addresses[0].into(),
+                    Route::Cli(cli) => cli.nodes = addresses.join(","),
+                }
+                Ok(json!({"ok": {}}))
+            }
+            "document_edit" => self.edit_document(command).await,
             "new_request_id" => {
                 Ok(json!({"ok": {"request_id": format!("{:016x}{:016x}", rand::random::<u64>(), 1)}}))
             }
@@ -57,6 +75,31 @@ impl StatelessDriver {
             Route::Http(http) => http.request(command).await,
             Route::Cli(cli) => cli.request(command).await,
         }
+    }
+
+    async fn edit_document(&mut self, command: &Value) -> Result<Value> {
+        const ROUNDS_MAX: usize = 100;
+        let key = Key::new(text(&command["keyspace"]), command["key"].clone());
+        for _ in 0..ROUNDS_MAX {
+            let read = self.request(&key.get()).await?;
+            let (mut document, mode) = match list(&read["ok"]["values"]) {
+                _ if read["error"].is_string() => return Ok(read),
+                [] => (json!({}), "if_absent"),
+                [value] => (serde_json::from_str(text(value))?, "refuse_overlap"),
+                siblings if command["resolve"] == true => {
+                    let resolution = json!({"siblings": siblings.len()});
+                    self.request(&key.put(resolution.to_string(), "if_unchanged")).await?;
+                    continue;
+                }
+                _ => return Ok(json!({"error": "unresolved"})),
+            };
+            edit(&mut document, command);
+            let reply = self.request(&key.put(document.to_string(), mode)).await?;
+            if reply["error"] != "changed" {
+                return Ok(reply);
+            }
+        }
+        bail!("the document kept changing")
     }
 
     /// Updates a key that has at most one value.
@@ -85,6 +128,17 @@ fn argument(command: &Value, field: &str) -> Option<String> {
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     }
+}
+
+/// Converts the JSON reply to a write, which both routes write alike.
+fn written(reply: &Value) -> Value {
+    let merge = &reply["merge"];
+    json!({
+        "siblings": reply["siblings"],
+        "discarded": list(&merge["report"]["discarded"]),
+        "log_entry": merge["log_entry"],
+        "duplicate": merge["duplicate"] == true,
+    })
 }
 
 fn list(array: &Value) -> &[Value] {
