@@ -3,6 +3,7 @@
 use super::Cell;
 use crate::{
     driver::{Driver, with},
+    eventually,
     rust::text,
 };
 use anyhow::{Result, ensure};
@@ -64,9 +65,9 @@ pub(super) async fn concurrent_updates(cell: &mut Cell<'_>) -> Result<()> {
     let mut writers = Vec::new();
     for address in cell.connect["addresses"].as_array().unwrap().iter().cycle().take(count) {
         let mut writer = cell.driver.another()?;
-        writer
-            .ok(with(cell.connect.clone(), json!({"addresses": [address], "follow_topology": false})))
-            .await?;
+        let connect = with(cell.connect.clone(), json!({"addresses": [address], "follow_topology": false}));
+        // A handshake can time out while many drivers start.
+        eventually(async || writer.ok(connect.clone()).await).await?;
         writers.push(writer);
     }
     let edit = async |writer: &mut Driver, edits: Vec<Value>| {
