@@ -732,6 +732,7 @@ pub(crate) fn union(call: PluginCall) -> PluginAnswer {
         PluginCall::Merge { states, .. } => states,
         PluginCall::Apply { state, operation, .. } => state.into_iter().chain([operation.body]).collect(),
         PluginCall::Retire { state, .. } | PluginCall::Query { state, .. } => vec![state],
+        PluginCall::Patch { document, patch, .. } => document.into_iter().chain([patch]).collect(),
     };
     let words: BTreeSet<String> = values
         .iter()

@@ -12,7 +12,9 @@
 
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
+use crate::properties::c46_edits::Ledger;
 use crate::quorums::{Quorum, Replications};
+use crate::sim::plugins::Plugin;
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::model::catalog::{DeleteSemantics, Policy};
@@ -98,6 +100,23 @@ pub struct Op {
 }
 
 impl Op {
+    /// Returns a request that has not been sent yet.
+    pub fn new(client: usize, key: KeyIndex, what: What, seen: Seen, begun_us: u64) -> Op {
+        let (attempts, refused, dots) = (0, 0, Vec::new());
+        Op {
+            client,
+            key,
+            what,
+            seen,
+            begun_us,
+            attempts,
+            refused,
+            dots,
+            acknowledged: false,
+            awaited_until_us: 0,
+        }
+    }
+
     /// Returns whether every attempt was rejected, so that the write must never be visible.
     pub fn was_refused(&self) -> bool {
         self.attempts > 0 && self.refused == self.attempts
@@ -222,6 +241,8 @@ pub struct History {
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
     /// The contents of the states of built-in types.
     pub models: Models,
+    /// The edits of documents.
+    pub ledger: Ledger,
     /// Power and disk losses.
     pub losses: Losses,
     /// The copies and default quorums of each keyspace over time.
@@ -232,6 +253,11 @@ impl History {
     /// Creates an empty history for `keys`.
     pub fn of(keys: Vec<Key>) -> History {
         History { keys, ..History::default() }
+    }
+
+    /// Returns whether a key is a document, whose keyspace merges at write.
+    pub fn is_document(&self, key: KeyIndex) -> bool {
+        Plugin::of_key(self, key) == Some(Plugin::Documents)
     }
 
     /// Returns the request id of an op, which encodes the op's index.

@@ -4,6 +4,7 @@
 //! ```text
 //!   sim/               nodes, network, disks, plugins, clients and faults; one clock, one seed
 //!   history            client requests and replies, and the writes observed in states
+//!   document           the documents that clients edit, and their three-way merge
 //!   models             reference models of the built-in types
 //!   losses             power and disk losses, and the data loss that they permit
 //!   quorums            consistency levels, and which of them overlap
@@ -19,6 +20,7 @@
 #![forbid(unsafe_code)]
 
 pub mod anti_entropy_cost;
+pub mod document;
 pub mod history;
 pub mod losses;
 pub mod models;

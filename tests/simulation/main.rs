@@ -213,6 +213,19 @@ fn all_properties_hold_across_datacenters_and_changes_of_copies() {
 }
 
 #[test]
+fn no_edit_is_lost_in_silence() {
+    let outcomes = [
+        "base asked for",
+        "edit resent with a new id",
+        "merge discarded an edit",
+        "merge kept all edits",
+        "resend recognized",
+        "steps replayed",
+    ];
+    assert_profile_holds(Profile::Documents, 200, &outcomes.map(|what| (what, 10)));
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

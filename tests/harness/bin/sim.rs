@@ -19,7 +19,7 @@ use std::time::Instant;
 
 const HELP: &str = "sim: deterministic simulation of a cluster in one thread
 
-  --seeds N        run seeds 1..=N (default 3000), after the regression seeds
+  --seeds N        run seeds 1..=N (default 3000); without --from and --profile, the regression seeds come first
   --from S         begin at seed S instead of 1
   --ops N          client requests per run (default 200)
   --profile NAME   with --seeds or --seed: use one workload profile: windows (fallback replicas coordinate many operations on built-in types),
@@ -30,7 +30,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    calm (members change, and nothing fails), ancestors (resolver keyspaces keep ancestors),
                    watches (clients watch many keys), conflicts (resolutions are logged, and conflicts listed),
                    backups (backups are created, pruned and restored, in one to three datacenters),
-                   datacenters (one to three, with network partitions between them and changes of copies)
+                   datacenters (one to three, with network partitions between them and changes of copies),
+                   documents (clients edit documents in a keyspace that merges at write)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step
@@ -194,7 +195,8 @@ fn print_violation(report: &Report) {
 
 fn many(arguments: &Arguments, ops: u64, threads: usize) -> anyhow::Result<bool> {
     let failures = arguments.failures.unwrap_or(1);
-    let kept = seeds::regressions()?;
+    let is_default = arguments.profile.is_none() && arguments.from.is_none();
+    let kept = if is_default { seeds::regressions()? } else { Vec::new() };
     let begun = Instant::now();
     let old =
         seeds::sweep(kept.len() as u64, threads, failures, |index| kept[index as usize].clone(), |_, _| {});

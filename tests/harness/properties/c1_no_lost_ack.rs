@@ -11,6 +11,7 @@
 //! may be present or absent.
 
 use super::{Check, Final, violated};
+use crate::document::Document;
 use crate::history::{END, History, KeyIndex, Op, What};
 use crate::sim::plugins;
 use merganser_core::base::id::Dot;
@@ -93,6 +94,7 @@ pub(crate) fn ids_of(history: &History, key: KeyIndex, value: &bytes::Bytes) -> 
         Some(plugin) if plugin.world() == World::ReplicatedType => {
             Some(history.models.ops(value)?.into_iter().map(History::write_id).collect())
         }
+        Some(plugins::Plugin::Documents) => Some(Document::decode(value)?.tally.into_keys().collect()),
         Some(plugins::Plugin::Values) => match history.models.ids_of_answer(value) {
             Some(ids) => Some(ids.to_vec()),
             None => plugins::ids(value),

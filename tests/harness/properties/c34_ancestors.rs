@@ -10,13 +10,13 @@ use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::{Base, PluginSibling};
 use merganser_core::model::request::Basis;
-use merganser_core::model::version::{DotSet, Lineage, Past, Version};
+use merganser_core::model::version::{DotSet, Era, Lineage, Past, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The writes that a value descends from, since its era began.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Descent {
-    era: Option<[u8; 16]>,
+    era: Option<Era>,
     dots: BTreeSet<Dot>,
 }
 
@@ -156,6 +156,8 @@ impl Descents {
             }
             Base::None => *common == Descent::default() || cover(&[None]),
             Base::Lost => true,
+            // Only keyspaces that merge at write replay steps, and C46 checks those.
+            Base::Replay { .. } => false,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! C35, conflict log: a resolution has a complete entry before it is stored, and that entry lasts. Unless a node
 //! restarted or counted a miss, so has every resolution that a reader was shown.
 
-use super::{Check, violated};
+use super::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::base::key;
@@ -19,23 +19,30 @@ pub struct Log {
 }
 
 impl Log {
-    /// Checks a row when a node writes or sends it. The simulator's values are small, so an entry has one part.
-    pub fn on_row(&mut self, storage_key: &Bytes, key: &[u8], value: &Bytes) -> Check {
+    /// Checks a row when a node writes or sends it, and returns its entry unless it belongs to the index. The
+    /// simulator's values are small, so an entry has one part.
+    pub fn on_row(
+        &mut self,
+        storage_key: &Bytes,
+        key: &[u8],
+        value: &Bytes,
+    ) -> Result<Option<LogEntry>, Violation> {
         let (partition, sort_key) = key::parts(key);
         let Some(id) = EntryId::of_sort_key(sort_key) else {
-            return violated("C35", format!("a log row has no id: {key:?}"));
+            return violated("C35", format!("a log row has no id: {key:?}")).map(|()| None);
         };
         if partition == INDEX {
             self.indexed.insert(id);
-            return Ok(());
+            return Ok(None);
         }
         match LogEntry::decode(id, std::slice::from_ref(value)) {
             Ok(entry) if self.indexed.contains(&id) => {
-                let inputs = entry.conflict.inputs.into_iter().flat_map(|input| input.dots).collect();
+                let inputs = entry.conflict.inputs.iter().flat_map(|input| input.dots.clone()).collect();
                 self.complete.entry(inputs).or_default().insert(storage_key.clone());
-                Ok(())
+                Ok(Some(entry))
             }
-            entry => violated("C35", format!("part 0 of an entry is written before the rest: {entry:?}")),
+            entry => violated("C35", format!("part 0 of an entry is written before the rest: {entry:?}"))
+                .map(|()| None),
         }
     }
 

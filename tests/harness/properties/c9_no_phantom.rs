@@ -27,7 +27,8 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
 
 /// Checks that a client's write has the value that the client put. C11 checks resolutions.
 fn on_fact(history: &History, fact: &DotFact) -> Check {
-    let Some(op) = fact.op else { return Ok(()) };
+    // A document is merged before it is stored, which C46 checks.
+    let Some(op) = fact.op.filter(|_| !history.is_document(fact.key)) else { return Ok(()) };
     let put = match &history.ops[op].what {
         What::Put(value, _) => Some(value),
         _ => None,

@@ -1,5 +1,6 @@
 //! Passes the versions, replies and merges of keyspaces that keep ancestors to the checker of C34.
 
+use super::plugins::Plugin;
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::Check;
@@ -46,16 +47,20 @@ impl World {
         }
     }
 
-    pub(super) fn check_bases(&mut self, call: &PluginCall) -> Check {
+    pub(super) fn check_bases(&mut self, plugin: Plugin, call: &PluginCall) -> Check {
         let PluginCall::Resolve { siblings, bases, .. } = call else { return Ok(()) };
         for base in bases {
             self.count(match base {
                 Base::Value { .. } => "base found",
                 Base::Merged { .. } => "base merged",
+                Base::Replay { .. } => "steps replayed",
                 Base::None => "base none",
                 Base::Lost => "base lost",
             });
         }
-        if bases.is_empty() { Ok(()) } else { self.descents.on_bases(&self.history, siblings, bases) }
+        if bases.is_empty() || plugin == Plugin::Documents {
+            return Ok(());
+        }
+        self.descents.on_bases(&self.history, siblings, bases)
     }
 }

@@ -11,6 +11,7 @@ use super::trace::hash_bytes;
 use super::watchers::WATCH_TICKET_BIT;
 use super::workload::Memory;
 use super::world::World;
+use crate::document::Document;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
     Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
@@ -117,6 +118,7 @@ impl World {
                     c14_progress::on_problem_in_health(op, &problem, is_rotten)?;
                 }
                 self.attempts[ticket.0 as usize].outcome = audit_outcome.map(|outcome| (outcome, None));
+                self.on_edit_failed(ticket.0 as usize, &problem)?;
                 let unknown = self.on_failed(op, &problem)?;
                 self.proceed(ticket.0, unknown);
                 return Ok(());
@@ -130,7 +132,10 @@ impl World {
         if let Some(client) = client {
             let waits = self.clients[client].waits_for == Some(ticket.0);
             let solo = self.history.keys[key].solo.is_some();
-            if waits && (solo || self.client_rng.chance(850)) {
+            let operation = &self.attempts[ticket.0 as usize].request.operation;
+            // The reply to a patch does not show the document, so its client must read that before a put.
+            let is_patch = matches!(operation, Operation::Put { merge, .. } if merge.patch.is_some());
+            if waits && !is_patch && (solo || self.client_rng.chance(850)) {
                 self.clients[client].remembers[key] = Some(remember);
             } else if !waits {
                 self.mark_uncertain(op);
@@ -157,7 +162,11 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let (op, asked) = (self.attempts[attempt].op, self.quorum_of(attempt, true));
         let key = self.history.ops[op].key;
-        c3_dot_uniqueness::on_dot_returned(&mut self.history, reply.dot, op)?;
+        let is_document = self.history.is_document(key);
+        // A resent edit gets the dot of whichever version contains it.
+        if !reply.merge.as_ref().is_some_and(|merge| merge.is_duplicate) {
+            c3_dot_uniqueness::on_dot_returned(&mut self.history, reply.dot, op)?;
+        }
         let context = self.decode_context(key, &reply.context)?;
         let stamp = self.history.dots.get(&reply.dot).map_or(Stamp::default(), |fact| fact.stamp);
         let policy = self.history.keys[key].policy.clone();
@@ -180,7 +189,11 @@ impl World {
         if policy != Policy::Lww {
             c5_no_false_concurrency::on_context(op, &seen.dots, &context.seen)?;
         }
-        c5_no_false_concurrency::on_context(op, &[reply.dot], &context.seen)?;
+        // The context of a merged put requires the stored version, but does not cover it.
+        if context.requires != Some(reply.dot) {
+            c5_no_false_concurrency::on_context(op, &[reply.dot], &context.seen)?;
+            seen.dots.push(reply.dot);
+        }
         match &facts.what {
             What::Put(_, ids) => seen.ids.extend(ids),
             What::Apply(_) => {
@@ -188,7 +201,6 @@ impl World {
             }
             What::Get | What::Query | What::Delete => {}
         }
-        seen.dots.push(reply.dot);
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
         let is_conditional =
@@ -219,8 +231,14 @@ impl World {
         if reply.acks.is_sloppy() {
             self.count("wrote with fallbacks");
         }
-        self.note_write(key, reply.dot, &reply.context, &context);
-        Ok(Memory { token: reply.context.clone(), seen, base: None })
+        let mut base = None;
+        if is_document {
+            base = self.on_edit_acknowledged(attempt, reply)?;
+        } else {
+            self.note_write(key, reply.dot, &reply.context, &context);
+        }
+        let documents = base.as_deref().and_then(Document::decode).into_iter().collect();
+        Ok(Memory { token: reply.context.clone(), seen, base, documents })
     }
 
     /// Checks C30 for a read that had to cover its client's earlier context.
@@ -362,7 +380,7 @@ impl World {
         match &reply.resolution {
             Resolution::Resolved { .. } => {
                 self.count("view resolved");
-                if !seen.dots.is_empty() {
+                if !seen.dots.is_empty() && !self.history.is_document(key) {
                     self.conflict_log.on_shown(&seen.dots);
                 }
             }
@@ -403,7 +421,13 @@ impl World {
                 seen.dots.push(dot);
             }
         }
-        Ok(Memory { token: reply.context.clone(), seen, base: self.note_read(key, reply, &context) })
+        let token = reply.context.clone();
+        if self.history.is_document(key) {
+            let documents = self.on_documents_read(op, reply)?;
+            let base = Context::names_value(&token).then(|| documents[0].encode());
+            return Ok(Memory { token, seen, base, documents });
+        }
+        Ok(Memory { token, seen, base: self.note_read(key, reply, &context), documents: Vec::new() })
     }
 
     /// Checks that a reply's presence matches its siblings.
@@ -437,7 +461,7 @@ impl World {
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
             violated("C9", format!("op {op} returns {:?}, which no plugin produced", reply.result))?;
         }
-        Ok(Memory { token: reply.context.clone(), seen: Seen::default(), base: None })
+        Ok(Memory { token: reply.context.clone(), seen: Seen::default(), base: None, documents: Vec::new() })
     }
 
     /// Records a failed request. Returns whether the client may retry, because the outcome is unknown or the
@@ -445,7 +469,7 @@ impl World {
     fn on_failed(&mut self, op: OpIndex, problem: &Problem) -> Result<bool, crate::properties::Violation> {
         let unknown = match problem {
             Problem::Uncertain { dot, .. } => {
-                if let Some(dot) = dot {
+                if let Some(dot) = dot.as_ref().filter(|_| !self.history.ledger.sent.contains_key(&op)) {
                     c3_dot_uniqueness::on_dot_returned(&mut self.history, *dot, op)?;
                     self.history.ops[op].dots.push(*dot);
                 }
@@ -471,6 +495,7 @@ impl World {
             problem,
             Problem::NotEnoughReplicas { .. }
                 | Problem::Overloaded { .. }
+                | Problem::BaseNeeded
                 | Problem::Late
                 | Problem::ClockSkew { .. }
                 | Problem::UnknownSeal

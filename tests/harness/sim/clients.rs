@@ -128,6 +128,9 @@ impl World {
         let remembers = &self.clients[client].remembers;
         let mut plan =
             workload::plan(&self.options, &mut self.client_rng, &self.history, (client, key), remembers);
+        if self.history.is_document(plan.key) {
+            self.plan_edit(client, &mut plan);
+        }
         let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
         if self.healthy && self.machines.iter().any(is_older) {
             // A node of the older release would reject these features, so avoid them while requests must
@@ -139,18 +142,7 @@ impl World {
                 basis => basis,
             };
         }
-        let op = self.history.begin(Op {
-            client,
-            key: plan.key,
-            what: plan.what.clone(),
-            seen: plan.seen,
-            begun_us: self.now_us,
-            attempts: 0,
-            refused: 0,
-            dots: Vec::new(),
-            acknowledged: false,
-            awaited_until_us: 0,
-        });
+        let op = self.history.begin(Op::new(client, plan.key, plan.what.clone(), plan.seen, self.now_us));
         if plan.ttl_ms.is_some() {
             self.count("put that expires");
         }
@@ -167,6 +159,7 @@ impl World {
                 request_id,
                 ttl_ms: plan.ttl_ms,
                 base: plan.base,
+                merge: plan.merge,
             },
             What::Delete => Operation::Delete { basis: plan.basis, request_id },
             What::Apply(op) => Operation::Apply { op: op.bytes(), context: None, request_id },
@@ -204,7 +197,7 @@ impl World {
 
     /// Sends a request to any node.
     fn attempt(&mut self, client: Option<usize>, op: OpIndex, request: Request) -> Check {
-        let node = self.client_rng.below(self.machines.len() as u64) as usize;
+        let node = self.random_node(client);
         // Clients do not contact machines that are not members.
         let mut from_there = (node..node + self.machines.len()).map(|node| node % self.machines.len());
         let node =
@@ -214,8 +207,17 @@ impl World {
 
     /// Sends a request to any node without making the client wait for it.
     fn attempt_async(&mut self, client: usize, op: OpIndex, request: Request) -> Check {
-        let node = self.client_rng.below(self.machines.len() as u64) as usize;
+        let node = self.random_node(Some(client));
         self.send_to(node, Some(client), Wait::No, op, request)
+    }
+
+    /// Returns any machine that a client uses.
+    fn random_node(&mut self, client: Option<usize>) -> usize {
+        let mut nodes: Vec<usize> = (0..self.machines.len()).collect();
+        if let Some(client) = client.filter(|_| self.options.local_clients == 1) {
+            nodes.retain(|node| self.options.site_of(*node) == client % self.options.datacenters as usize);
+        }
+        nodes[self.client_rng.below(nodes.len() as u64) as usize]
     }
 
     /// May schedule a resend of an acknowledged request, as if the client had missed the reply.
@@ -237,7 +239,10 @@ impl World {
         }
         self.count("repeat of what was acknowledged");
         let Attempt { op, request, .. } = &self.attempts[ticket as usize];
-        let (op, request) = (*op, request.clone());
+        let (mut op, mut request) = (*op, request.clone());
+        if self.history.ledger.sent.contains_key(&op) && self.client_rng.chance(500) {
+            op = self.resend_with_new_id(op, &mut request);
+        }
         self.attempt_async(client, op, request)
     }
 
@@ -262,7 +267,11 @@ impl World {
         let ticket = self.attempts.len() as u64;
         let timeout_us = request.timeout_ms.unwrap_or(1_000) * 1000 + TIMEOUT_US;
         let until_us = self.now_us + timeout_us;
+        let is_edit = self.history.ledger.sent.contains_key(&op);
         let facts = &mut self.history.ops[op];
+        if is_edit && facts.attempts > facts.refused {
+            request.retry_of_ms_ago = Some((self.now_us - facts.begun_us).div_ceil(1000));
+        }
         facts.attempts += 1;
         facts.awaited_until_us = facts.awaited_until_us.max(until_us);
         let name = &self.machines[node].name;

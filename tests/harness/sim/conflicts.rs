@@ -31,7 +31,12 @@ impl World {
                 let Some(value) = winner.as_ref().and_then(|(_, row)| row.content.value()) else {
                     return Ok(());
                 };
-                self.conflict_log.on_row(&storage_key::object(keyspace, key), key, value)
+                if let Some(entry) =
+                    self.conflict_log.on_row(&storage_key::object(keyspace, key), key, value)?
+                {
+                    self.history.ledger.on_logged(&entry);
+                }
+                Ok(())
             }
             Some(other) => violated("C35", format!("a conflict log holds {other:?}")),
             None => Ok(()),
@@ -49,14 +54,20 @@ impl World {
                 .check_kept(&self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect())?;
         }
         self.wait_until(5_000_000, |world| world.conflict_log.check_shown().is_ok())?;
-        let nodes: Vec<_> = self.machines.iter().filter_map(|machine| machine.process.as_ref()).collect();
-        let mut metrics = nodes.iter().flat_map(|process| process.node.status().metrics);
-        let has_missed = metrics.any(|(name, _, count)| name == "conflict_log_misses" && count > 0.0);
-        if has_missed || self.coverage["boot"] > nodes.len() as u64 {
+        if self.may_miss_log_entries() {
             return Ok(());
         }
         self.count("all shown resolutions logged");
         self.conflict_log.check_shown()
+    }
+
+    /// Returns whether a node has counted an entry that it could not log, or may have lost that count in a restart.
+    pub(super) fn may_miss_log_entries(&self) -> bool {
+        let nodes: Vec<_> = self.machines.iter().filter_map(|machine| machine.process.as_ref()).collect();
+        let mut metrics = nodes.iter().flat_map(|process| process.node.status().metrics);
+        metrics
+            .any(|(name, _, count)| ["conflict_log_misses", "merges_unlogged"].contains(&name) && count > 0.0)
+            || self.coverage["boot"] > nodes.len() as u64
     }
 
     /// Returns the keys of the same keyspace as `of` that all primaries hold alike, without expiring versions.

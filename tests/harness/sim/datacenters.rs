@@ -88,7 +88,7 @@ impl Options {
     }
 
     /// Gives each datacenter two to six machines, and slows the nodes' periodic work to suit the latency.
-    fn place_in_datacenters(&mut self, datacenters: u64, rng: &mut SeededRng) {
+    pub(super) fn place_in_datacenters(&mut self, datacenters: u64, rng: &mut SeededRng) {
         (self.datacenters, self.upgrade) = (datacenters, 0);
         self.nodes = rng.between(3 + datacenters, 5 + datacenters);
         if datacenters > 1 {
@@ -122,7 +122,7 @@ impl Options {
 
     /// Returns the index of a machine's datacenter. Consecutive machines share one, so the founders may leave
     /// the last datacenters empty.
-    fn site_of(&self, node: usize) -> usize {
+    pub(super) fn site_of(&self, node: usize) -> usize {
         (node as u64 * self.datacenters / self.nodes).min(self.datacenters.saturating_sub(1)) as usize
     }
 

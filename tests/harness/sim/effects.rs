@@ -241,10 +241,16 @@ impl World {
 
     fn call(&mut self, plugin: Plugin, call: &PluginCall) -> Result<PluginAnswer, properties::Violation> {
         let answer = plugin.answer(call);
-        c11_plugins::on_call(plugin, call, &answer)?;
         if !is_for_restored_key(call) {
-            self.check_bases(call)?;
-            c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
+            self.check_bases(plugin, call)?;
+        }
+        if plugin == Plugin::Documents {
+            self.note_document_call(call, &answer);
+        } else {
+            c11_plugins::on_call(plugin, call, &answer)?;
+            if !is_for_restored_key(call) {
+                c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
+            }
         }
         let fails = self.plugins_out || self.rng.chance(self.options.plugin_failure_permille);
         let answer =

@@ -25,6 +25,7 @@ mod clocks;
 mod conflicts;
 mod copies;
 mod datacenters;
+mod documents;
 mod effects;
 pub mod faults;
 mod front;

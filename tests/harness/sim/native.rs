@@ -66,9 +66,11 @@ pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
         PluginCall::Resolve { key: of, siblings, .. } => {
             let siblings: Vec<Sibling> = siblings.iter().map(sibling).collect();
             match R::resolve(&key(of), &siblings) {
-                Verdict::Keep(Kept { value, content_type }) => {
-                    PluginAnswer::Keep { value: value.into(), content_type: content_type.map(Into::into) }
-                }
+                Verdict::Keep(Kept { value, content_type }) => PluginAnswer::Keep {
+                    value: value.into(),
+                    content_type: content_type.map(Into::into),
+                    report: None,
+                },
                 Verdict::Delete => PluginAnswer::Delete,
                 Verdict::Unresolved(why) => PluginAnswer::Unresolved(why),
             }
@@ -96,7 +98,7 @@ pub(super) fn replicated_type<T: ReplicatedType>(call: &PluginCall) -> PluginAns
             to_answer(T::retire(&key(of), state, &actors))
         }
         PluginCall::Query { key: of, state, path } => to_answer(T::query(&key(of), state, path)),
-        PluginCall::Resolve { .. } => unsupported_call(),
+        PluginCall::Resolve { .. } | PluginCall::Patch { .. } => unsupported_call(),
     }
 }
 

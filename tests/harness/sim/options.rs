@@ -188,6 +188,14 @@ options! {
     fewer_copies_permille,
     /// If 1, each change of copies gives one datacenter as many as it can hold, and the others one.
     trades_copies,
+    /// If 1, each client uses only the nodes of one datacenter.
+    local_clients,
+    /// The number of clients that read a document once, and then save it again and again.
+    editors,
+    /// The share of the requests for a document that are patches.
+    patch_permille,
+    /// The share of the writes of a document that delete it.
+    delete_permille,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -225,11 +233,14 @@ pub enum Profile {
     /// There are one to three datacenters, with network partitions between them. In most runs, copies change
     /// and datacenters are added and removed.
     Datacenters,
+    /// Clients edit documents in a keyspace that merges at write. Some runs have several datacenters, or change
+    /// members.
+    Documents,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 14] = [
+    pub const ALL: [Profile; 15] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -244,6 +255,7 @@ impl Profile {
         Profile::Conflicts,
         Profile::Backups,
         Profile::Datacenters,
+        Profile::Documents,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -268,6 +280,7 @@ impl Profile {
             Profile::Watches => options.tune_for_watches(rng),
             Profile::Conflicts => options.tune_for_conflicts(rng),
             Profile::Datacenters => options.tune_for_datacenters(rng),
+            Profile::Documents => options.tune_for_documents(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

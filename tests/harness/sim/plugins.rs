@@ -1,7 +1,7 @@
 //! The simulator's plugins, as native code that gives the same answers as the Wasm modules.
 //!
-//! Most are the built-in plugins. Two are test plugins, because the checkers need values that identify the
-//! writes in them:
+//! Most are the built-in plugins. The others are test plugins, because the checkers need values that identify
+//! the writes in them. Apart from documents (`document.rs`), these values are:
 //!
 //! ```text
 //!   plain   0 │ write id u64 │ filler derived from the id
@@ -13,6 +13,7 @@
 
 use super::native::{replicated_type, resolver, unsupported_call};
 use super::rng::{SeededRng, mix};
+use crate::document;
 use crate::history::{DotFact, History, KeyIndex};
 use bytes::{BufMut, Bytes, BytesMut};
 use lww::Lww;
@@ -50,11 +51,13 @@ pub enum Plugin {
     Latest,
     /// The built-in resolver `mv-register`.
     Values,
+    /// The three-way test plugin of `document.rs`.
+    Documents,
 }
 
 impl Plugin {
     /// All plugins.
-    pub const ALL: [Plugin; 7] = [
+    pub const ALL: [Plugin; 8] = [
         Plugin::Union,
         Plugin::Set,
         Plugin::Counter,
@@ -62,6 +65,7 @@ impl Plugin {
         Plugin::Map,
         Plugin::Latest,
         Plugin::Values,
+        Plugin::Documents,
     ];
 
     /// Returns the plugin's hash.
@@ -78,6 +82,7 @@ impl Plugin {
     pub fn world(self) -> World {
         match self {
             Plugin::Union | Plugin::Latest | Plugin::Values => World::Resolver,
+            Plugin::Documents => World::ThreeWay,
             Plugin::Set => World::Lattice,
             Plugin::Counter | Plugin::OrSet | Plugin::Map => World::ReplicatedType,
         }
@@ -116,6 +121,7 @@ impl Plugin {
             (Plugin::Counter, call) => replicated_type::<PnCounter>(call),
             (Plugin::OrSet, call) => replicated_type::<OrSet>(call),
             (Plugin::Map, call) => replicated_type::<LwwMap>(call),
+            (Plugin::Documents, call) => document::answer(call).unwrap_or_else(unsupported_call),
             (_, PluginCall::Validate { value, .. }) => validate(value),
             (Plugin::Latest, call) => resolver::<Lww>(call),
             (Plugin::Values, call) => resolver::<MvRegister>(call),
@@ -164,7 +170,7 @@ fn resolve(contents: &[Option<&Bytes>]) -> PluginAnswer {
     if contents.contains(&None) && sum % DELETED_MODULUS == 0 {
         return PluginAnswer::Delete;
     }
-    PluginAnswer::Keep { value: set(&ids), content_type: None }
+    PluginAnswer::Keep { value: set(&ids), content_type: None, report: None }
 }
 
 fn rejected(message: &str) -> PluginAnswer {

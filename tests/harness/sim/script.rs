@@ -12,7 +12,7 @@ use super::world::{Due, World};
 use crate::history::{History, KeyIndex, Op, Seen, What};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
-use merganser_core::model::request::{Basis, Level, Operation, Outcome, Sloppiness, Want};
+use merganser_core::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Sloppiness, Want};
 use merganser_storage::fs::sim::SimFs;
 
 /// The longest time that a scenario waits for a reply.
@@ -119,24 +119,25 @@ impl Script {
         seen: Option<&Response>,
     ) -> Result<Response, Violation> {
         let memory = seen.and_then(|response| response.memory.as_ref());
-        let op = self.world.history.begin(Op {
-            client: usize::MAX,
+        let op = self.world.history.begin(Op::new(
+            usize::MAX,
             key,
-            what: what.clone(),
-            seen: memory.map_or(Seen::default(), |memory| memory.seen.clone()),
-            begun_us: self.world.now_us,
-            attempts: 0,
-            refused: 0,
-            dots: Vec::new(),
-            acknowledged: false,
-            awaited_until_us: 0,
-        });
+            what.clone(),
+            memory.map_or(Seen::default(), |memory| memory.seen.clone()),
+            self.world.now_us,
+        ));
         let request_id = History::request_id(op);
         let basis = memory.map_or(Basis::Blind, |memory| Basis::Context(memory.token.clone()));
         let operation = match what {
-            What::Put(value, _) => {
-                Operation::Put { value, content_type: None, ttl_ms: None, basis, request_id, base: None }
-            }
+            What::Put(value, _) => Operation::Put {
+                value,
+                content_type: None,
+                ttl_ms: None,
+                basis,
+                request_id,
+                base: None,
+                merge: MergeOptions::default(),
+            },
             What::Delete => Operation::Delete { basis, request_id },
             _ => Operation::Get { want: Want::Siblings, at_least: Vec::new() },
         };

@@ -104,6 +104,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     let mut options = Options { bug: Some(bug), ..drawn };
     options.tune_for_backup_mutant();
     options.tune_for_datacenter_mutant();
+    options.tune_for_document_mutant();
     if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
         // Lattice puts wait for a merge while an earlier batch is being written, and every acknowledgement
         // counts.

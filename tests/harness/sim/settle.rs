@@ -155,6 +155,7 @@ impl World {
         self.check_listings(&ends)?;
         self.check_watchers()?;
         self.check_conflict_log()?;
+        self.check_edits()?;
         // An owner may have written back meanwhile.
         self.wait_until_converged()?;
         self.check_disks()?;

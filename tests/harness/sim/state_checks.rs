@@ -246,7 +246,11 @@ impl World {
             violation.text = format!("{} (at {name}, key {key})", violation.text);
             violation
         })?;
-        self.check_lineages(key, &state)
+        if self.history.is_document(key) {
+            self.check_documents(&state)
+        } else {
+            self.check_lineages(key, &state)
+        }
     }
 
     /// Checks C21 and C35 for a new resolution, which always appears first on the node that stores it.
@@ -259,7 +263,9 @@ impl World {
         if !siblings.iter().any(|(dot, version)| version.receipt.is_some() && is_new(dot)) {
             return Ok(());
         }
-        let new = siblings.iter().filter(|(dot, _)| self.options.conflict_log != 0 && is_new(dot));
+        // A keyspace that merges at write logs only what discards an edit, which C46 checks.
+        let logs_all = self.options.conflict_log != 0 && !self.history.is_document(key);
+        let new = siblings.iter().filter(|(dot, _)| logs_all && is_new(dot));
         new.filter_map(|(_, version)| version.receipt.as_ref())
             .try_for_each(|receipt| self.conflict_log.on_stored(&receipt.merged_from))?;
         let machine = &self.machines[node];

@@ -6,6 +6,7 @@ use super::copies;
 use super::options::Options;
 use super::plugins::{self, Plugin};
 use super::rng::SeededRng;
+use crate::document::Document;
 use crate::history::{History, Key, KeyIndex, Seen, What};
 use crate::models::TypeOp;
 use bytes::Bytes;
@@ -13,15 +14,28 @@ use merganser_core::base::id::NodeId;
 use merganser_core::base::key;
 use merganser_core::model::catalog::{Catalog, DeleteSemantics, KeyspaceEntry, Policy, Revision, Settings};
 use merganser_core::model::plugin::World;
-use merganser_core::model::request::{Basis, Level, Sloppiness};
+use merganser_core::model::request::{Basis, Level, MergeOptions, Sloppiness};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{Kind, Stamp};
 use merganser_core::protocol::event::Durability;
 
 /// The kinds of keyspaces, by their bit in `Options::keyspaces`.
-pub(super) const KEYSPACES: [&str; 11] = [
-    "siblings", "resolver", "views", "lww", "set", "resets", "counter", "tags", "fields", "latest", "values",
+pub(super) const KEYSPACES: [&str; 12] = [
+    "siblings",
+    "resolver",
+    "views",
+    "lww",
+    "set",
+    "resets",
+    "counter",
+    "tags",
+    "fields",
+    "latest",
+    "values",
+    "documents",
 ];
+/// The bit of the keyspace that merges at write.
+pub(super) const DOCUMENTS: u64 = 1 << 11;
 /// The number of distinct elements of a set, or fields of a map.
 pub(crate) const PLACES: u8 = 5;
 
@@ -30,6 +44,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         "resolver" | "views" => Policy::Resolver(Plugin::Union.reference()),
         "latest" => Policy::Resolver(Plugin::Latest.reference()),
         "values" => Policy::Resolver(Plugin::Values.reference()),
+        "documents" => Policy::Resolver(Plugin::Documents.reference()),
         "lww" => Policy::Lww,
         "set" | "resets" => Policy::Lattice(Plugin::Set.reference()),
         "counter" => Policy::Lattice(Plugin::Counter.reference()),
@@ -55,6 +70,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     }
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
+        "documents" => settings.merge_at_write = true,
         "resets" => settings.delete_semantics = DeleteSemantics::DeleteWins,
         _ => {}
     }
@@ -124,6 +140,8 @@ pub(super) struct Memory {
     pub(super) seen: Seen,
     /// The value that a put may send as its base.
     pub(super) base: Option<Bytes>,
+    /// The documents that the client read, or the one that it put.
+    pub(super) documents: Vec<Document>,
 }
 
 /// A planned request.
@@ -134,6 +152,7 @@ pub(super) struct Plan {
     pub(super) ttl_ms: Option<u64>,
     pub(super) basis: Basis,
     pub(super) base: Option<Bytes>,
+    pub(super) merge: MergeOptions,
     pub(super) seen: Seen,
     /// The context tokens that a read must cover.
     pub(super) at_least: Vec<Bytes>,
@@ -199,7 +218,8 @@ pub(super) fn plan(
     let at_least = memory.filter(|_| in_session).map(|memory| memory.token.clone()).into_iter().collect();
     let has_context = matches!(basis, Basis::Context(_) | Basis::Unchanged(_));
     let base = memory.and_then(|memory| memory.base.clone()).filter(|_| has_context && rng.chance(300));
-    Plan { key: index, what, ttl_ms, basis, base, seen, at_least, level, sloppiness, siblings }
+    let merge = MergeOptions::default();
+    Plan { key: index, what, ttl_ms, basis, base, merge, seen, at_least, level, sloppiness, siblings }
 }
 
 /// Decides whether a write is conditional. Only writes to shared keys are, because a key's only client knows

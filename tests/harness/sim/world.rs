@@ -24,7 +24,7 @@ use super::second::Second;
 use super::trace::Trace;
 use super::upgrade::{self, Upgrade};
 use super::watchers::Watchers;
-use super::workload;
+use super::workload::{self, DOCUMENTS};
 use crate::history::{History, KeyIndex};
 use crate::properties::c25_one_kind::Kinds;
 use crate::properties::c31_one_metadata_log::MetadataLog;
@@ -447,7 +447,10 @@ impl World {
         }
         let mut config = Config::new(machine.id, members, SECRET.to_vec());
         config.invited_at = machine.invited_at;
-        config.built_in = Plugin::ALL.iter().map(|plugin| plugin.entry()).collect();
+        // The older release cannot read the entry of a three-way plugin.
+        let is_used =
+            |plugin: &Plugin| *plugin != Plugin::Documents || self.options.keyspaces & DOCUMENTS != 0;
+        config.built_in = Plugin::ALL.into_iter().filter(is_used).map(Plugin::entry).collect();
         config.timeout_ms = 1_000;
         // Option lines from before gossip existed have no period.
         config.gossip_period_ms = match self.options.gossip_period_ms {

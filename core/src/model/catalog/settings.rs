@@ -154,7 +154,7 @@ pub struct Settings {
     pub on_unvalidated: OnUnvalidated,
     /// How many earlier values each version keeps for three-way merges (R20).
     pub ancestors: u32,
-    /// Whether a three-way plugin merges each put before it is stored (R22). It has no effect under other
+    /// Whether a three-way plugin merges each put before it is stored (R23). It has no effect under other
     /// policies, but stays set, so that a rollback to a three-way plugin merges at write again.
     pub merge_at_write: bool,
     /// How long resolutions stay in the conflict log. `None` means that there is no log.

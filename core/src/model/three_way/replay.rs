@@ -1,4 +1,4 @@
-//! Joins the concurrent versions of a key that merges at write, by replaying steps (R22).
+//! Joins the concurrent versions of a key that merges at write, by replaying steps (R23).
 //!
 //! Two coordinators that keep merging each other's writes have no stored common ancestor. So one version is taken
 //! as the *trunk*, and the writes that it lacks are applied to it in order. A *step* is a pair of kept values,

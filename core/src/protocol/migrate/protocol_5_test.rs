@@ -2,7 +2,7 @@
 
 use crate::base::record::Record;
 use crate::base::wire::Reader;
-use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol};
+use crate::model::catalog::{Catalog, KeyspaceEntry, Policy, Protocol, Settings};
 use crate::model::plugin::{Base, LawCheck, LawOutcome, PluginSibling, World};
 use crate::model::three_way::bases;
 use crate::model::version::{Context, KeyState, Past, Shown, TokenSigner, codec};
@@ -41,7 +41,8 @@ fn a_record_has_its_ancestors_and_its_base() {
         content_type: None,
     });
     let base = Base::Value { value: expected[2].into(), content_type: None };
-    assert_eq!(bases(&siblings, &shown.collect::<Vec<_>>(), None), [base]);
+    let settings = Settings::new(Policy::Siblings);
+    assert_eq!(bases(&settings, &siblings, &shown.collect::<Vec<_>>(), None), [base]);
     assert_eq!(codec::record(&state()), Record { head: fixture("head"), body: fixture("body") });
 }
 

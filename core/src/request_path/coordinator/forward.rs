@@ -40,7 +40,7 @@ pub(super) enum Routing {
 /// Returns the primary to which this one should leave a write, if any.
 ///
 /// One coordinator for a key in each datacenter means that concurrent puts are merged before their clients are
-/// answered. It is an optimization: the versions of two coordinators are joined later (R22).
+/// answered. It is an optimization: the versions of two coordinators are joined later (R23).
 pub(super) fn first_primary(
     ctx: &StepContext,
     cluster_view: &ClusterView,

@@ -1,4 +1,4 @@
-//! Chooses the earlier values that replay needs, which a version keeps whatever their size (R22).
+//! Chooses the earlier values that replay needs, which a version keeps whatever their size (R23).
 //!
 //! Consecutive writes of one coordinator are replayed as one step, so only the ends of such a run are needed. A
 //! write that does anything else, such as continuing or merging another coordinator's version, *pins* its inputs.

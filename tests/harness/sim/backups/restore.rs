@@ -16,7 +16,9 @@ use crate::sim::world::{Due, World};
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster as _, CreateOptions, Error, Replicas, Restore};
 use merganser_core::model::catalog::{Change, Policy};
-use merganser_core::model::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
+use merganser_core::model::request::{
+    Basis, Level, MergeOptions, Operation, Outcome, Request, Sloppiness, Want,
+};
 use merganser_core::model::version::KeyState;
 
 /// The keyspaces whose values C39 understands: one for each policy, and the counter.
@@ -197,6 +199,7 @@ impl Stage<'_> {
                     request_id,
                     ttl_ms: None,
                     base: None,
+                    merge: MergeOptions::default(),
                 },
             };
             let request = Request {

@@ -1,4 +1,4 @@
-//! Merging at write: the coordinator merges a put with the key's current value, and stores one version (R22).
+//! Merging at write: the coordinator merges a put with the key's current value, and stores one version (R23).
 //!
 //! ```text
 //!   `admit`  nothing to merge? ─▶ catch up ─▶ wait for the key's turn (`queue`) ─▶ a resend?

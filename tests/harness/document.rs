@@ -1,0 +1,154 @@
+//! The documents that simulated clients edit, and their three-way merge.
+//!
+//! Each edit sets one field to its own id, and adds that id to a tally. Of two changes to a field, the later wins
+//! and the other is reported, as in `json-merge`. The tally merges as `left + right - base`, as a custom plugin
+//! might, so it shows an edit that was lost or applied twice even after its field was overwritten.
+//!
+//! ```text
+//!   document   2 │ number of fields │ (field, edit u16)… │ (edit u16, count)…
+//!   patch      field │ edit u16
+//! ```
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use merganser_core::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall, PluginSibling};
+use merganser_core::model::three_way;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+
+/// The write id of the request that first sent an edit.
+pub type EditId = u64;
+/// Names a field of a document.
+pub type Field = u8;
+
+const TAG: u8 = 2;
+const ENTRY_BYTES: usize = 3;
+
+/// A value in the keyspace `documents`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Document {
+    /// The edit that each field shows.
+    pub fields: BTreeMap<Field, EditId>,
+    /// How often each edit was applied.
+    pub tally: BTreeMap<EditId, u8>,
+}
+
+impl Document {
+    /// Applies an edit.
+    pub fn edit(&mut self, field: Field, edit: EditId) {
+        self.fields.insert(field, edit);
+        *self.tally.entry(edit).or_default() += 1;
+    }
+
+    /// Returns whether an edit was applied.
+    pub fn has(&self, edit: EditId) -> bool {
+        self.tally.contains_key(&edit)
+    }
+
+    /// Returns whether some field shows an edit.
+    pub fn shows(&self, edit: EditId) -> bool {
+        self.fields.values().any(|shown| *shown == edit)
+    }
+
+    /// Returns the document as a value.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::from(&[TAG, self.fields.len() as u8][..]);
+        for (field, edit) in &self.fields {
+            bytes.put(patch(*field, *edit));
+        }
+        for (edit, count) in &self.tally {
+            bytes.put_u16(*edit as u16);
+            bytes.put_u8(*count);
+        }
+        bytes.freeze()
+    }
+
+    /// Parses a value, if it is a document.
+    pub fn decode(value: &[u8]) -> Option<Document> {
+        let [TAG, field_count, entries @ ..] = value else { return None };
+        let (fields, tally) = entries.split_at_checked(usize::from(*field_count) * ENTRY_BYTES)?;
+        let mut document = Document::default();
+        for entry in fields.chunks(ENTRY_BYTES) {
+            let (field, edit) = decode_patch(entry)?;
+            document.fields.insert(field, edit);
+        }
+        for mut entry in tally.chunks(ENTRY_BYTES) {
+            document.tally.insert(entry.try_get_u16().ok()?.into(), entry.try_get_u8().ok()?);
+        }
+        Some(document)
+    }
+
+    /// Merges two documents. Returns the result, and the edits that lost to a change of the same field.
+    fn merge(base: &Document, earlier: &Document, later: &Document) -> (Document, Vec<EditId>) {
+        let (mut merged, mut discarded) = (Document::default(), Vec::new());
+        for field in BTreeSet::from_iter(earlier.fields.keys().chain(later.fields.keys())) {
+            let [old, one, other] = [base, earlier, later].map(|side| side.fields.get(field).copied());
+            // As in `json-merge`, an edit beats a removal.
+            let winner = if other == old || (other.is_none() && one != old) { one } else { other };
+            merged.fields.extend(winner.map(|edit| (*field, edit)));
+            if one != old && one != winner {
+                discarded.extend(one);
+            }
+        }
+        for edit in earlier.tally.keys().chain(later.tally.keys()) {
+            let [old, one, other] = [base, earlier, later].map(|side| *side.tally.get(edit).unwrap_or(&0));
+            let count = one.saturating_add(other).saturating_sub(old);
+            if count > 0 {
+                merged.tally.insert(*edit, count);
+            }
+        }
+        (merged, discarded)
+    }
+}
+
+/// Returns the patch that applies an edit.
+pub fn patch(field: Field, edit: EditId) -> Bytes {
+    let [high, low] = u16::try_from(edit).expect("a run has few requests").to_be_bytes();
+    Bytes::copy_from_slice(&[field, high, low])
+}
+
+/// Parses a patch.
+pub fn decode_patch(mut patch: &[u8]) -> Option<(Field, EditId)> {
+    Some((patch.try_get_u8().ok()?, patch.try_get_u16().ok()?.into()))
+}
+
+/// Returns the edits that a report names as discarded.
+pub fn discarded(report: &MergeReport) -> Vec<EditId> {
+    report.discarded.iter().filter_map(|path| path.parse().ok()).collect()
+}
+
+/// Answers a call of the documents' plugin. Returns `None` for an input that no client sends.
+pub fn answer(call: &PluginCall) -> Option<PluginAnswer> {
+    match call {
+        PluginCall::Validate { value, .. } => Document::decode(value).map(|_| PluginAnswer::Valid),
+        PluginCall::Patch { document, patch, .. } => {
+            let mut document = document.as_deref().map_or(Some(Document::default()), Document::decode)?;
+            let (field, edit) = decode_patch(patch)?;
+            document.edit(field, edit);
+            Some(PluginAnswer::Value(document.encode()))
+        }
+        PluginCall::Resolve { siblings, bases, .. } => {
+            let Ok(answer) = three_way::fold(siblings, bases, &mut |base, left, right| {
+                Ok::<_, Infallible>(merge_pair(&base, left, right))
+            });
+            Some(answer)
+        }
+        _ => None,
+    }
+}
+
+fn merge_pair(base: &Base, left: &PluginSibling, right: &PluginSibling) -> PluginAnswer {
+    let base = match base {
+        Base::Value { value, .. } => Document::decode(value),
+        Base::None => Some(Document::default()),
+        _ => return PluginAnswer::Unresolved("the base is lost".into()),
+    };
+    let sides = if left.stamp > right.stamp { [right, left] } else { [left, right] };
+    let [earlier, later] = sides.map(|side| side.content.as_deref().and_then(Document::decode));
+    let (Some(base), Some(earlier), Some(later)) = (base, earlier, later) else {
+        return PluginAnswer::Broke("not a document".into());
+    };
+    let (merged, discarded) = Document::merge(&base, &earlier, &later);
+    let discarded = discarded.iter().map(EditId::to_string).collect();
+    let report = MergeReport { discarded, ..MergeReport::default() };
+    PluginAnswer::Keep { value: merged.encode(), content_type: None, report: Some(Box::new(report)) }
+}

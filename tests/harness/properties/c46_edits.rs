@@ -1,0 +1,171 @@
+//! C46, edits: in a keyspace that merges at write, every acknowledged edit is in the document, was knowingly
+//! replaced, is in a sibling, or was reported as discarded and is in the conflict log (R23).
+//!
+//! The [`Ledger`] records what clients did and saw, and uses no context or lineage. Every document that is stored or
+//! shown must also have each of its edits once, together with the edits on which they were based, and must show no
+//! value that one of them replaced.
+
+use super::{Check, violated};
+use crate::document::{self, Document, EditId, Field};
+use crate::history::{History, KeyIndex, OpIndex};
+use merganser_core::cluster::conflict::LogEntry;
+use merganser_core::model::plugin::Base;
+use merganser_core::model::request::WriteMerge;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A client's change to one field.
+#[derive(Debug)]
+pub struct Edit {
+    /// The field that it sets.
+    pub field: Field,
+    /// The document that the client edited.
+    pub base: Document,
+    /// The other values that the client saw in siblings, and left out of `base`.
+    pub passed_over: Vec<EditId>,
+    /// Whether it was sent without a context.
+    pub is_blind: bool,
+}
+
+impl Edit {
+    /// Returns the value that the client saw in the field.
+    fn replaced(&self) -> Option<EditId> {
+        self.base.fields.get(&self.field).copied()
+    }
+}
+
+/// The edits of a run, and what became of them.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// All edits.
+    pub edits: BTreeMap<EditId, Edit>,
+    /// The edit that each put or patch sends. Several requests send the same edit if it is resent.
+    pub sent: BTreeMap<OpIndex, EditId>,
+    /// The edits that a client had seen when it deleted their document.
+    pub deleted: BTreeSet<EditId>,
+    /// The values that a patch found in the field that it sets.
+    pub patched_over: BTreeSet<EditId>,
+    /// The edits that the plugin has reported as discarded.
+    pub reported: BTreeSet<EditId>,
+    /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
+    logged: BTreeSet<EditId>,
+    /// The value that a field showed, by all its edits that the document had.
+    winners: BTreeMap<Vec<EditId>, EditId>,
+}
+
+impl Ledger {
+    /// Records an entry of the conflict log.
+    pub fn on_logged(&mut self, entry: &LogEntry) {
+        let mut values: Vec<_> = entry.conflict.inputs.iter().map(|input| &input.content).collect();
+        if let [Base::Replay { siblings, .. }] = &entry.conflict.bases[..] {
+            values.extend(siblings.iter().map(|step| &step.content));
+        }
+        let inputs: Vec<Document> =
+            values.into_iter().flatten().filter_map(|it| Document::decode(it)).collect();
+        for edit in entry.report.iter().flat_map(document::discarded) {
+            if inputs.iter().any(|input| input.shows(edit)) {
+                self.logged.insert(edit);
+            }
+        }
+    }
+
+    /// Returns whether a client saw an edit and replaced it, with an edit for which `took_effect` holds.
+    pub fn is_replaced(&self, edit: EditId, took_effect: impl Fn(EditId) -> bool) -> bool {
+        self.edits.range(edit..).any(|(id, later)| {
+            (later.replaced() == Some(edit) || later.passed_over.contains(&edit)) && took_effect(*id)
+        })
+    }
+
+    /// Checks that an edit of another field does not change which edit of a field wins. This holds for two
+    /// coordinators, as in two datacenters without faults.
+    pub fn on_two_coordinators(&mut self, shown: &Document) -> Check {
+        for (field, winner) in &shown.fields {
+            let rivals: Vec<EditId> =
+                shown.tally.keys().copied().filter(|edit| self.edits[edit].field == *field).collect();
+            let earlier = *self.winners.entry(rivals.clone()).or_insert(*winner);
+            if earlier != *winner {
+                let text =
+                    format!("of the edits {rivals:?}, field {field} showed {earlier} and shows {winner}");
+                return violated("C46", text);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks a document that a node stores or shows.
+pub fn on_document(history: &History, shown: &Document) -> Check {
+    let ledger = &history.ledger;
+    // A put that is concurrent with a delete brings back what the delete had seen, or part of it.
+    let is_kept = |edit: &EditId| !ledger.deleted.contains(edit);
+    for (id, count) in shown.tally.iter().filter(|(id, _)| is_kept(id)) {
+        let Some(edit) = ledger.edits.get(id) else {
+            return violated("C9", format!("{shown:?} has edit {id}, which no client made"));
+        };
+        if *count > 1 && !may_apply_twice(history, *id, edit) {
+            return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
+        }
+        if let Some(missing) = edit.base.tally.keys().find(|older| is_kept(older) && !shown.has(**older)) {
+            return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
+        }
+        if let Some(old) = edit.replaced().filter(|old| is_kept(old) && shown.shows(*old)) {
+            return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether an edit was in a blind put that was retried. Such a put has no base by which it could be
+/// recognized (docs/concepts/limitations.md, "A retry can take effect twice").
+fn may_apply_twice(history: &History, id: EditId, edit: &Edit) -> bool {
+    edit.is_blind && history.ops[id as usize - 1].attempts > 1
+}
+
+/// Checks what the reply to a put says about its merge.
+pub fn on_merged(ledger: &Ledger, op: OpIndex, merge: &WriteMerge, refuses_overlap: bool) -> Check {
+    let Some(edit) = document::discarded(&merge.report).first().copied() else { return Ok(()) };
+    if refuses_overlap {
+        return violated(
+            "C46",
+            format!("op {op} discarded edit {edit}, but had asked to be refused instead"),
+        );
+    }
+    if !merge.is_unlogged && (merge.log_entry.is_none() || !ledger.logged.contains(&edit)) {
+        return violated("C46", format!("op {op} discarded edit {edit}, which is not in the conflict log"));
+    }
+    Ok(())
+}
+
+/// Checks that a read in a session has the edits that its client had.
+pub fn on_session(ledger: &Ledger, op: OpIndex, had: &[Document], shown: &[Document]) -> Check {
+    for edit in had.iter().flat_map(|document| document.tally.keys()) {
+        if !ledger.deleted.contains(edit) && !shown.iter().any(|document| document.has(*edit)) {
+            return violated("C46", format!("op {op} does not see edit {edit}, which its session had"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the documents that a read returns once the replicas are equal. `may_miss_entries` says that a node has
+/// counted a merge which it could not log, or has lost that count in a restart.
+pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], may_miss_entries: bool) -> Check {
+    let ledger = &history.ledger;
+    let is_present = |edit| ledger.deleted.contains(&edit) || shown.iter().any(|document| document.has(edit));
+    for ack in &history.acknowledgements {
+        let Some(edit) = ledger.sent.get(&ack.op).copied() else { continue };
+        if history.ops[ack.op].key != key || history.is_excused(ack) || ledger.deleted.contains(&edit) {
+            continue;
+        }
+        if !is_present(edit) {
+            return violated("C46", format!("edit {edit} was acknowledged, and is not in {shown:?}"));
+        }
+        let is_accounted_for = shown.iter().any(|document| document.shows(edit))
+            || ledger.is_replaced(edit, is_present)
+            || ledger.patched_over.contains(&edit)
+            || ledger.logged.contains(&edit)
+            || (may_miss_entries && ledger.reported.contains(&edit));
+        if !is_accounted_for {
+            return violated("C46", format!("edit {edit} was discarded in silence; the key has {shown:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,305 @@
+//! Clients that edit documents in a keyspace that merges at write, and the options of `--profile documents`.
+//!
+//! This module plans their requests, and passes the replies to the checker of C46.
+
+use super::bug::Bug;
+use super::clients::Attempt;
+use super::options::Options;
+use super::rng::SeededRng;
+use super::workload::{DOCUMENTS, Memory, Plan};
+use super::world::World;
+use crate::document::{self, Document, EditId, Field};
+use crate::history::{History, KeyIndex, Op, OpIndex, Seen, What};
+use crate::properties::c46_edits::{self, Edit};
+use crate::properties::{Check, Violation, violated};
+use bytes::Bytes;
+use merganser_core::base::mutant::Mutant;
+use merganser_core::model::plugin::{PatchFormat, PluginAnswer, PluginCall};
+use merganser_core::model::request::{
+    Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
+};
+use merganser_core::model::version::KeyState;
+
+/// The number of fields that all clients edit. Each also has one of its own.
+const SHARED_FIELDS: u64 = 2;
+/// The share of a client's requests that are reads, unless it is an editor.
+const READ_PERMILLE: u64 = 450;
+/// The share of puts that carry their base without being asked for it.
+const WITH_BASE_PERMILLE: u64 = 200;
+/// The share of puts that ask to be refused if they overlap with another.
+const REFUSE_OVERLAP_PERMILLE: u64 = 150;
+/// The time within which a resolution that a reader got is in the conflict log.
+const LOGGED_US_MAX: u64 = 5_000_000;
+
+impl Options {
+    /// Makes all clients edit one or two documents. Some runs have no faults but partitions between datacenters.
+    pub(super) fn tune_for_documents(&mut self, rng: &mut SeededRng) {
+        (self.keyspaces, self.keys, self.upgrade) = (DOCUMENTS, self.keys.min(2), 0);
+        (self.ancestors, self.conflict_log, self.ttl_permille) = ([2, 16][rng.below(2) as usize], 1, 0);
+        self.editors = rng.below(3).min(self.clients - 1);
+        self.patch_permille = rng.below(3) * 100;
+        self.repeat_permille = rng.below(3) * 100;
+        self.watchers = u64::from(rng.chance(150));
+        if rng.chance(300) {
+            return self.tune_for_two_coordinators(rng);
+        }
+        self.blind_permille = self.blind_permille.min(30);
+        self.delete_permille = if rng.chance(300) { 40 } else { 0 };
+        self.stubs = u64::from(rng.chance(200));
+        match rng.below(4) {
+            0 => self.tune_for_moves(rng),
+            1 | 2 => {
+                self.tune_for_datacenters(rng);
+                (self.conflict_log, self.local_clients) = (1, rng.below(2));
+            }
+            _ => {}
+        }
+    }
+
+    /// Creates the conditions under which no base may be lost: see [`Options::has_two_coordinators`].
+    fn tune_for_two_coordinators(&mut self, rng: &mut SeededRng) {
+        self.place_in_datacenters(2, rng);
+        self.remove_faults();
+        (self.local_clients, self.blind_permille, self.ancestors) = (1, 0, 16);
+        (self.keys, self.operator_period_us) = (1, 0);
+    }
+
+    /// Returns whether each of two datacenters has one coordinator for a key, which gets the base of every put.
+    fn has_two_coordinators(&self) -> bool {
+        (self.calm, self.datacenters, self.local_clients) == (1, 2, 1)
+            && [self.move_period_us, self.fewer_copies_permille, self.stubs] == [0; 3]
+            && [self.blind_permille, self.delete_permille] == [0; 2]
+    }
+
+    /// If the run has a mutant of merging at write, creates the conditions that trigger it.
+    pub(super) fn tune_for_document_mutant(&mut self) {
+        let Some(Bug::Core(
+            mutant @ (Mutant::ReplyCoversMerge
+            | Mutant::SameBaseIsResend
+            | Mutant::MergesWhenBehind
+            | Mutant::EightEdits
+            | Mutant::ReplaysResends
+            | Mutant::UnpinsOnHeartbeat
+            | Mutant::NewestIsTrunk
+            | Mutant::MergeNotLogged
+            | Mutant::OverlapAccepted),
+        )) = self.bug
+        else {
+            return;
+        };
+        let rng = &mut SeededRng::new(self.seed).fork(9);
+        self.tune_for_documents(rng);
+        match mutant {
+            Mutant::EightEdits | Mutant::ReplaysResends => self.repeat_permille = 400,
+            Mutant::UnpinsOnHeartbeat | Mutant::NewestIsTrunk if !self.has_two_coordinators() => {
+                (self.move_period_us, self.fewer_copies_permille) = (0, 0);
+                (self.stubs, self.delete_permille) = (0, 0);
+                self.tune_for_two_coordinators(rng);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl World {
+    /// Replaces the kind and the content of a request that was planned for a document.
+    pub(super) fn plan_edit(&mut self, client: usize, plan: &mut Plan) {
+        let memory = self.clients[client].remembers[plan.key].clone();
+        let (is_stub, is_editor) = (self.is_stub(Some(client)), (client as u64) < self.options.editors);
+        let (options, rng) = (&self.options, &mut self.client_rng);
+        let id = History::write_id(self.history.ops.len());
+        let field = rng.below(SHARED_FIELDS + 1);
+        let field = if field < SHARED_FIELDS { field } else { SHARED_FIELDS + client as u64 } as Field;
+        (plan.basis, plan.base, plan.seen, plan.at_least) =
+            (Basis::Unsaid, None, Seen::default(), Vec::new());
+
+        let mut edit = Edit { field, base: Document::default(), passed_over: Vec::new(), is_blind: false };
+        if rng.chance(options.patch_permille) {
+            plan.merge.patch = Some(PatchFormat::MergePatch);
+        } else if rng.chance(options.blind_permille) {
+            (plan.basis, edit.is_blind) = (Basis::Blind, true);
+        } else if let Some(memory) = memory.clone().filter(|_| is_editor || !rng.chance(READ_PERMILLE)) {
+            plan.basis = match rng.chance(options.condition_permille / 4) {
+                true => Basis::Unchanged(memory.token),
+                false => Basis::Context(memory.token),
+            };
+            plan.seen = memory.seen;
+            if rng.chance(options.delete_permille) {
+                plan.what = What::Delete;
+                self.history.ledger.deleted.extend(memory.documents.iter().flat_map(|it| it.tally.keys()));
+                return;
+            }
+            (edit.base, edit.passed_over) = resolve_by_hand(&self.history, &memory.documents);
+            if !is_stub {
+                plan.base = memory.base.filter(|_| rng.chance(WITH_BASE_PERMILLE));
+                let refuse_overlap = rng.chance(REFUSE_OVERLAP_PERMILLE);
+                plan.merge = MergeOptions { can_send_base: true, refuse_overlap, patch: None };
+            }
+        } else {
+            (plan.what, plan.siblings) = (What::Get, false);
+            plan.at_least.extend(memory.filter(|_| rng.chance(options.session_permille)).map(|it| it.token));
+            return;
+        }
+        let mut edited = edit.base.clone();
+        edited.edit(field, id);
+        let value = if plan.merge.patch.is_some() { document::patch(field, id) } else { edited.encode() };
+        plan.what = What::Put(value, vec![id]);
+        self.history.ledger.sent.insert(self.history.ops.len(), id);
+        self.history.ledger.edits.insert(id, edit);
+    }
+
+    /// Turns the repetition of a put into a new request, as from a device that has stored no request id.
+    pub(super) fn resend_with_new_id(&mut self, op: OpIndex, request: &mut Request) -> OpIndex {
+        let Operation::Put { basis: Basis::Context(_), request_id, .. } = &mut request.operation else {
+            return op;
+        };
+        let Op { client, key, what, seen, .. } = self.history.ops[op].clone();
+        let again = self.history.begin(Op::new(client, key, what, seen, self.now_us));
+        (*request_id, request.retry_of_ms_ago) = (History::request_id(again), None);
+        self.history.ledger.sent.insert(again, self.history.ledger.sent[&op]);
+        self.count("edit resent with a new id");
+        again
+    }
+
+    /// Checks the error that a put of a document got. If it asks for the base, adds that for the next attempt.
+    pub(super) fn on_edit_failed(&mut self, attempt: usize, problem: &Problem) -> Check {
+        let Attempt { op, request, .. } = &mut self.attempts[attempt];
+        let (Operation::Put { base, merge, .. }, Some(edit)) =
+            (&mut request.operation, self.history.ledger.sent.get(op))
+        else {
+            return Ok(());
+        };
+        match problem {
+            Problem::BaseNeeded if merge.can_send_base && base.is_none() => {
+                *base = Some(self.history.ledger.edits[edit].base.encode());
+                self.count("base asked for");
+                Ok(())
+            }
+            Problem::BaseNeeded => violated("C46", format!("op {op} is asked for a base in vain")),
+            Problem::Unresolved { reason } if merge.patch.is_none() => {
+                violated("C46", format!("op {op} is refused because of its plugin: {reason}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the reply to a write of a document. Returns the document that its client then has.
+    pub(super) fn on_edit_acknowledged(
+        &mut self,
+        attempt: usize,
+        reply: &WriteReply,
+    ) -> Result<Option<Bytes>, Violation> {
+        let Attempt { op, request, .. } = &self.attempts[attempt];
+        let Operation::Put { value, merge: options, .. } = &request.operation else { return Ok(None) };
+        let sent = options.patch.is_none().then(|| value.clone());
+        if let Some(merge) = &reply.merge {
+            c46_edits::on_merged(&self.history.ledger, *op, merge, options.refuse_overlap)?;
+            self.count(match merge {
+                _ if merge.is_duplicate => "resend recognized",
+                _ if merge.is_unlogged => "merge not logged",
+                _ if merge.report.may_have_discarded() => "merge discarded an edit",
+                _ => "merge kept all edits",
+            });
+        }
+        Ok(sent)
+    }
+
+    /// Checks the documents that a get or a scan returned, and returns them.
+    pub(super) fn on_documents_read(
+        &mut self,
+        op: OpIndex,
+        reply: &GetReply,
+    ) -> Result<Vec<Document>, Violation> {
+        let values = reply.siblings.iter().filter_map(|sibling| sibling.content.as_deref());
+        let shown: Vec<Document> = values.filter_map(Document::decode).collect();
+        for document in &shown {
+            c46_edits::on_document(&self.history, document)?;
+        }
+        let Some(attempt) = self.attempts.iter().rfind(|attempt| attempt.op == op) else { return Ok(shown) };
+        if let (Operation::Get { at_least, .. }, Some(client)) = (&attempt.request.operation, attempt.client)
+            && let Some(memory) = &self.clients[client].remembers[attempt.entry.key]
+            && at_least.contains(&memory.token)
+        {
+            c46_edits::on_session(&self.history.ledger, op, &memory.documents, &shown)?;
+        }
+        if self.options.has_two_coordinators() {
+            match &shown[..] {
+                [] => {}
+                [document] => self.history.ledger.on_two_coordinators(document)?,
+                _ => violated("C46", format!("op {op} is not resolved: {:?}", reply.resolution))?,
+            }
+        }
+        self.count(if shown.len() > 1 { "document unresolved" } else { "document read" });
+        Ok(shown)
+    }
+
+    /// Checks the documents in a state that a node writes or sends.
+    pub(super) fn check_documents(&self, state: &KeyState) -> Check {
+        let KeyState::Causal(siblings) = state else { return Ok(()) };
+        for (dot, version) in siblings.values() {
+            match version.content.value().and_then(|value| Document::decode(value)) {
+                Some(document) => c46_edits::on_document(&self.history, &document)?,
+                None => return violated("C9", format!("{dot} is not a document")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Records what a call of the documents' plugin overwrote or discarded.
+    pub(super) fn note_document_call(&mut self, call: &PluginCall, answer: &PluginAnswer) {
+        let ledger = &mut self.history.ledger;
+        ledger.reported.extend(answer.report().into_iter().flat_map(document::discarded));
+        if let PluginCall::Patch { document: Some(value), patch, .. } = call
+            && let (Some(document), Some((field, _))) =
+                (Document::decode(value), document::decode_patch(patch))
+        {
+            ledger.patched_over.extend(document.fields.get(&field));
+        }
+    }
+
+    /// Reads every document once the replicas are equal, and checks that no edit was lost in silence.
+    pub(super) fn check_edits(&mut self) -> Check {
+        for key in 0..self.history.keys.len() {
+            if self.history.is_document(key) {
+                let shown = self.read_document(key)?;
+                self.run_for(LOGGED_US_MAX)?;
+                c46_edits::at_end(&self.history, key, &shown, self.may_miss_log_entries())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_document(&mut self, key: KeyIndex) -> Result<Vec<Document>, Violation> {
+        let node = self.node_of(self.primaries(key)[0]).unwrap_or_default();
+        let op = self.history.begin(Op::new(usize::MAX, key, What::Get, Seen::default(), self.now_us));
+        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+        self.attempt_at(node, None, op, self.request(key, Level::One, 5_000, get))?;
+        let attempt = self.attempts.len() - 1;
+        self.wait_until(LOGGED_US_MAX, |world| world.attempts[attempt].answered)?;
+        match self.attempts[attempt].outcome.take() {
+            Some((Outcome::Got(_), Some(Memory { documents, .. }))) => Ok(documents),
+            other => {
+                violated("C14", format!("the last read of key {key} got {other:?}")).map(|()| Vec::new())
+            }
+        }
+    }
+}
+
+/// Merges siblings as a careful person would. Returns the result, and the values that it leaves out.
+fn resolve_by_hand(history: &History, siblings: &[Document]) -> (Document, Vec<EditId>) {
+    if let [document] = siblings {
+        return (document.clone(), Vec::new());
+    }
+    let mut resolved = Document::default();
+    for edit in siblings.iter().flat_map(|sibling| sibling.tally.keys()) {
+        resolved.tally.insert(*edit, 1);
+    }
+    let mut values: Vec<(&Field, &EditId)> = siblings.iter().flat_map(|sibling| &sibling.fields).collect();
+    values
+        .sort_by_key(|(_, edit)| (!history.ledger.is_replaced(**edit, |later| resolved.has(later)), **edit));
+    for (field, edit) in &values {
+        resolved.fields.insert(**field, **edit);
+    }
+    let passed_over = values.iter().map(|(_, edit)| **edit).filter(|edit| !resolved.shows(*edit)).collect();
+    (resolved, passed_over)
+}
