@@ -14,6 +14,7 @@ use merganser_core::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall,
 use merganser_core::model::three_way;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::fmt;
 
 /// The write id of the request that first sent an edit.
 pub type EditId = u64;
@@ -24,7 +25,7 @@ const TAG: u8 = 2;
 const ENTRY_BYTES: usize = 3;
 
 /// A value in the keyspace `documents`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Document {
     /// The edit that each field shows.
     pub fields: BTreeMap<Field, EditId>,
@@ -97,6 +98,13 @@ impl Document {
             }
         }
         (merged, discarded)
+    }
+}
+
+impl fmt::Debug for Document {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let edits = self.tally.iter().flat_map(|(edit, count)| vec![edit; usize::from(*count)]);
+        write!(f, "{:?} of {:?}", self.fields, Vec::from_iter(edits))
     }
 }
 

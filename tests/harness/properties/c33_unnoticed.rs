@@ -17,6 +17,7 @@ pub fn on_problem(op: OpIndex, problem: &Problem, may_be_stale: bool) -> Check {
         Problem::SiblingLimit { .. }
         | Problem::OperandLimit { .. }
         | Problem::Changed { .. }
+        | Problem::BaseNeeded
         | Problem::InvalidValue { .. }
         | Problem::InvalidArgument { .. }
         | Problem::ContextRequired

@@ -42,6 +42,10 @@ pub struct Ledger {
     pub sent: BTreeMap<OpIndex, EditId>,
     /// The edits that a client had seen when it deleted their document.
     pub deleted: BTreeSet<EditId>,
+    /// The values that a client chose among siblings. Its put writes them anew.
+    pub chosen: BTreeSet<EditId>,
+    /// The edits in the base of a put that a node stored before it had received that base.
+    pub unreceived: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
     /// The edits that the plugin has reported as discarded.
@@ -101,23 +105,26 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         let Some(edit) = ledger.edits.get(id) else {
             return violated("C9", format!("{shown:?} has edit {id}, which no client made"));
         };
-        if *count > 1 && !may_apply_twice(history, *id, edit) {
+        if *count > 1 && !may_apply_twice(history, *id) {
             return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
         }
         if let Some(missing) = edit.base.tally.keys().find(|older| is_kept(older) && !shown.has(**older)) {
             return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
         }
-        if let Some(old) = edit.replaced().filter(|old| is_kept(old) && shown.shows(*old)) {
+        let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
+        let is_back = |old: &EditId| shown.shows(*old) && is_kept(old) && !may_return(old);
+        if let Some(old) = edit.replaced().filter(is_back) {
             return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
         }
     }
     Ok(())
 }
 
-/// Returns whether an edit was in a blind put that was retried. Such a put has no base by which it could be
-/// recognized (docs/concepts/limitations.md, "A retry can take effect twice").
-fn may_apply_twice(history: &History, id: EditId, edit: &Edit) -> bool {
-    edit.is_blind && history.ops[id as usize - 1].attempts > 1
+/// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".
+fn may_apply_twice(history: &History, id: EditId) -> bool {
+    let requests = history.ledger.sent.iter().filter(|(_, sent)| **sent == id);
+    let attempts: u32 = requests.map(|(op, _)| history.ops[*op].attempts - history.ops[*op].refused).sum();
+    attempts > 1 && (history.ledger.edits[&id].is_blind || history.ledger.unreceived.contains(&id))
 }
 
 /// Checks what the reply to a put says about its merge.

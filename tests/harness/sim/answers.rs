@@ -68,8 +68,15 @@ impl World {
         };
         // A numeric consistency level may exceed the size of a small cluster.
         let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
-        self.check_local_level(node, ticket.0 as usize, &outcome, acks)?;
-        if self.is_calm_at(node, begun_us) && !is_number && self.options.wan_fault_period_us == 0 {
+        // A patch needs a single value (docs/concepts/documents.md, "When readers get siblings").
+        let operation = &self.attempts[ticket.0 as usize].request.operation;
+        let is_patch = matches!(operation, Operation::Put { merge, .. } if merge.patch.is_some());
+        let may_fail = is_patch && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));
+        if !may_fail {
+            self.check_local_level(node, ticket.0 as usize, &outcome, acks)?;
+        }
+        if self.is_calm_at(node, begun_us) && !is_number && !may_fail && self.options.wan_fault_period_us == 0
+        {
             self.count(if self.moves.layout.moving.is_some() {
                 "calm answer in a change"
             } else {
@@ -132,9 +139,7 @@ impl World {
         if let Some(client) = client {
             let waits = self.clients[client].waits_for == Some(ticket.0);
             let solo = self.history.keys[key].solo.is_some();
-            let operation = &self.attempts[ticket.0 as usize].request.operation;
             // The reply to a patch does not show the document, so its client must read that before a put.
-            let is_patch = matches!(operation, Operation::Put { merge, .. } if merge.patch.is_some());
             if waits && !is_patch && (solo || self.client_rng.chance(850)) {
                 self.clients[client].remembers[key] = Some(remember);
             } else if !waits {

@@ -18,7 +18,7 @@ use merganser_core::model::plugin::{PatchFormat, PluginAnswer, PluginCall};
 use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
-use merganser_core::model::version::KeyState;
+use merganser_core::model::version::{KeyState, Past, codec};
 
 /// The number of fields that all clients edit. Each also has one of its own.
 const SHARED_FIELDS: u64 = 2;
@@ -130,6 +130,8 @@ impl World {
                 return;
             }
             (edit.base, edit.passed_over) = resolve_by_hand(&self.history, &memory.documents);
+            let is_disputed = |edit: &&EditId| memory.documents.iter().any(|sibling| !sibling.shows(**edit));
+            self.history.ledger.chosen.extend(edit.base.fields.values().filter(is_disputed));
             if !is_stub {
                 plan.base = memory.base.filter(|_| rng.chance(WITH_BASE_PERMILLE));
                 let refuse_overlap = rng.chance(REFUSE_OVERLAP_PERMILLE);
@@ -233,14 +235,42 @@ impl World {
         Ok(shown)
     }
 
+    /// Records the base of a put that a node stores although it lacks part of that base.
+    pub(super) fn note_unreceived_edits(&mut self, node: usize, key: KeyIndex, state: &KeyState) {
+        let KeyState::Causal(siblings) = state else { return };
+        for (_, version) in siblings.values().filter(|(dot, _)| !self.history.dots.contains_key(dot)) {
+            let op = version.request.and_then(|mark| self.history.op_marked(mark));
+            let Some(edit) = op.and_then(|op| self.history.ledger.sent.get(&op)) else { continue };
+            let base = self.history.ledger.edits[edit].base.tally.clone();
+            let mut missing = base.clone();
+            if let Ok(Some(record)) = self.read_now(node, &self.history.keys[key].storage_key)
+                && let Ok(KeyState::Causal(stored)) = codec::state(&record)
+            {
+                let values = stored.values().filter_map(|(_, version)| version.content.value());
+                for document in values.filter_map(|value| Document::decode(value)) {
+                    missing.retain(|edit, _| !document.has(*edit));
+                }
+            }
+            // The versions that the node lacks may also have had a second copy of an edit that it knows.
+            if !missing.is_empty() {
+                self.history.ledger.unreceived.extend(base.into_keys());
+            }
+        }
+    }
+
     /// Checks the documents in a state that a node writes or sends.
-    pub(super) fn check_documents(&self, state: &KeyState) -> Check {
+    pub(super) fn check_documents(&mut self, state: &KeyState) -> Check {
         let KeyState::Causal(siblings) = state else { return Ok(()) };
         for (dot, version) in siblings.values() {
-            match version.content.value().and_then(|value| Document::decode(value)) {
-                Some(document) => c46_edits::on_document(&self.history, &document)?,
-                None => return violated("C9", format!("{dot} is not a document")),
-            }
+            let Some(document) = version.content.value().and_then(|value| Document::decode(value)) else {
+                return violated("C9", format!("{dot} is not a document"));
+            };
+            self.trace.note(self.now_us, "dc", [dot.counter, 0, 0], || {
+                let past = Past::of(*dot, version);
+                let lineages = Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage));
+                format!("{} is {document:?}, with the lineages {lineages:?}", self.history.name(*dot))
+            });
+            c46_edits::on_document(&self.history, &document)?;
         }
         Ok(())
     }

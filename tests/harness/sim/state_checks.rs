@@ -241,6 +241,7 @@ impl World {
         }
         self.check_stamp(node, key, &state)?;
         self.check_owner(node, key, &state)?;
+        self.note_unreceived_edits(node, key, &state);
         let name = &self.machines[node].name;
         properties::on_state(&mut self.history, key, &state).map_err(|mut violation| {
             violation.text = format!("{} (at {name}, key {key})", violation.text);

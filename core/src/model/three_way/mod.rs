@@ -28,9 +28,9 @@ pub(crate) fn bases(
     mutant: Option<Mutant>,
 ) -> Vec<Base> {
     if settings.merge_at_write
-        && let Some(replay) = replay::plan(state, shown, mutant)
+        && let Some(bases) = replay::bases(state, shown, mutant)
     {
-        return vec![replay];
+        return bases;
     }
     let pasts: Vec<Past> = state.iter().map(|(dot, version)| Past::of(*dot, version)).collect();
     let lineage_of = |sibling: &PluginSibling| {

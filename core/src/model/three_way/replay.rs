@@ -10,7 +10,7 @@
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, DotSet, EditId, Lineage, Past, Siblings};
+use crate::model::version::{Ancestor, DotSet, EditId, Edits, Lineage, Past, Siblings};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -19,25 +19,41 @@ const TRUNKS_MAX: usize = 3;
 /// How often the versions are gone through. A step may depend on one that comes later in the order.
 const PASSES_MAX: usize = 4;
 
-/// Returns the steps that join `shown`, or `None` if one is no longer kept or a delete is among them.
-pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Base> {
+/// Returns the bases that join `shown`, or `None` if they must be searched among the ancestors instead.
+pub(super) fn bases(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Vec<Base>> {
     if shown.len() < 2 || shown.iter().any(|sibling| sibling.content.is_none()) {
         return None;
     }
-    let mut pasts: Vec<Past> = state.values().map(|(dot, version)| Past::of(*dot, version)).collect();
+    let pasts: Vec<Past> = state.values().map(|(dot, version)| Past::of(*dot, version)).collect();
+    let mut duplicates = Edits::duplicates(&Vec::from_iter(pasts.iter().map(|past| &past.edits)));
+    if mutant!(mutant, ReplaysResends) {
+        duplicates.clear();
+    }
+    match plan(pasts, &duplicates, mutant) {
+        Some(replay) => Some(vec![replay]),
+        None if duplicates.is_empty() => None,
+        // A merge from the common ancestor would apply a resent edit twice, and could undo what followed it.
+        None => Some(vec![Base::Lost; shown.len() - 1]),
+    }
+}
+
+/// Returns the steps that join these versions and leave out `duplicates`, or `None` if one is no longer kept.
+fn plan(mut pasts: Vec<Past>, duplicates: &[EditId], mutant: Option<Mutant>) -> Option<Base> {
     // The order decides which of two conflicting edits wins. It follows the actors, because an order by time would
     // change with every unrelated write. Blind puts continue no chain, so they follow in the order of time.
     pasts.sort_by_key(|past| {
         let own = &past.ancestors()[0];
         let is_blind = own.edit.is_none() && past.ancestors().len() == 1;
-        (own.lineage.follows_merge(), is_blind.then_some(own.stamp), own.dot)
+        // A put that was stored unmerged makes a poor trunk, because it does not know which edits its base has.
+        let is_unmerged = past.edits.len() == 1 && past.ancestors()[1..].iter().any(|it| it.edit.is_some());
+        (own.lineage.follows_merge() || is_unmerged, is_blind.then_some(own.stamp), own.dot)
     });
     if mutant!(mutant, NewestIsTrunk) {
         pasts.sort_by_key(|past| Reverse(past.ancestors()[0].stamp));
     }
     let kept = Kept::of(&pasts);
     let (trunk, steps) = (0..pasts.len().min(TRUNKS_MAX))
-        .find_map(|trunk| Some((trunk, Replay::onto(&kept, trunk, mutant).finish()?)))?;
+        .find_map(|trunk| Some((trunk, Replay::onto(&kept, trunk, mutant).finish(duplicates)?)))?;
 
     let mut siblings = vec![restore(&mut pasts, (trunk, 0))?];
     let mut bases = Vec::new();
@@ -114,18 +130,18 @@ struct Replay<'a> {
     lineage: Lineage,
     /// The versions that the result contains entirely.
     joined: Vec<usize>,
-    /// The edits with which the steps end.
-    edits: Vec<EditId>,
+    /// The edits whose steps were left out, because the result already had them.
+    skipped: Vec<EditId>,
     mutant: Option<Mutant>,
 }
 
 impl<'a> Replay<'a> {
     fn onto(kept: &'a Kept<'a>, trunk: usize, mutant: Option<Mutant>) -> Replay<'a> {
         let lineage = kept.at((trunk, 0)).lineage.clone();
-        Replay { kept, steps: Vec::new(), lineage, joined: vec![trunk], edits: Vec::new(), mutant }
+        Replay { kept, steps: Vec::new(), lineage, joined: vec![trunk], skipped: Vec::new(), mutant }
     }
 
-    fn finish(mut self) -> Option<Vec<Step>> {
+    fn finish(mut self, duplicates: &[EditId]) -> Option<Vec<Step>> {
         let versions = self.kept.pasts.len();
         for _ in 0..PASSES_MAX {
             for version in 0..versions {
@@ -133,6 +149,11 @@ impl<'a> Replay<'a> {
                     self.joined.push(version);
                 }
             }
+        }
+        // A duplicate that was not skipped lies within a step of several writes.
+        for duplicate in duplicates {
+            let index = self.skipped.iter().position(|skipped| skipped == duplicate)?;
+            self.skipped.swap_remove(index);
         }
         (self.joined.len() == versions).then_some(self.steps)
     }
@@ -168,13 +189,14 @@ impl<'a> Replay<'a> {
         if before.is_none() && common != Lineage::default() {
             return false;
         }
-        if !self.is_resend(ancestor, &common) {
+        if self.is_resend(ancestor, &common) {
+            self.skipped.extend(ancestor.edit.map(|edit| edit.id));
+        } else {
             match self.steps.last_mut() {
                 Some(last) if Some(last.after) == before => last.after = after,
                 _ => self.steps.push(Step { before, after }),
             }
         }
-        self.edits.extend(ancestor.edit.map(|edit| edit.id));
         self.lineage = Lineage::union(vec![std::mem::take(&mut self.lineage), ancestor.lineage.clone()]);
         true
     }
@@ -191,7 +213,9 @@ impl<'a> Replay<'a> {
         let Some(edit) = ancestor.edit.filter(|_| !mutant!(self.mutant, ReplaysResends)) else {
             return false;
         };
-        self.edits.contains(&edit.id)
+        // A put that was stored unmerged inherits no ids, so only the kept values show which edits it has.
+        let mut kept = self.kept.pasts.iter().flat_map(Past::ancestors);
+        kept.any(|other| other.edit.is_some_and(|it| it.id == edit.id) && other.lineage.within(&self.lineage))
             || self.joined.iter().any(|version| self.kept.pasts[*version].edits.contains(edit.id))
     }
 }

@@ -71,13 +71,43 @@ impl Edits {
         Edits(Bytes::from(entries.into_flattened()).slice(excess_bytes..))
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.entries().len()
+    }
+
     pub(crate) fn contains(&self, id: EditId) -> bool {
         self.entries().iter().any(|entry| entry[TIME_BYTES..] == id.0)
     }
 
+    /// Returns the edits that these versions have applied independently of each other, once for each surplus copy.
+    ///
+    /// Versions that inherited an edit from the same write have the same entry for it, including its time.
+    pub(crate) fn duplicates(versions: &[&Edits]) -> Vec<EditId> {
+        let mut entries: Vec<(&[u8], usize, &Entry)> = Vec::new();
+        for (version, edits) in versions.iter().enumerate() {
+            entries.extend(edits.entries().iter().map(|entry| (&entry[TIME_BYTES..], version, entry)));
+        }
+        entries.sort_unstable();
+        let mut duplicates = Vec::new();
+        for copies in entries.chunk_by(|one, other| one.0 == other.0) {
+            // A version that has several entries for an edit has already joined them.
+            let mut groups: Vec<Vec<&Entry>> = Vec::new();
+            for of_version in copies.chunk_by(|one, other| one.1 == other.1) {
+                let mut group: Vec<&Entry> = of_version.iter().map(|(.., entry)| *entry).collect();
+                let shared: Vec<_> =
+                    groups.extract_if(.., |other| other.iter().any(|it| group.contains(it))).collect();
+                group.extend(shared.into_iter().flatten());
+                groups.push(group);
+            }
+            let id = EditId(std::array::from_fn(|at| copies[0].0[at]));
+            duplicates.extend(std::iter::repeat_n(id, groups.len() - 1));
+        }
+        duplicates
+    }
+
     /// Returns whether an edit that was made at this time may have been evicted.
     pub(crate) fn may_have_evicted(&self, at: Millis) -> bool {
-        self.entries().len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
+        self.len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
     }
 
     fn entries(&self) -> &[Entry] {
@@ -88,4 +118,34 @@ impl Edits {
 fn encode_time(at: Millis) -> [u8; TIME_BYTES] {
     let [_, _, _, time @ ..] = (at.0 / TIME_UNIT_MS).to_be_bytes();
     time
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RESENT: EditId = EditId([1; ID_BYTES]);
+    const OTHER: EditId = EditId([2; ID_BYTES]);
+
+    fn after(inherited: &[&Edits], id: EditId, at_ms: u64) -> Edits {
+        Edits::join(inherited, Some((id, Millis(at_ms))), EDITS_MAX)
+    }
+
+    #[test]
+    fn inherited_edit_is_no_duplicate() {
+        let first = after(&[], RESENT, 100);
+        assert_eq!(Edits::duplicates(&[&first, &after(&[&first], OTHER, 200)]), []);
+    }
+
+    #[test]
+    fn each_surplus_copy_is_a_duplicate() {
+        let copies = [100, 200, 300].map(|at_ms| after(&[], RESENT, at_ms));
+        assert_eq!(Edits::duplicates(&copies.each_ref()), [RESENT, RESENT]);
+    }
+
+    #[test]
+    fn joined_copies_are_no_duplicates() {
+        let (one, other) = (after(&[], RESENT, 100), after(&[], RESENT, 200));
+        assert_eq!(Edits::duplicates(&[&one, &other, &after(&[&one, &other], OTHER, 300)]), []);
+    }
 }

@@ -128,7 +128,9 @@ impl Writes {
             return;
         }
         let Some(id) = id else {
-            ctx.counters.merges_unlogged += 1;
+            // A further entry would most likely fail too, and use up the time that is left for the put.
+            let untried = merge.work.as_ref().map_or(0, |work| work.unlogged.len());
+            ctx.counters.merges_unlogged += 1 + untried as u64;
             merge.result.get_or_insert_default().is_unlogged = true;
             return self.resume(ctx, op, Stage::Ready);
         };

@@ -255,7 +255,10 @@ impl Merger<'_> {
     /// Continues as if the client had read the current value.
     fn descend_from_current(&mut self) {
         let shown = Shown::of(self.work.value().map(|value| &value[..]));
-        self.write.context = Some(Context::of_state(&self.work.state, self.work.wall, Some(shown)));
+        let mut context = Context::of_state(&self.work.state, self.work.wall, Some(shown));
+        // The state lacks the dots of retired actors, which the client may still have seen.
+        context.seen.join(&self.write.seen());
+        self.write.context = Some(context);
         self.work.has_seen_all = true;
         if let Change::Put { base, .. } = &mut self.write.change {
             *base = self.work.value().cloned();
@@ -314,7 +317,11 @@ impl Merger<'_> {
             PluginAnswer::Keep { .. } => {
                 Err(Problem::Unresolved { reason: "the merged value is too large".into() })
             }
-            other => Err(Problem::Unresolved { reason: reason(other) }),
+            other => {
+                let reason =
+                    format!("the document could not be merged, so it was not patched: {}", reason(other));
+                Err(Problem::Unresolved { reason })
+            }
         }
     }
 }
