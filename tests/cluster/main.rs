@@ -15,6 +15,7 @@ mod crash;
 mod curl;
 mod datacenters;
 mod document_commands;
+mod documents;
 mod export;
 mod first_use;
 mod hostile;
