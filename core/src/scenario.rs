@@ -33,6 +33,7 @@ const BEGIN: Millis = Millis(1_000_000);
 pub(crate) const UNION: PluginHash = PluginHash([1; 32]);
 pub(crate) const JOIN: PluginHash = PluginHash([2; 32]);
 pub(crate) const PLAIN: PluginHash = PluginHash([3; 32]);
+const THREE_WAY: PluginHash = PluginHash([33; 32]);
 
 /// What the mock plugin does with a call: answer it, or hang.
 pub(crate) enum MockReply {
@@ -218,6 +219,7 @@ impl Cluster {
             plugin(UNION, "union", World::Resolver),
             plugin(JOIN, "join", World::ReplicatedType),
             plugin(PLAIN, "plain", World::Lattice),
+            plugin(THREE_WAY, "three-way", World::ThreeWay),
         ];
         Node::new(config, identity, ledger, self.boots)
     }
@@ -755,6 +757,7 @@ pub(crate) fn named(name: &str) -> PluginRef {
         "union" => UNION,
         "join" => JOIN,
         "plain" => PLAIN,
+        "three-way" => THREE_WAY,
         _ => PluginHash([0; 32]),
     };
     PluginRef { name: name.into(), hash }

@@ -163,6 +163,15 @@ async fn merged_put_claims_nothing_unseen() {
 }
 
 #[tokio::test]
+async fn put_refuses_context_of_patch() {
+    let (_cluster, http, _) = with_document().await;
+    let patched = http.send("PATCH", &key("b"), &[MERGE_PATCH], r#"{"unseen":true}"#).await.is(200);
+    let refused =
+        http.send("PUT", &key("b"), &[("merganser-context", patched.context())], "{}").await.is(400);
+    assert!(refused.body.contains("read the key before a put"), "{}", refused.body);
+}
+
+#[tokio::test]
 async fn replay_is_reported_and_explained() {
     let (_cluster, http, _) = with_document().await;
     http.send("PATCH", K, &[], r#"{"write_back_never":true}"#).await.is(200);

@@ -45,8 +45,8 @@ fn plan(mut pasts: Vec<Past>, duplicates: &[EditId], mutant: Option<Mutant>) -> 
         let own = &past.ancestors()[0];
         let is_blind = own.edit.is_none() && past.ancestors().len() == 1;
         // A put that was stored unmerged makes a poor trunk, because it does not know which edits its base has.
-        let is_unmerged = past.edits.len() == 1 && past.ancestors()[1..].iter().any(|it| it.edit.is_some());
-        (own.lineage.follows_merge() || is_unmerged, is_blind.then_some(own.stamp), own.dot)
+        let is_unmerged = own.lineage.follows_merge() || past.edits.lacks_all_earlier();
+        (is_unmerged, is_blind.then_some(own.stamp), own.dot)
     });
     if mutant!(mutant, NewestIsTrunk) {
         pasts.sort_by_key(|past| Reverse(past.ancestors()[0].stamp));

@@ -18,6 +18,9 @@ const TIME_BYTES: usize = 5;
 const TIME_UNIT_MS: u64 = 10;
 const ID_BYTES: usize = 7;
 
+/// The id of an entry which says that edits from before its time may be missing.
+const GAP: EditId = EditId([0; ID_BYTES]);
+
 type Entry = [u8; TIME_BYTES + ID_BYTES];
 
 /// Identifies an edit, whichever node coordinates it.
@@ -50,6 +53,11 @@ impl EditId {
 pub(crate) struct Edits(pub(super) Bytes);
 
 impl Edits {
+    /// Stands for the ids that a new version cannot inherit, because it is based on a version that is not live here.
+    pub(crate) fn gap(at: Millis) -> Edits {
+        Edits(Bytes::copy_from_slice(&entry(GAP, at)))
+    }
+
     /// Returns the newest `limit` edits of `inherited` and `new`.
     pub(crate) fn join(inherited: &[&Edits], new: Option<(EditId, Millis)>, limit: usize) -> Edits {
         let mut entries: Vec<Entry> = Vec::new();
@@ -60,19 +68,17 @@ impl Edits {
         if inherited.len() > 1 {
             entries.sort();
             entries.dedup();
+            let newest_gap = entries.iter().rfind(|entry| is_gap(entry)).copied();
+            entries.retain(|entry| !is_gap(entry) || Some(*entry) == newest_gap);
         }
-        if let Some((id, at)) = new {
-            let mut entry = Entry::default();
-            entry[..TIME_BYTES].copy_from_slice(&encode_time(at));
-            entry[TIME_BYTES..].copy_from_slice(&id.0);
-            entries.push(entry);
-        }
+        entries.extend(new.map(|(id, at)| entry(id, at)));
         let excess_bytes = entries.len().saturating_sub(limit) * size_of::<Entry>();
         Edits(Bytes::from(entries.into_flattened()).slice(excess_bytes..))
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.entries().len()
+    /// Returns whether the version inherited no id, although it is based on other writes.
+    pub(crate) fn lacks_all_earlier(&self) -> bool {
+        self.entries().len() <= 2 && self.contains(GAP)
     }
 
     pub(crate) fn contains(&self, id: EditId) -> bool {
@@ -89,7 +95,14 @@ impl Edits {
         }
         entries.sort_unstable();
         let mut duplicates = Vec::new();
+        let newest_gap = entries.iter().map(|(.., entry)| *entry).filter(|entry| is_gap(entry)).max();
         for copies in entries.chunk_by(|one, other| one.0 == other.0) {
+            // A version with a gap may have joined the copies without knowing both.
+            let may_be_joined =
+                |gap: &Entry| copies.iter().any(|(.., it)| it[..TIME_BYTES] <= gap[..TIME_BYTES]);
+            if newest_gap.is_some_and(may_be_joined) {
+                continue;
+            }
             // A version that has several entries for an edit has already joined them.
             let mut groups: Vec<Vec<&Entry>> = Vec::new();
             for of_version in copies.chunk_by(|one, other| one.1 == other.1) {
@@ -107,12 +120,23 @@ impl Edits {
 
     /// Returns whether an edit that was made at this time may have been evicted.
     pub(crate) fn may_have_evicted(&self, at: Millis) -> bool {
-        self.len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
+        self.entries().len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
     }
 
     fn entries(&self) -> &[Entry] {
         self.0.as_chunks().0
     }
+}
+
+fn entry(id: EditId, at: Millis) -> Entry {
+    let mut entry = Entry::default();
+    entry[..TIME_BYTES].copy_from_slice(&encode_time(at));
+    entry[TIME_BYTES..].copy_from_slice(&id.0);
+    entry
+}
+
+fn is_gap(entry: &Entry) -> bool {
+    entry[TIME_BYTES..] == GAP.0
 }
 
 fn encode_time(at: Millis) -> [u8; TIME_BYTES] {
@@ -141,6 +165,15 @@ mod tests {
     fn each_surplus_copy_is_a_duplicate() {
         let copies = [100, 200, 300].map(|at_ms| after(&[], RESENT, at_ms));
         assert_eq!(Edits::duplicates(&copies.each_ref()), [RESENT, RESENT]);
+    }
+
+    #[test]
+    fn gap_hides_only_earlier_copies() {
+        let other = after(&[], RESENT, 300);
+        for (gap_ms, expected) in [(50, vec![RESENT]), (400, vec![])] {
+            let one = after(&[&after(&[], RESENT, 100), &Edits::gap(Millis(gap_ms))], OTHER, 400);
+            assert_eq!(Edits::duplicates(&[&one, &other]), expected);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   past      header? │ ancestors
-//!   header    flags │ the version's own edit? │ the edits that it contains      if it merges at write
+//!   header    flags │ the version's own edit? │ its own pin? │ the edits that it contains      if it merges at write
 //!   ancestor  flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)? │ edit? │ pin?
 //! ```
 //!
@@ -114,7 +114,7 @@ impl Past {
         let mut reader = Reader::new(version.past().clone());
         if version.past().first().is_some_and(|flags| flags & HEADER != 0) {
             let Ok(header) = read_header(&mut reader) else { return past };
-            (past.ancestors[0].edit, past.edits) = header;
+            (past.ancestors[0].edit, past.ancestors[0].pin, past.edits) = header;
         }
         while reader.remaining() > 0 && past.ancestors.len() <= PAST_ENTRIES_MAX {
             let Ok((ancestor, delta)) = read_ancestor(&mut reader, past.ancestors.len()) else { break };
@@ -169,8 +169,10 @@ impl Past {
             BytesMut::with_capacity(delta_bytes + self.edits.0.len() + 96 * self.ancestors.len());
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         if !self.edits.0.is_empty() {
-            buffer.put_u8(HEADER | flag(self.ancestors[0].edit.is_some(), HAS_EDIT));
-            put_edit(&mut buffer, self.ancestors[0].edit);
+            let Ancestor { edit, pin, .. } = self.ancestors[0];
+            buffer.put_u8(HEADER | flag(edit.is_some(), HAS_EDIT) | flag(pin.is_some(), PINNED));
+            put_edit(&mut buffer, edit);
+            put_pin(&mut buffer, pin);
             buffer.bytes(&self.edits.0);
         }
         for (ancestor, delta) in self.ancestors.iter().zip(&self.deltas).skip(1) {
@@ -194,10 +196,7 @@ impl Past {
                 buffer.bytes(delta);
             }
             put_edit(&mut buffer, ancestor.edit);
-            if let Some(Pin { at, by }) = ancestor.pin {
-                buffer.varint(at.0);
-                put_dot(&mut buffer, by);
-            }
+            put_pin(&mut buffer, ancestor.pin);
         }
         buffer.freeze()
     }
@@ -217,9 +216,23 @@ fn read_edit(reader: &mut Reader, flags: u8) -> Result<Option<StoredEdit>, Malfo
     Ok(Some(StoredEdit { id: EditId(reader.array("edit")?), previous: reader.varint("edit")? }))
 }
 
-fn read_header(reader: &mut Reader) -> Result<(Option<StoredEdit>, Edits), Malformed> {
+fn put_pin(buffer: &mut BytesMut, pin: Option<Pin>) {
+    if let Some(Pin { at, by }) = pin {
+        buffer.varint(at.0);
+        put_dot(buffer, by);
+    }
+}
+
+fn read_pin(reader: &mut Reader, flags: u8) -> Result<Option<Pin>, Malformed> {
+    if flags & PINNED == 0 {
+        return Ok(None);
+    }
+    Ok(Some(Pin { at: Millis(reader.varint("pin")?), by: read_dot(reader)? }))
+}
+
+fn read_header(reader: &mut Reader) -> Result<(Option<StoredEdit>, Option<Pin>, Edits), Malformed> {
     let flags = reader.u8("past flags")?;
-    Ok((read_edit(reader, flags)?, Edits(reader.bytes("edits")?)))
+    Ok((read_edit(reader, flags)?, read_pin(reader, flags)?, Edits(reader.bytes("edits")?)))
 }
 
 fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
@@ -231,11 +244,7 @@ fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<
         true => Some((usize::from(reader.u8("reference")?), reader.bytes("delta")?)),
         false => None,
     };
-    let edit = read_edit(reader, flags)?;
-    let mut pin = None;
-    if flags & PINNED != 0 {
-        pin = Some(Pin { at: Millis(reader.varint("pin")?), by: read_dot(reader)? });
-    }
+    let (edit, pin) = (read_edit(reader, flags)?, read_pin(reader, flags)?);
     if flags > HAS_DOT | TYPED | HAS_VALUE | HAS_EDIT | PINNED
         || delta.as_ref().is_some_and(|(reference, _)| *reference >= index)
     {

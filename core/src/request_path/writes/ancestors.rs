@@ -111,14 +111,23 @@ impl Write {
         let mut edits = Edits::default();
         if self.target.entry.settings.merge_at_write {
             let is_replaced = |past: &&Past| past.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
-            let inherited: Vec<&Edits> = pasts.iter().filter(is_replaced).map(|past| &past.edits).collect();
+            let replaced = pasts.iter().filter(is_replaced);
+            let mut inherited: Vec<&Edits> = replaced.clone().map(|past| &past.edits).collect();
+            let known = Lineage::union(replaced.map(|past| past.ancestors()[0].lineage.clone()).collect());
+            let gap = Edits::gap(Millis(issued.stamp.millis).max(wall));
+            if !read.within(&known) && read != known.shortened() {
+                inherited.push(&gap);
+            }
             let id = self.merge.as_ref().and_then(|merge| merge.edit);
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
             edits = Edits::join(&inherited, id.map(|id| (id, wall)), limit);
             own.edit = id.map(|id| StoredEdit { id, previous: issued.previous });
             let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
             let settled_at = is_last.then(|| self.settled_at(ctx, membership));
-            pins::set(&mut candidates, &pasts, &read, Pin { at: wall, by: issued.dot }, settled_at);
+            let pin = Pin { at: wall, by: issued.dot };
+            // Another coordinator may have applied the first attempt, and replay must then leave this one out.
+            own.pin = self.retry_of_ms_ago().map(|_| pin);
+            pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
         }
 
         let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();

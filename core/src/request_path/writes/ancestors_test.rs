@@ -4,7 +4,7 @@ use crate::base::id::{PluginHash, RequestId};
 use crate::base::mutant::Mutant;
 use crate::model::catalog::{Change, PluginRef, Policy, Protocol, Settings};
 use crate::model::plugin::{Base, PluginAnswer, PluginCall, PluginSibling};
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Resolution};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Resolution};
 use crate::model::three_way::fold;
 use crate::model::version::Context;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
@@ -101,6 +101,49 @@ fn put_with_base(cluster: &mut Cluster, node: usize, value: &str, basis: Basis, 
         merge: Default::default(),
     };
     cluster.request(node, Level::All, put)
+}
+
+/// Sends one edit to both sides of a network partition. One side then undoes it, and both write for a while.
+fn resend_across_partition(retry_of_ms_ago: Option<u64>) -> Cluster {
+    let policy = Policy::Resolver(named("three-way"));
+    let mut cluster = cluster_with(Settings { policy, merge_at_write: true, ..settings(2) });
+    let cart = create(&mut cluster, "milk");
+    cluster.isolate(0);
+    cluster.crash(2, true);
+    cluster.link(0, 1, false);
+    let mut first = cart.edit(&mut cluster, 0, "+tea").edit(&mut cluster, 0, "-tea");
+    cluster.advance(50);
+    let put = Operation::Put {
+        value: "milk tea".into(),
+        content_type: None,
+        basis: Basis::Context(cart.1),
+        request_id: RequestId([7; 16]),
+        ttl_ms: None,
+        base: None,
+        merge: Default::default(),
+    };
+    let resend = Request::strict("k".into(), cluster.key.clone(), Level::One, put);
+    assert!(matches!(cluster.call(1, Request { retry_of_ms_ago, ..resend }), Outcome::Wrote(_)));
+    let mut second = read(&mut cluster, 1, Level::One);
+    for number in 0..5 {
+        first = first.edit(&mut cluster, 0, &format!("+a{number}"));
+        second = second.edit(&mut cluster, 1, &format!("+b{number}"));
+    }
+    cluster.blocked_links.clear();
+    cluster.link(0, 1, true);
+    cluster.boot(2);
+    cluster.run_for(5_000);
+    cluster
+}
+
+#[test]
+fn replay_leaves_out_a_retry() {
+    assert_eq!(merged(&mut resend_across_partition(Some(50))), "a0 a1 a2 a3 a4 b0 b1 b2 b3 b4 milk");
+}
+
+#[test]
+fn inseparable_resend_stays_unresolved() {
+    assert!(is_lost(&mut resend_across_partition(None)));
 }
 
 #[test]

@@ -122,6 +122,13 @@ impl Writes {
             _ => context_of(cluster_view, &admitted.target, &basis, &change)?,
         };
         check_base(context.as_ref(), &change)?;
+        let is_of_patch = context.as_ref().is_some_and(|it| it.requires.is_some() && it.parent.is_none());
+        if is_of_patch && !is_patch && !basis.is_condition() && matches!(change, Change::Put { .. }) {
+            // The put would be merged as a new document, and so could remove nothing.
+            let reason =
+                "is from the reply to a patch, which did not show the document; read the key before a put";
+            return Err(Problem::InvalidArgument { field: "context", reason: reason.into() });
+        }
         ctx.counters.writes += 1;
         let mut write = Write {
             request_id: Some(request_id),

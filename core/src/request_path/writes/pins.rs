@@ -2,7 +2,8 @@
 //!
 //! Consecutive writes of one coordinator are replayed as one step, so only the ends of such a run are needed. A
 //! write that does anything else, such as continuing or merging another coordinator's version, *pins* its inputs.
-//! Each side of a network partition therefore keeps its fork point, however much it writes.
+//! Each side of a network partition therefore keeps its fork point, however much it writes. A retried put is
+//! a step of its own, so it pins both its inputs and itself.
 //!
 //! A pin ends once the other coordinators' versions contain the write that set it. They may never write again, so
 //! it also ends once all primaries have been connected for long enough to have received that write.
@@ -31,7 +32,7 @@ pub(super) fn set(
     candidates: &mut [(Ancestor, Place)],
     pasts: &[Past],
     read: &Lineage,
-    new: Pin,
+    (new, is_retry): (Pin, bool),
     settled_at: Option<Millis>,
 ) {
     let known = pasts.iter().flat_map(Past::ancestors);
@@ -45,7 +46,7 @@ pub(super) fn set(
     let inputs = pasts.iter().map(|past| &past.ancestors()[0]);
     let is_own = |input: &Ancestor| input.dot.is_some_and(|dot| dot.actor == new.by.actor);
     let continues_run = inputs.clone().any(|input| is_own(input) && input.lineage == *read);
-    if !continues_run {
+    if !continues_run || is_retry {
         pins.insert(read, new);
         pins.extend(inputs.map(|input| (&input.lineage, new)));
     }
