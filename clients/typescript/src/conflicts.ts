@@ -36,6 +36,8 @@ export interface UndoOptions extends WriteOptions {
   pick?: Dot;
   /** Also replaces what was written after the resolution, instead of failing with `Changed`. */
   force?: boolean;
+  /** Merges the input with what was written after the resolution, instead of failing with `Changed`. */
+  keepLater?: boolean;
   /** Replaces the input's expiry; 0 means never. */
   ttlMs?: number;
 }
@@ -94,7 +96,8 @@ export class Conflicts {
 
   /** Replaces a logged resolution with one of its inputs. */
   async undo(id: string, options: UndoOptions = {}): Promise<Written> {
-    const request = wire.UndoRequest.create({ ...this.#write(options), id, input: options.pick, force: options.force });
+    const { pick, force, keepLater } = options;
+    const request = wire.UndoRequest.create({ ...this.#write(options), id, input: pick, force, keepLater });
     return this.#change(SERVICE.undo, request, options);
   }
 

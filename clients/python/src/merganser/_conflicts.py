@@ -117,13 +117,21 @@ class Conflicts(Handle[Mode]):
 
     @operation
     async def undo(
-        self, entry_id: str, *, pick: Dot | None = None, force: bool = False, ttl: Duration | None = None
+        self,
+        entry_id: str,
+        *,
+        pick: Dot | None = None,
+        force: bool = False,
+        ttl: Duration | None = None,
+        keep_later: bool = False,
     ) -> WriteReply:
         """Replaces a logged resolution with its input `pick`, or with the only input that it dropped.
 
-        Raises `Changed` if the key was written since, unless `force` is set. `ttl` sets a new expiry.
+        Raises `Changed` if the key was written since, unless `force` is set, or `keep_later`, which merges
+        the input with the later edits. `ttl` sets a new expiry.
         """
-        return await self._write(_UNDO, _build(pb.UndoRequest, id=entry_id, input=pick, force=force), ttl)
+        request = _build(pb.UndoRequest, id=entry_id, input=pick, force=force, keep_later=keep_later)
+        return await self._write(_UNDO, request, ttl)
 
     @operation
     async def resolve(
