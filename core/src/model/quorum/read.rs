@@ -145,7 +145,13 @@ impl ReadQuorum {
 
     /// Returns whether no candidates remain and all contacted replicas have replied.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.unasked.is_empty() && self.awaited().all(|(node, _)| self.refused.contains(&node))
+        self.outstanding().next().is_none()
+    }
+
+    /// Returns the replicas that have neither reported a state nor refused, including those not yet contacted.
+    pub(crate) fn outstanding(&self) -> impl Iterator<Item = NodeId> {
+        let awaited = self.awaited().map(|(node, _)| node).filter(|node| !self.refused.contains(node));
+        self.unasked.iter().copied().chain(awaited)
     }
 
     /// Returns the contacted replicas that have not reported a state, and when each was contacted.

@@ -18,6 +18,10 @@ use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
 
+/// A forwarded read leaves one part in this many of its time for the way back, but at most `RETURN_MS_MAX`.
+const RETURN_ONE_IN: u64 = 10;
+const RETURN_MS_MAX: u64 = 200;
+
 /// A request that another node coordinates.
 pub(super) struct Forwarding {
     origin: Origin,
@@ -171,6 +175,12 @@ impl Coordinator {
         ctx.counters.forwards += 1;
         let op = ctx.op();
         request.until = until;
+        if !is_write {
+            // The coordinator must time out before this node does. Only it knows how many replicas replied, and
+            // it still has the siblings to offer if the plugin is too slow.
+            let left_ms = deadline.since(ctx.now);
+            request.timeout_ms = Some(left_ms - (left_ms / RETURN_ONE_IN).min(RETURN_MS_MAX));
+        }
         let durability = admitted.target.entry.settings.durability;
         self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability, fallback });
         ctx.set_timer(deadline, Timer::Forward(op));

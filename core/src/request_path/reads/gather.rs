@@ -109,6 +109,7 @@ impl Reads {
             ctx.counters.probes += 1;
         }
         read.arm_hedge(ctx, &self.latencies, op);
+        self.fail_if_hopeless(ctx, cluster_view, op);
     }
 
     /// Contacts one more replica because replies are late, if the budget allows.
@@ -152,9 +153,21 @@ impl Reads {
             read.ask(ctx, op, next);
         }
         ctx.dots_reused(reused, &read.target.storage_key);
-        // If the quorum cannot be met, the clients get an error at their deadlines.
         if verdict == Verdict::Met {
             self.on_quorum_met(ctx, cluster_view, op);
+        } else {
+            self.fail_if_hopeless(ctx, cluster_view, op);
+        }
+    }
+
+    /// Fails a read whose quorum is not met although every reachable replica has replied. Admission cannot
+    /// foresee that, because only its reply shows that a replica is being rebuilt or cannot read its copy.
+    fn fail_if_hopeless(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(read) = self.reads.get(&op) else { return };
+        if !read.quorum.outstanding().any(|node| cluster_view.is_reachable(node))
+            && let Err(problem) = read.quorum.result()
+        {
+            self.fail(ctx, op, problem);
         }
     }
 

@@ -262,3 +262,24 @@ fn a_write_names_its_durability_through_whichever_node() {
         assert_eq!(cluster.wrote(node, Level::All, "v", Basis::Blind).durability, durability)
     });
 }
+
+#[test]
+fn a_forwarded_read_that_times_out_counts_the_replies() {
+    let mut cluster = Cluster::new(4);
+    cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
+    cluster.run_for(500);
+    let primaries = cluster.wrote(0, Level::All, "v", Basis::Blind).acks.replicas;
+    let primaries: Vec<usize> = primaries.into_iter().map(|id| cluster.index(id)).collect();
+    let outsider = (0..4).find(|node| !primaries.contains(node)).unwrap();
+    for from in &primaries {
+        cluster.blocked_links.extend(primaries.iter().map(|to| (*from, *to)));
+    }
+    let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    let ticket = cluster.send(
+        outsider,
+        Request { timeout_ms: Some(1_000), key: cluster.key.clone(), ..request(Level::All, get) },
+    );
+    cluster.run_for(1_000);
+    let too_few = Problem::NotEnoughReplicas { needed: 3, reachable: 1, rebuilding: 0 };
+    assert_eq!(cluster.outcomes.remove(&ticket), Some(Outcome::Failed(too_few)));
+}

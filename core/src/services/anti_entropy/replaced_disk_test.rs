@@ -1,7 +1,7 @@
 //! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
 
 use crate::model::catalog::{Policy, Settings};
-use crate::model::request::{Basis, Level, Outcome, Problem};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Scan};
 use crate::protocol::event::Notice;
 use crate::scenario::*;
 
@@ -40,6 +40,44 @@ fn a_replaced_disk_does_not_count_in_strict_reads_until_it_was_proven_equal_and_
     assert!(cluster.notices.contains(&Notice::Rebuilt));
     cluster.isolate(0);
     assert_eq!(values(&cluster.get(2, Level::Quorum)), ["v"]);
+}
+
+/// Asserts that a request fails with these counts before any time passes.
+#[track_caller]
+fn fails_at_once(cluster: &mut Cluster, request: impl Fn(&mut Cluster) -> Outcome, counts: [u32; 3]) {
+    let (begun, [needed, reachable, rebuilding]) = (cluster.now, counts);
+    assert_eq!(
+        request(cluster),
+        Outcome::Failed(Problem::NotEnoughReplicas { needed, reachable, rebuilding })
+    );
+    assert_eq!(cluster.now, begun);
+}
+
+fn scan(cluster: &mut Cluster, at: usize, level: Level) -> Outcome {
+    cluster.request(at, level, Operation::Scan(Scan { limit: 1, ..Scan::default() }))
+}
+
+#[test]
+fn reads_at_all_fail_at_once() {
+    let mut cluster = second_disk_is_lost();
+    for at in 0..3 {
+        fails_at_once(&mut cluster, |it| it.get_outcome(at, Level::All), [3, 2, 1]);
+        fails_at_once(&mut cluster, |it| scan(it, at, Level::All), [3, 2, 1]);
+    }
+}
+
+#[test]
+fn reads_do_not_wait_for_a_replica_that_is_down() {
+    let mut cluster = second_disk_is_lost();
+    cluster.crash(0, true);
+    for at in [1, 2] {
+        fails_at_once(&mut cluster, |it| it.get_outcome(at, Level::Quorum), [2, 1, 1]);
+        fails_at_once(&mut cluster, |it| it.get_sloppy(at, Level::Quorum), [2, 1, 1]);
+        fails_at_once(&mut cluster, |it| scan(it, at, Level::Quorum), [2, 1, 1]);
+        fails_at_once(&mut cluster, |it| it.put(at, Level::One, "w", Basis::Absent), [2, 1, 1]);
+    }
+    cluster.crash(2, true);
+    fails_at_once(&mut cluster, |it| it.get_outcome(1, Level::One), [1, 0, 1]);
 }
 
 #[test]

@@ -421,15 +421,17 @@ impl<W: Copy> Scans<W> {
                 round.answers.push(answer);
                 round.counted.push(by);
             }
-            None => match round.unasked.pop() {
-                Some(replica) => self.ask(ctx, place, (op, replica), &mut round, true),
-                None if round.required.missing(round.counted.iter().chain(&round.waiting).copied()) > 0 => {
-                    ctx.clear_timer(round.due, Timer::Scan(op));
-                    let missing = round.missing();
-                    return self.give_up(round, missing);
+            None => {
+                if let Some(replica) = round.unasked.pop() {
+                    self.ask(ctx, place, (op, replica), &mut round, true);
                 }
-                None => {}
-            },
+            }
+        }
+        let may_count = round.counted.iter().chain(&round.waiting).chain(&round.unasked);
+        let missing_at_best = round.required.missing(may_count.copied());
+        if missing_at_best > 0 {
+            ctx.clear_timer(round.due, Timer::Scan(op));
+            return self.give_up(round, missing_at_best);
         }
         if round.missing() > 0 || (round.wanted.needs_own_copy && round.waiting.contains(&place.own)) {
             self.rounds.insert(op, round);
