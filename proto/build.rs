@@ -34,7 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Implements `lists::Lists` for the request and the reply of every method.
+/// Implements `lists::Lists` for the request and the reply of every method, and for the frames between peers.
 fn lists(pool: &DescriptorPool) -> String {
     let mut messages = BTreeMap::new();
     for service in pool.services() {
@@ -47,7 +47,9 @@ fn lists(pool: &DescriptorPool) -> String {
     for (name, fields) in messages {
         code += &format!("impl Lists for crate::v1::{name} {{ const FIELDS: &[Field] = &[{fields}]; }}\n");
     }
-    code
+    let frame = pool.get_message_by_name("merganser.internal.v1.Frame").expect("peer.proto has frames");
+    let fields = list_fields(&frame);
+    code + &format!("impl Lists for crate::internal::v1::Frame {{ const FIELDS: &[Field] = &[{fields}]; }}\n")
 }
 
 /// Returns a `lists::Field` for each field of `message` that is a list or contains one.
@@ -58,6 +60,8 @@ fn list_fields(message: &MessageDescriptor) -> String {
         let inner = match field.kind() {
             Kind::Message(inner) => list_fields(&inner),
             Kind::String | Kind::Bytes => String::new(),
+            // These are no larger once decoded.
+            Kind::Fixed64 => continue,
             _ => {
                 assert!(!is_list, "{}: teach src/lists.rs to count packed numbers", field.full_name());
                 continue;

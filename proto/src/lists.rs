@@ -1,8 +1,9 @@
-//! Counts the entries in a request's repeated fields before the request is decoded.
+//! Counts the entries in the repeated fields of a request or a peer's frame before it is decoded.
 //!
 //! A limit on the encoded size does not bound memory: an empty item of a batch takes 2 bytes on the wire, and
 //! about 350 once decoded. The build finds the repeated fields in the `.proto` files, so new ones are covered.
 
+use crate::internal::v1::Frame;
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::{Code, Status};
@@ -12,8 +13,11 @@ use tonic::{Code, Status};
 pub const ENTRIES_MAX: usize = 16_384;
 /// What is wrong with the field at which [`ENTRIES_MAX`] is exceeded.
 pub const TOO_MANY: &str = "has too many entries; the maximum for a whole request is 16384";
+/// The most entries in all lists of one frame between peers. A frame holds about 1 MiB of messages, and those
+/// that come in numbers take more than 4 bytes each.
+pub const FRAME_ENTRIES_MAX: usize = 1 << 18;
 
-/// A message that a method takes or returns.
+/// A message that a method takes or returns, or a frame.
 pub trait Lists {
     /// The fields that are lists or contain some. Empty for replies, which are not limited.
     const FIELDS: &[Field];
@@ -35,11 +39,19 @@ pub fn check<T: Lists>(encoded: &[u8]) -> Result<(), Status> {
     if T::FIELDS.is_empty() || encoded.len() <= 2 * ENTRIES_MAX {
         return Ok(());
     }
-    match count(T::FIELDS, encoded, &mut 0) {
+    let mut entries_left = ENTRIES_MAX;
+    match count(T::FIELDS, encoded, &mut entries_left) {
         Ok(None) => Ok(()),
         Ok(Some(field)) => Err(Status::invalid_argument(format!("{field} {TOO_MANY}"))),
         Err(malformed) => Err(Status::internal(malformed.to_string())),
     }
+}
+
+/// Returns whether an encoded frame has more than [`FRAME_ENTRIES_MAX`] entries.
+pub fn frame_has_too_many(encoded: &[u8]) -> bool {
+    let mut entries_left = FRAME_ENTRIES_MAX;
+    encoded.len() > 2 * FRAME_ENTRIES_MAX
+        && matches!(count(Frame::FIELDS, encoded, &mut entries_left), Ok(Some(_)))
 }
 
 /// Returns the field that [`check`] has refused with this status, or `None` for any other status.
@@ -50,25 +62,27 @@ pub fn refused_field(status: &Status) -> Option<&str> {
     status.message().strip_suffix(TOO_MANY).map(str::trim_end)
 }
 
-/// Adds the entries of a message to `entries`. Returns the field at which they exceed the limit, if any.
+/// Subtracts the entries of a message from `entries_left`. Returns the field at which none is left, if any.
 fn count(
     fields: &[Field],
     mut rest: &[u8],
-    entries: &mut usize,
+    entries_left: &mut usize,
 ) -> Result<Option<&'static str>, DecodeError> {
     while !rest.is_empty() {
         let (number, wire_type) = decode_key(&mut rest)?;
         let from_value = rest;
         skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
         let Some(field) = fields.iter().find(|field| field.number == number) else { continue };
-        *entries += usize::from(field.is_list);
-        if *entries > ENTRIES_MAX {
-            return Ok(Some(field.name));
+        if field.is_list {
+            if *entries_left == 0 {
+                return Ok(Some(field.name));
+            }
+            *entries_left -= 1;
         }
         if wire_type == WireType::LengthDelimited && !field.inner.is_empty() {
             let mut value = &from_value[..from_value.len() - rest.len()];
             let _length = decode_varint(&mut value)?;
-            if let Some(name) = count(field.inner, value, entries)? {
+            if let Some(name) = count(field.inner, value, entries_left)? {
                 return Ok(Some(name));
             }
         }

@@ -5,12 +5,12 @@
 use super::merge::{put_options, put_report, put_write_merge, read_options, read_report, read_write_merge};
 use super::problem::{put_problem, read_problem};
 use super::*;
-use crate::base::id::{Millis, NodeId};
+use crate::base::id::{AT_LEAST_MAX, Millis, NodeId};
 use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
 use crate::model::request::{
-    MergeOptions, OutcomeReply, Piece, Segment, Watch, WatchReply, WriteEffect, WriteId,
+    MergeOptions, OutcomeReply, Piece, SCAN_KEYS_MAX, Segment, Watch, WatchReply, WriteEffect, WriteId,
 };
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
@@ -20,6 +20,9 @@ const NEVER_FORWARDED: &str = "the node that receives this request serves it";
 const LOCAL_ONE: u64 = 1 << 33;
 const LOCAL_QUORUM: u64 = LOCAL_ONE + 1;
 const EACH_QUORUM: u64 = LOCAL_ONE + 2;
+/// The most siblings in one outcome, over all its keys. A sibling is much larger once decoded, so the size of a
+/// message does not bound memory well enough.
+const SIBLINGS_MAX: usize = 1 << 18;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -216,6 +219,9 @@ fn put_contexts(b: &mut BytesMut, contexts: &[Bytes]) {
 
 fn read_contexts(r: &mut Reader) -> Result<Vec<Bytes>, Malformed> {
     let count = r.count(1, "contexts")?;
+    if count > AT_LEAST_MAX {
+        return Err(Malformed("contexts"));
+    }
     (0..count).map(|_| r.bytes("context")).collect()
 }
 
@@ -384,7 +390,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
 
 pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
     Ok(match r.u8("outcome")? {
-        1 => Outcome::Got(read_got(r)?),
+        1 => Outcome::Got(read_got(r, SIBLINGS_MAX)?),
         kind @ (2 | 8) => Outcome::Wrote(WriteReply {
             dot: read_dot(r)?,
             context: r.bytes("context")?,
@@ -450,11 +456,19 @@ fn put_items(b: &mut BytesMut, items: &[Item]) {
 
 fn read_items(r: &mut Reader) -> Result<Vec<Item>, Malformed> {
     let count = r.count(2, "items")?;
-    let item = |r: &mut Reader| {
+    if count > SCAN_KEYS_MAX as usize {
+        return Err(Malformed("items"));
+    }
+    let mut siblings_left = SIBLINGS_MAX;
+    let mut item = |r: &mut Reader| {
         let key = r.bytes("key")?;
         let got = match r.u8("item")? {
             0 => None,
-            1 => Some(Ok(read_got(r)?).into()),
+            1 => {
+                let reply = read_got(r, siblings_left)?;
+                siblings_left -= reply.siblings.len();
+                Some(Ok(reply).into())
+            }
             2 => Some(Err(read_problem(r)?).into()),
             _ => return Err(Malformed("item")),
         };
@@ -472,9 +486,12 @@ fn put_got(b: &mut BytesMut, reply: &GetReply) {
     put_acks(b, &reply.acks);
 }
 
-fn read_got(r: &mut Reader) -> Result<GetReply, Malformed> {
+fn read_got(r: &mut Reader, siblings_max: usize) -> Result<GetReply, Malformed> {
     let presence = read_presence(r)?;
     let count = r.count(12, "siblings")?;
+    if count > siblings_max {
+        return Err(Malformed("siblings"));
+    }
     let siblings = (0..count).map(|_| read_sibling(r)).collect::<Result<_, _>>()?;
     let context = r.bytes("context")?;
     Ok(GetReply { presence, siblings, context, resolution: read_resolution(r)?, acks: read_acks(r)? })
@@ -553,4 +570,52 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
         },
         _ => return Err(Malformed("resolution")),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ActorId, Dot};
+
+    fn decode_items(items: &[Item]) -> Result<usize, Malformed> {
+        let mut encoded = BytesMut::new();
+        put_items(&mut encoded, items);
+        read_items(&mut Reader::new(encoded.freeze())).map(|items| items.len())
+    }
+
+    #[test]
+    fn contexts_are_limited() {
+        let decode = |count: usize| {
+            let mut encoded = BytesMut::new();
+            encoded.varint(count as u64);
+            encoded.put_bytes(0, count);
+            read_contexts(&mut Reader::new(encoded.freeze())).map(|contexts| contexts.len())
+        };
+        assert_eq!(decode(AT_LEAST_MAX), Ok(AT_LEAST_MAX));
+        assert_eq!(decode(AT_LEAST_MAX + 1), Err(Malformed("contexts")));
+    }
+
+    #[test]
+    fn items_are_limited() {
+        let items = vec![Item { key: Bytes::new(), got: None }; SCAN_KEYS_MAX as usize + 1];
+        assert_eq!(decode_items(&items[1..]), Ok(SCAN_KEYS_MAX as usize));
+        assert_eq!(decode_items(&items), Err(Malformed("items")));
+    }
+
+    #[test]
+    fn siblings_are_limited_over_all_items() {
+        let item = |count: usize| {
+            let dot = Dot { actor: ActorId(1), counter: 1 };
+            let reply = GetReply {
+                presence: Presence::Found,
+                siblings: vec![SiblingView::of(Bytes::new(), vec![dot], Default::default()); count],
+                context: Bytes::new(),
+                resolution: Resolution::Siblings,
+                acks: Acks::default(),
+            };
+            Item { key: Bytes::new(), got: Some(Ok(reply).into()) }
+        };
+        assert_eq!(decode_items(&[item(2), item(2)]), Ok(2));
+        assert_eq!(decode_items(&[item(2), item(SIBLINGS_MAX - 1)]), Err(Malformed("siblings")));
+    }
 }

@@ -8,6 +8,7 @@ use super::FRAME_BYTES_MAX;
 use crate::net::outbox::Outbox;
 use bytes::Bytes;
 use merganser_proto::internal::v1::{Frame, frame};
+use merganser_proto::lists;
 use prost::Message as _;
 use std::future::poll_fn;
 use std::io;
@@ -203,6 +204,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let bytes_max = if self.watch.is_some() { FRAME_BYTES_MAX } else { HANDSHAKE_FRAME_BYTES_MAX };
         loop {
             if let Some(bytes) = self.received.take_frame(bytes_max)? {
+                if lists::frame_has_too_many(&bytes) {
+                    return Poll::Ready(Err(Ended::Malformed("a frame has too many entries")));
+                }
                 let frame = Frame::decode(bytes).ok().and_then(|frame| frame.frame);
                 return Poll::Ready(frame.ok_or(Ended::Malformed("cannot decode a frame")));
             }

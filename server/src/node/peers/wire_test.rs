@@ -51,6 +51,21 @@ async fn frames_of_any_size_arrive_in_order_while_both_sides_send_through_any_so
 }
 
 #[tokio::test(start_paused = true)]
+async fn entries_of_a_frame_are_limited() {
+    let frame = |messages: usize, bodies: usize| {
+        let (messages, bodies) = (vec![message(2); messages], vec![Default::default(); bodies]);
+        frame::Frame::Messages(Messages { messages, bodies, announcements: None })
+    };
+    let (near, far) = duplex(4 << 20);
+    let (mut near, mut far) = (trusted(near, KEEPALIVE), trusted(far, KEEPALIVE));
+    far.send(frame(lists::FRAME_ENTRIES_MAX, 0)).await.expect("it fits");
+    assert!(near.next().await.expect("a frame") == frame(lists::FRAME_ENTRIES_MAX, 0));
+    far.send(frame(lists::FRAME_ENTRIES_MAX, 1)).await.expect("it fits");
+    let reason = near.next().await.map(drop).expect_err("no frame").to_string();
+    assert!(reason.contains("too many entries"), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_frame_is_refused_with_a_reason_before_allocation() {
     let length = |bytes: usize| (bytes as u32).to_be_bytes();
     let rows: [(bool, &[u8], &str); 7] = [
