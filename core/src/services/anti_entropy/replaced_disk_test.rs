@@ -139,6 +139,26 @@ fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_b
 }
 
 #[test]
+fn a_new_disk_denies_no_keyspace_before_it_has_the_metadata() {
+    let mut cluster = Cluster::new(3);
+    cluster.run_for(1_000);
+    let outcome = cluster.get_outcome(1, Level::One);
+    assert!(matches!(outcome, Outcome::Failed(Problem::UnknownKeyspace { .. })), "{outcome:?}");
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.disks[1].clear();
+    // It reaches no member, and so begins to serve alone. Then its links come up, but nothing arrives yet.
+    cluster.isolate(1);
+    cluster.boot(1);
+    for up in [false, true] {
+        cluster.link(1, 0, up);
+        cluster.link(1, 2, up);
+        cluster.run_for(if up { 50 } else { 3_000 });
+    }
+    let outcome = cluster.get_outcome(1, Level::One);
+    assert!(matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { .. })), "{outcome:?}");
+}
+
+#[test]
 fn a_new_disk_whose_keys_have_no_other_replica_waits_for_nobody() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });

@@ -53,15 +53,19 @@ impl MetadataService {
     }
 
     /// Returns the error for a keyspace that is not in the metadata. A node with an empty disk can only be
-    /// sure that the keyspace does not exist once it has reached all voters (R17).
+    /// sure that the keyspace does not exist once a majority of the voters has announced the same metadata (R17).
     pub(crate) fn unknown_keyspace_problem(
         &self,
         config: &Config,
         membership: &Membership,
         keyspace: String,
     ) -> Problem {
-        let (needed, reachable) =
-            (self.layout().votes_needed() as u32, self.reachable_voters(config, membership) as u32);
+        let agrees = |node: &&NodeId| {
+            let is_alike = membership.catalog_of(**node) == Some(self.metadata().head.digest);
+            **node == config.node || (membership.is_linked(**node) && is_alike)
+        };
+        let needed = self.layout().votes_needed() as u32;
+        let reachable = self.layout().voters.iter().filter(agrees).count() as u32;
         match self.metadata().is_blank() && reachable < needed {
             true => Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 },
             false => Problem::UnknownKeyspace { keyspace },
