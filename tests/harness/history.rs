@@ -178,6 +178,9 @@ pub struct Acknowledgement {
     pub condition_read: Quorum,
     /// Whether fallback replicas counted towards the quorum.
     pub sloppy: bool,
+    /// The machines whose copies the write depends on. These are all machines if it may have been passed on, as a
+    /// hint or in a membership change.
+    pub holders: Vec<usize>,
     /// The node that acknowledged the write, if it was the only one.
     pub alone: Option<NodeId>,
     /// Whether a decree has declared that single node's disk lost. The write is lost with the disk, even
@@ -185,8 +188,10 @@ pub struct Acknowledgement {
     pub is_disk_abandoned: bool,
     /// Whether a delete's reply reported a surviving value, and its context names retired dots whose
     /// retirement no running primary has seen. No GC marker then knew what their checkpoint covers, and a
-    /// delete from before the checkpoint is too weak (`docs/decisions/lattice-retirement.md`).
+    /// delete from before the checkpoint is too weak.
     pub is_behind_checkpoint: bool,
+    /// Whether the write had a condition.
+    pub is_conditional: bool,
     /// The context of the reply, if the write was conditional and the reply reported no sibling. `None` in
     /// `lww` keyspaces.
     pub sole_winner: Option<DotSet>,
@@ -358,16 +363,11 @@ impl History {
     /// are not known to be superseded.
     ///
     /// A superseding write is known if `context` covers it, or if it was retired, which requires every
-    /// replica to know it. Set `only_fallbacks` if only fallback replicas answered: they may know that a write is
-    /// superseded only from a client's context, without knowing the superseding write (`version::fill`). The
-    /// same holds for a primary if a reply gave a client such a context (docs/decisions/causal-contexts.md).
-    pub fn unexpired_within(
-        &self,
-        key: KeyIndex,
-        context: &DotSet,
-        now: Millis,
-        only_fallbacks: bool,
-    ) -> Vec<Dot> {
+    /// replica to know it.
+    ///
+    /// Exemption: a reply may have told a client that the write is superseded, but not by which write, and the
+    /// client may have passed that on (limitations.md, "A session can miss a sibling").
+    pub fn unexpired_within(&self, key: KeyIndex, context: &DotSet, now: Millis) -> Vec<Dot> {
         let expiring = self.tombstones.get(&key).map_or(&[][..], Vec::as_slice);
         let lives = |dot: &Dot| self.dots.get(dot).is_some_and(|fact| !fact.is_gone(now));
         let retired = self.retired.get(&key);
@@ -376,7 +376,7 @@ impl History {
             let is_known = |later: &Dot| {
                 context.contains(*later)
                     || retired.is_some_and(|dots| dots.contains(*later))
-                    || (only_fallbacks || self.named_dead.contains(dot)) && self.dots.contains_key(later)
+                    || self.named_dead.contains(dot) && self.dots.contains_key(later)
             };
             later.iter().any(is_known)
         };
@@ -442,12 +442,17 @@ impl History {
     }
 
     /// Returns whether recorded losses permit this acknowledged write to be lost.
+    ///
+    /// Exemption: limitations.md, P1, "A node is declared lost", and those of `Losses`.
     pub fn is_excused(&self, ack: &Acknowledgement) -> bool {
         let op = &self.ops[ack.op];
-        ack.is_disk_abandoned || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed)
+        ack.is_disk_abandoned
+            || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed, &ack.holders)
     }
 
     /// Returns whether every strict read at this quorum includes a replica that has an acknowledged write.
+    ///
+    /// Exemption: limitations.md, P6, "The write or the read counted a fallback replica".
     pub fn overlaps(&self, ack: &Acknowledgement, read: Quorum) -> bool {
         let op = &self.ops[ack.op];
         let keyspace = self.keys[op.key].keyspace_id;

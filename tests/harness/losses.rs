@@ -87,11 +87,14 @@ impl Losses {
         self.any_at_risk || self.is_short_of_a_copy()
     }
 
-    /// Returns whether a write that began at `begun_us` and was acknowledged by `needed` replicas may be
-    /// lost.
-    pub fn may_lose_write(&self, key: &Key, begun_us: u64, needed: u32) -> bool {
+    /// Returns whether a write may be lost that began at `begun_us`, and that `needed` of the machines `holders`
+    /// acknowledged.
+    ///
+    /// Exemption: limitations.md, P1, "All disks that hold the write fail" and "It was not synced".
+    pub fn may_lose_write(&self, key: &Key, begun_us: u64, needed: u32, holders: &[usize]) -> bool {
         let since = |losses: &[(u64, usize)]| -> BTreeSet<usize> {
-            losses.iter().filter(|(at, _)| *at >= begun_us).map(|(_, node)| *node).collect()
+            let later = losses.iter().filter(|(at, node)| *at >= begun_us && holders.contains(node));
+            later.map(|(_, node)| *node).collect()
         };
         let mut gone = since(&self.disks);
         if key.durability == Durability::Sync {
@@ -103,13 +106,26 @@ impl Losses {
 
     /// Returns whether a read may miss an acknowledged write that began at `written_us`, because it was not
     /// synced or a replica answers from a stale disk that is not repaired yet.
+    ///
+    /// Exemption: limitations.md, P6, "A replica has lost data without knowing it" and "A node starts from an old
+    /// disk".
     pub fn may_read_stale(&self, key: &Key, written_us: u64, read_us: u64) -> bool {
-        let is_aged = match &self.aged {
+        self.has_aged_disk(read_us)
+            || key.durability != Durability::Sync && self.any_power_loss_since(written_us)
+    }
+
+    /// Returns whether a disk has been stale or corrupted at some time since `at_us`.
+    pub fn has_aged_disk(&self, at_us: u64) -> bool {
+        match &self.aged {
             None => false,
             Some(Aged::Unrepaired) => true,
-            Some(Aged::RepairedAtUs(at)) => read_us <= *at,
-        };
-        is_aged || key.durability != Durability::Sync && self.any_power_loss_since(written_us)
+            Some(Aged::RepairedAtUs(repaired_us)) => at_us <= *repaired_us,
+        }
+    }
+
+    /// Returns whether a disk was lost since `at_us`.
+    pub fn any_disk_loss_since(&self, at_us: u64) -> bool {
+        self.disks.iter().any(|(at, _)| *at >= at_us)
     }
 
     /// Returns whether a machine has lost power or its disk since `at_us`.

@@ -163,6 +163,11 @@ fn all_properties_hold_for_clients_that_send_neither_until_nor_a_request_id() {
 }
 
 #[test]
+fn all_properties_hold_when_clients_resend_acknowledged_writes() {
+    assert_profile_holds(Profile::Repeats, 40, &[("repeat of what was acknowledged", 300)]);
+}
+
+#[test]
 fn a_base_is_the_true_ancestor_or_lost() {
     let outcomes = [("base found", 200), ("base merged", 10), ("base none", 100), ("base lost", 10)];
     assert_profile_holds(Profile::Ancestors, 60, &outcomes);

@@ -55,14 +55,17 @@ impl DurableWrites {
     /// as those of a rebuild.
     pub fn replaced_unsynced(&mut self, ops: &[WriteOp]) {
         for op in ops {
-            if let WriteOp::Put { key, .. } | WriteOp::Remove { key } = op {
-                self.held.remove(key);
-                self.pending.values_mut().for_each(|earlier| earlier.retain(|op| key_of(op) != key));
+            let (WriteOp::Put { key, .. } | WriteOp::Remove { key }) = op else { continue };
+            let mut unsure = Vec::new();
+            for earlier in self.pending.values_mut() {
+                unsure.extend(earlier.extract_if(.., |op| key_of(op) == key));
             }
+            unsure.iter().chain([op]).for_each(|op| self.may_be_on_disk(op));
         }
     }
 
-    /// Records that the node removed some keys in bulk, because other members hold them now.
+    /// Records that the node tried to remove some keys in bulk. A removal that fails may be partly done, so the
+    /// outcome does not matter. C32 has checked that the primaries hold these keys.
     pub fn removed(&mut self, is_within: impl Fn(&Bytes) -> bool) {
         self.held.retain(|key, _| !is_within(key));
         self.pending.values_mut().for_each(|ops| ops.retain(|op| !is_within(key_of(op))));
@@ -97,6 +100,8 @@ impl DurableWrites {
 
     /// Records that a corrupted range was discarded and restored from other replicas. It may now hold less,
     /// if tombstone GC has retired or collected what the unreadable copy still held.
+    ///
+    /// Exemption: limitations.md, P1, "The repair of a damaged block".
     pub fn range_discarded(
         &mut self,
         is_within: impl Fn(&Bytes) -> bool,
@@ -112,22 +117,27 @@ impl DurableWrites {
         }
     }
 
-    /// Records a crash, after which pending writes may or may not be on disk. A key that was being removed is
-    /// no longer checked, and a key whose context was being retired (R14) may have either state.
+    /// Records a crash, after which pending writes may or may not be on disk.
     pub fn process_died(&mut self) {
         for op in std::mem::take(&mut self.pending).into_values().flatten() {
-            match op {
-                WriteOp::Remove { key } => drop(self.held.remove(&key)),
-                WriteOp::Put { key, record } => {
-                    if let Some(fragments) = self.held.get(&key)
-                        && let (Some(promised), Ok(put)) = (folded(&key, fragments), codec::state(&record))
-                        && !covers(&put, &promised)
-                    {
-                        self.alternatives.entry(key).or_default().push(put);
-                    }
+            self.may_be_on_disk(&op);
+        }
+    }
+
+    /// Records a write whose outcome is unknown. A key that was being removed is no longer checked, and a key
+    /// whose context was being retired (R14) may have either state.
+    fn may_be_on_disk(&mut self, op: &WriteOp) {
+        match op {
+            WriteOp::Remove { key } => drop(self.held.remove(key)),
+            WriteOp::Put { key, record } => {
+                if let Some(fragments) = self.held.get(key)
+                    && let (Some(promised), Ok(put)) = (folded(key, fragments), codec::state(record))
+                    && !covers(&put, &promised)
+                {
+                    self.alternatives.entry(key.clone()).or_default().push(put);
                 }
-                WriteOp::Merge { .. } => {}
             }
+            WriteOp::Merge { .. } => {}
         }
     }
 

@@ -36,7 +36,8 @@ pub fn on_unreached_in_health(node: &str, member: &str) -> Check {
 /// Checks an error that a healthy cluster returned to a client.
 pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Check {
     match problem {
-        // Corruption is detected and repaired in the background.
+        // Exemption: a node cannot use a corrupted copy until it is repaired (errors.md, "The write may have been
+        // applied": "The node's disk failed").
         Problem::Storage { .. } | Problem::Uncertain { .. } if is_rotten => Ok(()),
         Problem::NotEnoughReplicas { .. }
         | Problem::Uncertain { .. }
@@ -45,9 +46,12 @@ pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Ch
         | Problem::InvalidContext { .. }
         | Problem::UnknownSeal
         | Problem::ClockSkew { .. }
+        | Problem::DiskFull { .. }
+        | Problem::Late
         | Problem::Storage { .. } => {
             violated("C14", format!("op {op} failed in a healthy cluster: {problem}"))
         }
+        // These depend on the request, the key or the plugin (limitations.md, P2; api.md, "Sessions").
         _ => Ok(()),
     }
 }

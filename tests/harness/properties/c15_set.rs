@@ -1,7 +1,7 @@
 //! C15 for `or-set`: an element is present if the state contains an addition of it that no removal had seen.
 //!
-//! If an addition was applied at two coordinators and a removal saw only one of them, either result is
-//! correct.
+//! Exemption: if an addition was applied at two coordinators and a removal saw only one of them, either result
+//! is correct (api.md, "Retries": "Outside these cases the retry is applied again").
 
 use super::{Check, violated};
 use crate::models::{Held, Models, place_name};

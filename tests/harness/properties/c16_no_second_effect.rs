@@ -4,8 +4,9 @@
 //! value was acknowledged. In an `lww` keyspace, it is a request that gets another, winning dot after a later
 //! write began and was acknowledged.
 //!
-//! Only quorums without fallback replicas are checked, with W + R > N and no data loss. Otherwise the retry
-//! may reach no replica that knows the first attempt. C15 covers operations on built-in types.
+//! Exemption: unless majorities of primaries stored both writes and kept them, the retry may reach no replica
+//! that knows the first attempt (api.md, "Retries": "Outside these cases the retry is applied again"). C15 covers
+//! operations on built-in types.
 
 use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, History, OpIndex};
@@ -13,7 +14,7 @@ use merganser_core::base::id::Dot;
 use merganser_core::model::version::KeyState;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
-    if history.losses.disks() > 0 || history.losses.any_power_loss_since(0) {
+    if history.losses.may_read_stale(&history.keys[end.key], 0, 0) {
         return Ok(());
     }
     let live = match &end.joined {

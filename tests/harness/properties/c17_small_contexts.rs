@@ -1,7 +1,8 @@
 //! C17, small contexts: after faults stop, dead actors are removed from contexts and claims (R14).
 //!
 //! Retirement needs at least two dead actors to start, so one may remain. Actors of live siblings and of
-//! unmerged lattice operands may remain too. The simulator waits a bounded time for this (`sim/settle.rs`).
+//! unmerged lattice operands may remain too (limitations.md, P5). The simulator waits a bounded time for this
+//! (`sim/settle.rs`).
 
 use super::{Check, Final, violated};
 use merganser_core::base::id::ActorId;

@@ -113,6 +113,7 @@ pub(super) fn written(op: &Op, index: usize) -> Vec<u64> {
 }
 
 fn deleted(history: &History, key: KeyIndex, id: u64) -> bool {
+    // Exemption: limitations.md, P1, "A tombstone hides it under `delete-wins`".
     let wins = history.keys[key].deletes == DeleteSemantics::DeleteWins;
     history.ops.iter().any(|op| {
         op.key == key && op.what == What::Delete && !op.was_refused() && (wins || op.seen.ids.contains(&id))

@@ -60,6 +60,8 @@ pub fn on_refusal(node: &str, own_ms: i64, others: Vec<i64>, error_ms: i64) -> C
 pub fn on_ack_in_health(history: &History, op: OpIndex, dot: Dot) -> Check {
     let order = |dot: &Dot| history.dots.get(dot).map(|fact| (fact.stamp, *dot));
     let (request, own) = (&history.ops[op], order(&dot));
+    // Exemptions: correct clocks may differ by 500 ms (conflicts.md, `lww`), and a write that counted a
+    // fallback replica may not have reached the primaries (limitations.md, P6).
     let is_before = |ack: &&crate::history::Acknowledgement| {
         history.ops[ack.op].key == request.key
             && ack.at_us.saturating_add(AT_ONCE_US) < request.begun_us

@@ -104,16 +104,16 @@ pub(super) fn must_hold(
 
 /// Returns whether a delete or an expiring value may have superseded a write, because it was concurrent or
 /// later, or because deletes win over concurrent values.
+///
+/// A scan lists a key "unless it was deleted" (guarantees.md, P6).
 fn may_be_gone(history: &History, key: &Key, index: KeyIndex, ack: &Acknowledgement) -> bool {
     let begun_us = history.ops[ack.op].begun_us;
     let is_late = |op: usize| history.ops[op].awaited_until_us >= begun_us;
     let wins = key.deletes != DeleteSemantics::default();
     let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp);
-    let deleted = history
-        .ops
-        .iter()
-        .enumerate()
-        .any(|(number, op)| op.key == index && op.what == What::Delete && (wins || is_late(number)));
+    let deleted = history.ops.iter().enumerate().any(|(number, op)| {
+        op.key == index && op.what == What::Delete && !op.was_refused() && (wins || is_late(number))
+    });
     let expired = history.dots.values().any(|fact| {
         let is_above = key.policy == Policy::Lww && stamp.is_none_or(|stamp| fact.stamp > stamp);
         fact.key == index && fact.is_gone(END) && (is_above || fact.op.is_none_or(is_late))

@@ -6,7 +6,7 @@
 //!   so one of two racing writes at one coordinator is rejected.
 //! - If two conditional writes succeed without seeing each other, at least one reply reports a sibling.
 //!
-//! Writes whose quorums included fallback replicas are not checked.
+//! Exemption: writes whose quorums included fallback replicas (api.md, "Conditional writes").
 
 use super::{Check, c8_freshness, c28_listings, violated};
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
@@ -26,7 +26,7 @@ pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Cont
     })
 }
 
-/// Returns whether another write has replaced `dot`. The reply to an if-absent put does not report which
+/// Returns whether a write within `context` has replaced `dot`. The reply to an if-absent put does not report which
 /// deletes it replaced, so a context may cover the put but not those deletes.
 fn is_replaced(history: &History, op: OpIndex, dot: Dot, context: &Context) -> bool {
     let Some(fact) = history.dots.get(&dot) else { return false };
@@ -35,7 +35,8 @@ fn is_replaced(history: &History, op: OpIndex, dot: Dot, context: &Context) -> b
     // Clocks differ, so accept either order.
     let is_later = |later: &DotFact| later.stamp > fact.stamp || begun_us(later) > begun_us(fact);
     let is_later = |later: &Dot| history.dots.get(later).is_some_and(is_later);
-    history.superseders.contains_key(&dot) || fact.is_gone(END) && covered.iter().any(is_later)
+    let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
+    has_seen_successor || fact.is_gone(END) && covered.iter().any(is_later)
 }
 
 /// Checks an acknowledged write whose condition was that the key had no value.
@@ -49,8 +50,7 @@ pub fn on_absent(history: &History, op: OpIndex, read: Quorum) -> Check {
     }
 }
 
-/// Checks that a conditional write with this dot had seen the earlier writes of its own coordinator. Applies
-/// to keyspaces that keep siblings, in runs that lose no copy.
+/// Checks that a conditional write with this dot had seen the earlier writes of its own coordinator.
 pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Context) -> Check {
     let key = history.ops[op].key;
     let earlier = history.acknowledgements.iter().filter(|ack| {
@@ -59,9 +59,15 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
             && ack.dot.actor == dot.actor
             && ack.dot.counter < dot.counter
     });
-    for ack in earlier {
+    // The manual promises this for writes that "race on one condition", and for those that were acknowledged
+    // before (api.md, "Conditional writes"). Only `lww` can miss another kind, because it writes without a read.
+    let is_promised = |ack: &&Acknowledgement| {
+        context.stamp.is_none() || ack.is_conditional || ack.at_us < history.ops[op].begun_us
+    };
+    for ack in earlier.filter(is_promised) {
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
-        let is_missed = !context.seen.contains(ack.dot) && !history.was_collected(key, ack.dot, stamp);
+        let is_covered = context.stamp.map_or(context.seen.contains(ack.dot), |seen| stamp <= seen);
+        let is_missed = !is_covered && !history.was_collected(key, ack.dot, stamp);
         if is_missed && !is_replaced(history, op, ack.dot, context) {
             let earlier = history.name(ack.dot);
             return violated(

@@ -1,7 +1,8 @@
 //! C30, read-your-writes sessions: a read that passes contexts returns at least what they cover, regardless
 //! of which or how many replicas answer, and no version that one of those writes replaced.
 //!
-//! Writes that were garbage-collected, or retired with their dead actors, need not be covered.
+//! Writes that were garbage-collected, or retired with their dead actors, need not be covered. They were deleted
+//! or replaced on every replica, so a read that lacks them does not go back.
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};

@@ -99,6 +99,7 @@ impl MetadataLog {
             );
         }
         if let Some((first, _)) = self.versions.iter().find(|(head, _)| head.version == version) {
+            // Exemptions: limitations.md, "A confirmed metadata change can be lost".
             if self.a_copy_took_part {
                 self.is_forked = true;
             } else if self.is_beyond_recovery(*first, metadata) {

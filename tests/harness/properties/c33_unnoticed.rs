@@ -13,7 +13,7 @@ use merganser_core::model::request::{Acks, Problem};
 /// the replicas may lack writes that the request's context covers.
 pub fn on_problem(op: OpIndex, problem: &Problem, may_be_stale: bool) -> Check {
     match problem {
-        // Caused by the request itself or by the key's contents.
+        // Caused by the request itself or by the key's contents (limitations.md, P2).
         Problem::SiblingLimit { .. }
         | Problem::OperandLimit { .. }
         | Problem::Changed { .. }

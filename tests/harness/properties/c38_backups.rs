@@ -16,6 +16,8 @@ use merganser_core::model::version::KeyState;
 use std::collections::BTreeSet;
 
 /// Checks what a backup that began at `begun_us` holds of a key. It promises as much as a `read`.
+///
+/// Exemption: writes that counted fallback replicas (limitations.md, P6).
 pub fn on_saved(
     history: &History,
     index: KeyIndex,

@@ -36,6 +36,8 @@ pub fn on_collected(history: &mut History, key: KeyIndex, state: &KeyState, now:
 
 /// Checks that a written state does not bring back a collected value. Values expired by `now` count as
 /// deletes, and deletes may come back and be collected again.
+///
+/// Exemption: limitations.md, P1, "A tombstone that was already collected can also return".
 pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Millis) -> Check {
     let Some(collected) = history.collected.get(&key) else { return Ok(()) };
     let is_old =
@@ -81,7 +83,9 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     for fragment in fragments.iter() {
         held.extend(ids_of(history, end.key, &fragment.value).unwrap_or_default());
     }
-    // A write that was sent twice may have a second dot that the delete did not see.
+    // Exemptions: a write that was sent twice may have a second dot that the delete did not see, and a delete may
+    // be older than a checkpoint (limitations.md, P4, "A put is retried too late" and "A lattice delete has a
+    // context from before a retirement of actors").
     let once = |id: &u64| {
         let writers = history.writers.get(id).map_or(&[][..], Vec::as_slice);
         writers.len() == 1 && writers.iter().all(|op| history.ops[*op].attempts == 1)

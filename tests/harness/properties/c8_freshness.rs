@@ -2,10 +2,8 @@
 //! that supersedes it.
 //!
 //! Only reads and writes without fallback replicas are checked. A replaced disk does not count for reads
-//! until it is rebuilt (R17), so losing a disk does not permit a stale read. Three things do: a disk restored
-//! from a copy taken within the same boot (docs/decisions/disk-identity.md), disk corruption, and a read
-//! answered only by members that were declared lost during a network partition and whose keys have since
-//! moved.
+//! until it is rebuilt (R17), so losing a disk does not permit a stale read. The exemptions are those of
+//! limitations.md, P6: see `Losses::may_read_stale` and `World::are_unknowingly_lost`.
 
 use super::{Check, c42_level_pairs, violated};
 use crate::history::{History, OpIndex};

@@ -18,6 +18,9 @@
 //! ```
 //!
 //! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
+//!
+//! A comment that begins with "Exemption" marks each case that a checker excuses, and cites the page of the manual
+//! that states the limit.
 
 pub mod c10_lww_maximum;
 pub mod c11_plugins;

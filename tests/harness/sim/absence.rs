@@ -51,6 +51,8 @@ impl World {
     /// Returns whether all `replicas` were declared lost, keys have moved since, and none of them has learned
     /// that. Membership changes do not wait for such nodes, so freshness (P6) does not hold for reads that
     /// only they answer.
+    ///
+    /// Exemption: limitations.md, P6, "Nodes that were declared lost still run".
     pub(super) fn are_unknowingly_lost(&self, replicas: &[NodeId]) -> bool {
         let is_unaware = |machine: &Machine| {
             let lags = |process: &Process| process.node.metadata().layout.plan < self.moves.layout.plan;
@@ -106,6 +108,7 @@ impl World {
                     .is_some_and(|boot_info| node.metadata().layout.lost.get(&id) == Some(&boot_info.disk))
             }),
             RejoinReason::OldDisk => {
+                // Exemption: limitations.md, P1, "Two processes run under one name".
                 machine.is_rolled_back || is_said && (machine.displaced || node == self.machines.spare())
             }
         };

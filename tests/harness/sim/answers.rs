@@ -121,7 +121,7 @@ impl World {
             }
             Outcome::Failed(problem) => {
                 if self.attempts[ticket.0 as usize].begun_in_health {
-                    let is_rotten = self.coverage.contains_key("fault BitRot");
+                    let is_rotten = self.attempts[ticket.0 as usize].begun_with_rot;
                     c14_progress::on_problem_in_health(op, &problem, is_rotten)?;
                 }
                 self.attempts[ticket.0 as usize].outcome = audit_outcome.map(|outcome| (outcome, None));
@@ -208,14 +208,17 @@ impl World {
         }
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
-        let is_conditional =
-            self.attempts.iter().rev().find(|attempt| attempt.op == op).is_some_and(|attempt| {
-                matches!(
-                    attempt.request.operation,
-                    Operation::Put { basis: Basis::Unchanged(_) | Basis::Absent, .. }
-                )
-            });
-        let is_sole_winner = is_conditional && policy != Policy::Lww && reply.siblings <= 1;
+        let (is_put, is_conditional) = match &self.attempts[attempt].request.operation {
+            Operation::Put { basis: Basis::Unchanged(_) | Basis::Absent, .. } => (true, true),
+            Operation::Delete { basis: Basis::Unchanged(_), .. } => (false, true),
+            _ => (false, false),
+        };
+        // Exemption: in `lww`, "both can succeed unnoticed" (api.md, "Conditional writes").
+        let is_sole_winner = is_put && is_conditional && policy != Policy::Lww && reply.siblings <= 1;
+        let may_be_passed_on = reply.acks.is_sloppy() || self.options.move_period_us > 0;
+        let is_holder =
+            |node: &usize| may_be_passed_on || reply.acks.replicas.contains(&self.machines[*node].id);
+        let holders = (0..=self.machines.spare()).filter(is_holder).collect();
         self.history.acknowledgements.push(Acknowledgement {
             op,
             dot: reply.dot,
@@ -224,12 +227,14 @@ impl World {
             asked,
             condition_read: self.condition_quorum(attempt),
             sloppy: reply.acks.is_sloppy(),
+            holders,
             alone,
             is_disk_abandoned: self
                 .machines
                 .iter()
                 .any(|it| Some(it.id) == alone && self.is_declared_lost(it)),
             is_behind_checkpoint: leaves_value && self.names_forgotten_dot(key, &context.seen),
+            is_conditional,
             sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
         c29_conditions::on_sole_winner(&self.history)?;
@@ -277,10 +282,7 @@ impl World {
                 let context = self.decode_context(key, token)?;
                 self.count("condition held: unchanged");
                 c29_conditions::on_unchanged(&self.history, op, read, &context)?;
-                let keeps_copies = self.options.disk_full_permille == 0 && self.history.losses.disks() == 0;
-                if keeps_copies && self.history.keys[key].policy != Policy::Lww {
-                    c29_conditions::on_one_coordinator(&self.history, op, reply.dot, &context)?;
-                }
+                c29_conditions::on_one_coordinator(&self.history, op, reply.dot, &context)?;
             }
             // A key that had no value is unchanged while it has none (docs/reference/api.md).
             Basis::Unchanged(_) | Basis::Absent => {
@@ -306,8 +308,9 @@ impl World {
     ) -> Check {
         let losses = &self.history.losses;
         let unsynced = self.history.keys[key].durability != Durability::Sync;
-        // A copy that was counted may have been on a lost disk, or only in a stopped process.
-        if losses.is_short_of_a_copy() || (unsynced && losses.any_stop_since(begun_us)) {
+        // Exemption: a copy that was counted may have been lost since (limitations.md, P1).
+        let is_disk_lost = losses.any_disk_loss_since(begun_us) || losses.has_aged_disk(begun_us);
+        if is_disk_lost || (unsynced && losses.any_stop_since(begun_us)) {
             return Ok(());
         }
         if self.history.was_collected(key, reply.dot, stamp) {
@@ -395,11 +398,9 @@ impl World {
         }
         if let (Some(owner), true) = (self.history.keys[key].solo, self.clients[0].certain) {
             let values = reply.siblings.iter().filter(|sibling| sibling.content.is_some()).count();
-            // Losing a disk or a page cache loses copies that a quorum counted.
-            let losses = &self.history.losses;
-            let unsynced = self.history.keys[key].durability != Durability::Sync;
-            let lost = losses.disks() > 0 || (unsynced && losses.any_power_loss_since(0));
-            if owner == self.history.ops[op].client && !lost {
+            // After a stale read, the client's next write is truly concurrent with its previous one.
+            let may_have_read_stale = self.history.losses.may_read_stale(&self.history.keys[key], 0, 0);
+            if owner == self.history.ops[op].client && !may_have_read_stale {
                 c5_no_false_concurrency::on_solo_read(op, values)?;
             }
         }
@@ -408,8 +409,7 @@ impl World {
             matches!(reply.resolution, Resolution::Resolved { .. }) && reply.siblings.is_empty();
         // A version that a read omits must be superseded, or expired by some coordinator's clock.
         let now = self.latest_clock;
-        let only_fallbacks = reply.acks.fallbacks.len() == reply.acks.replicas.len();
-        let hidden = self.history.unexpired_within(key, &context.seen, now, only_fallbacks);
+        let hidden = self.history.unexpired_within(key, &context.seen, now);
         let hidden = hidden.iter().find(|dot| !seen.dots.contains(dot));
         if let Some(dot) = hidden.filter(|_| !plugin_deleted && policy != Policy::Lww) {
             violated(
@@ -480,11 +480,15 @@ impl World {
                 }
                 true
             }
-            // A duplicate process may have claimed, under the original's name, to know a new signing key.
-            Problem::UnknownSeal if self.machines.iter().any(|machine| machine.displaced) => false,
-            Problem::InvalidContext { .. } | Problem::UnknownSeal | Problem::UnknownKeyspace { .. }
-                if self.history.losses.disks() == 0 =>
+            // Exemption: a node may not know a new signing key yet (errors.md, `REASON_UNKNOWN_SEAL`). That happens
+            // if it has lost its disk, or a duplicate process has confirmed the key under its name.
+            Problem::UnknownSeal
+                if self.history.losses.disks() > 0
+                    || self.machines.iter().any(|machine| machine.displaced) =>
             {
+                false
+            }
+            Problem::InvalidContext { .. } | Problem::UnknownSeal | Problem::UnknownKeyspace { .. } => {
                 violated("C14", format!("op {op} is refused: {problem}"))?;
                 false
             }

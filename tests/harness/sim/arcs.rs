@@ -65,7 +65,8 @@ impl World {
         else {
             return Ok(());
         };
-        if losses.disks() > 0 || losses.is_at_risk() || !next.lost.is_empty() {
+        // Exemption: a lost disk lowers the number of copies until it is repaired (limitations.md, P1).
+        if losses.is_at_risk() || !next.lost.is_empty() {
             return Ok(());
         }
         let (since_us, at_join) = std::mem::take(&mut self.moves.at_join);

@@ -68,6 +68,8 @@ pub(super) struct Attempt {
     pub(super) outcome: Option<(Outcome, Option<Memory>)>,
     /// Whether the cluster was healthy when the attempt began, so that it must succeed (C14).
     pub(super) begun_in_health: bool,
+    /// Whether a disk was corrupted when the attempt began.
+    pub(super) begun_with_rot: bool,
     pub(super) request: Request,
 }
 
@@ -268,8 +270,9 @@ impl World {
         let timeout_us = request.timeout_ms.unwrap_or(1_000) * 1000 + TIMEOUT_US;
         let until_us = self.now_us + timeout_us;
         let is_edit = self.history.ledger.sent.contains_key(&op);
+        let marks_retry = is_edit || (self.options.marks_retries == 1 && self.is_write(op));
         let facts = &mut self.history.ops[op];
-        if is_edit && facts.attempts > facts.refused {
+        if marks_retry && facts.attempts > facts.refused {
             request.retry_of_ms_ago = Some((self.now_us - facts.begun_us).div_ceil(1000));
         }
         facts.attempts += 1;
@@ -286,6 +289,7 @@ impl World {
             answered: false,
             outcome: None,
             begun_in_health: self.healthy,
+            begun_with_rot: self.machines.iter().any(|machine| machine.rot.is_some()),
             request: request.clone(),
         });
         if let (Some(client), Wait::ForReply) = (client, wait) {
@@ -299,7 +303,7 @@ impl World {
                 let running_ms = (until_us - process.begun_us) / 1000;
                 let is_stub = self.is_stub(client);
                 request.until = (!is_stub).then_some(Uptime { boot_id: target_boot_id, running_ms });
-                // Only `until` protects against a delay in the network.
+                // Only `until` protects against a delay in the network (api.md, "Writes without `until`").
                 let late = self.faults_enabled
                     && !is_stub
                     && self.options.late_request_permille > 0

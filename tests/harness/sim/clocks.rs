@@ -90,11 +90,12 @@ impl World {
         let KeyState::Lww(register) = state else { return Ok(()) };
         let Some((dot, version)) = &register.winner else { return Ok(()) };
         let stamp = version.stamp;
+        // A retry "gets the first attempt's timestamp" (api.md, "Retries").
         let is_retry = || {
             let op = version.request.and_then(|mark| self.history.op_marked(mark));
-            op.is_some_and(|op| self.history.ops[op].attempts > 1)
+            self.options.marks_retries == 1 && op.is_some_and(|op| self.history.ops[op].attempts > 1)
         };
-        // A node that has seen a timestamp from the future must write above it.
+        // A node that has seen a timestamp from the future must write above it (conflicts.md, `lww`).
         let follows = || {
             let of_key = self.history.dots.values().filter(|fact| fact.key == key);
             of_key.into_iter().any(|fact| fact.stamp < stamp && fact.stamp.millis + 1 >= stamp.millis)

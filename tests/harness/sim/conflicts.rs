@@ -48,8 +48,8 @@ impl World {
         if self.options.conflict_log == 0 {
             return Ok(());
         }
-        // A wrong clock makes entries expire.
-        if self.history.losses.disks() == 0 && !self.options.allows(FaultKind::ClockJump) {
+        // Exemption: a wrong clock makes entries expire (limitations.md, P1, "A clock is more than an hour ahead").
+        if !self.options.allows(FaultKind::ClockJump) {
             self.conflict_log
                 .check_kept(&self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect())?;
         }
@@ -62,6 +62,8 @@ impl World {
     }
 
     /// Returns whether a node has counted an entry that it could not log, or may have lost that count in a restart.
+    ///
+    /// Exemption: shown resolutions are logged "on a best-effort basis" (inspect-conflicts.md; metrics.md).
     pub(super) fn may_miss_log_entries(&self) -> bool {
         let nodes: Vec<_> = self.machines.iter().filter_map(|machine| machine.process.as_ref()).collect();
         let mut metrics = nodes.iter().flat_map(|process| process.node.status().metrics);

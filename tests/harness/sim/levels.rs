@@ -66,6 +66,8 @@ impl World {
 
     /// Returns the quorum with which the condition of a client's write was checked: R in the coordinator's
     /// datacenter. That is unknown if the level is not local, or a retry went to another datacenter.
+    ///
+    /// Exemption: limitations.md, "Datacenters": "Conditions read only their own datacenter".
     pub(super) fn condition_quorum(&self, attempt: usize) -> Quorum {
         let Attempt { op, entry, request, .. } = &self.attempts[attempt];
         let is_elsewhere = |other: &Attempt| other.op == *op && other.entry.datacenter != entry.datacenter;
@@ -77,15 +79,21 @@ impl World {
     }
 
     /// Returns whether an attempt may find its context missing although nothing has failed: tombstone GC may have
-    /// removed those writes, or a local read in a session may ask for writes of another datacenter.
+    /// removed those writes before the members changed, or a local read may ask for writes of another datacenter.
+    ///
+    /// Exemptions: api.md, "Sessions", and limitations.md, "Datacenters".
     pub(super) fn may_be_stale(&self, attempt: usize) -> bool {
         let request = &self.attempts[attempt].request;
         let in_session = matches!(
             &request.operation,
             Operation::Get { at_least, .. } | Operation::Query { at_least, .. } if !at_least.is_empty()
         );
-        self.options.collect_period_ms > 0
-            || (self.options.wan_ms > 0 && in_session && is_local(request.level))
+        let (history, key) = (&self.history, &self.attempts[attempt].entry.key);
+        let was_collected = history.collected.contains_key(key)
+            || history.retired.contains_key(key)
+            || history.agreed_deleted.contains_key(key);
+        let may_be_forgotten = was_collected && self.options.move_period_us > 0;
+        in_session && (may_be_forgotten || (self.options.wan_ms > 0 && is_local(request.level)))
     }
 
     /// Checks C41 for the reply to a client's attempt at `node`.
@@ -136,7 +144,7 @@ impl World {
         };
         let (primaries, ids) =
             (self.primaries(key), self.machines.iter().map(|it| it.id).collect::<Vec<_>>());
-        // Quorums are smaller while a datacenter has fewer nodes than copies.
+        // Quorums are smaller while a datacenter has fewer nodes than copies (guarantees.md, below P8).
         if primaries.len() < replication.factor.total() as usize {
             return Ok(());
         }

@@ -212,7 +212,7 @@ impl World {
             let page = Page { keyspace, from, to, keys: &keys, backwards, read, begun_us };
             c28_listings::on_sort_keys(&self.history, &page, &cursor.partition, &reply.sort)?;
             c28_listings::on_page(&self.history, &page)?;
-            items.iter().try_for_each(|item| self.check_item(cursor.of, has_values, item, begun_us))?;
+            items.iter().try_for_each(|item| self.check_item(cursor.of, has_values, item, read, begun_us))?;
         }
         match &reply.next.filter(|_| self.faults_enabled) {
             Some(next) => self.request_page(cursor.after(next)).map(drop),
@@ -221,7 +221,14 @@ impl World {
     }
 
     /// Checks a scanned item like the reply to a get.
-    pub(super) fn check_item(&mut self, of: KeyIndex, has_values: bool, item: &Item, begun_us: u64) -> Check {
+    pub(super) fn check_item(
+        &mut self,
+        of: KeyIndex,
+        has_values: bool,
+        item: &Item,
+        read: Quorum,
+        begun_us: u64,
+    ) -> Check {
         match item.got.as_deref() {
             None if !has_values => Ok(()),
             Some(Ok(reply)) if has_values => {
@@ -243,13 +250,8 @@ impl World {
                     awaited_until_us: self.now_us,
                 });
                 self.count("item of a scan");
-                self.on_got(
-                    op,
-                    begun_us,
-                    Quorum::Count(1),
-                    &GetReply { acks: Acks::default(), ..reply.clone() },
-                )
-                .map(drop)
+                self.on_got(op, begun_us, read, &GetReply { acks: Acks::default(), ..reply.clone() })
+                    .map(drop)
             }
             Some(Err(_)) => {
                 self.count("item that a get refuses");

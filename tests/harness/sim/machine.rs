@@ -432,11 +432,7 @@ impl Machine {
 
     /// Checks C12 against the disk image that a power loss would leave.
     pub(super) fn check_durable_after_power_loss(&self, options: &Options, seed: u64) -> Check {
-        let opened = self.open_after_power_loss(options, seed);
-        if opened.is_none() && self.rot.is_some() {
-            return Ok(());
-        }
-        let Some(db) = opened else {
+        let Some(db) = self.open_after_power_loss(options, seed) else {
             return violated("C12", format!("the disk of {} does not open after a power loss", self.name));
         };
         self.durable_writes.verify(&self.name, self.rot.is_some(), |key| {

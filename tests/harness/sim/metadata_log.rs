@@ -66,6 +66,7 @@ impl World {
         if self.options.stand_ins > 0 {
             self.check_scope_of_disk(node)?;
         }
+        // Exemption: limitations.md, "A confirmed metadata change can be lost".
         if self.metadata_log.is_forked {
             return Ok(());
         }

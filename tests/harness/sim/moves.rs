@@ -384,7 +384,8 @@ impl World {
         {
             self.moves.ended.entry(key).or_default().push(last);
         }
-        if self.history.losses.disks() > 0 || self.history.losses.is_at_risk() {
+        // Exemption: a primary whose disk was lost lacks keys until it is repaired (limitations.md, P1).
+        if self.history.losses.is_at_risk() {
             return Ok(());
         }
         let storage_key = &self.history.keys[key].storage_key;
@@ -400,7 +401,8 @@ impl World {
     /// Handles a node that reports that it has left: kills its process and wipes its disk.
     pub(super) fn machine_leaves(&mut self, node: usize) -> Check {
         let machine = &self.machines[node];
-        let was_lost = machine.was_declared_lost || self.options.forget_ms > 0;
+        // Exemption: limitations.md, P1, "A node is declared lost".
+        let was_lost = self.is_declared_lost(machine);
         match c32_moves::on_left(&machine.name, &machine.keys_on_disk()) {
             Err(_) if was_lost => self.history.losses.disk_lost(self.now_us, node),
             checked => checked?,

@@ -161,6 +161,7 @@ impl World {
         self.wait_for("the nodes do not converge on one metadata version", |world| {
             (1..world.machines.len()).all(|node| world.head(node) == world.head(0))
         })?;
+        // Exemption: limitations.md, "A confirmed metadata change can be lost".
         if self.metadata_log.is_forked || self.metadata_log.has_lost_version {
             self.count(if self.metadata_log.is_forked { "fork ended" } else { "version given up" });
             return Ok(());

@@ -125,6 +125,8 @@ options! {
     /// The share of acknowledged writes that are resent later through any node, as if the reply had been
     /// lost.
     repeat_permille,
+    /// If 1, every retry has `retry_of_ms_ago`, as with the client libraries. Otherwise only those of documents do.
+    marks_retries,
     /// The mean time between two keyspace changes by operators; 0 disables them.
     operator_period_us,
     /// The share of states that are also sent truncated or with the wrong kind, which the receiver must
@@ -205,7 +207,7 @@ pub enum Profile {
     Windows,
     /// Clients send several requests at a time.
     Pipelines,
-    /// Clients resend acknowledged requests.
+    /// Clients resend acknowledged requests, and say when they sent the first attempt.
     Repeats,
     /// Machines with lattice keys crash repeatedly.
     Crashes,
@@ -271,7 +273,7 @@ impl Profile {
         match self {
             Profile::Windows => options.tune_for_windows(rng),
             Profile::Pipelines => options.pipeline_permille = rng.between(100, 700),
-            Profile::Repeats => options.repeat_permille = rng.between(50, 400),
+            Profile::Repeats => (options.repeat_permille, options.marks_retries) = (rng.between(50, 400), 1),
             Profile::Crashes => options.tune_for_crashes(rng),
             Profile::Moves => {
                 options.tune_for_moves(rng);

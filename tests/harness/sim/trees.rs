@@ -23,7 +23,7 @@ impl World {
             let Some(process) = &machine.process else { continue };
             let mut rebuilt: BTreeMap<(KeyspaceId, Slot), Total> = BTreeMap::new();
             // Storage drops expired bytes on its own, but a leaf counts them until their key is written
-            // again.
+            // again. These counts are "approximate" (api.md, "Scans").
             let mut slots_with_expiry = Vec::new();
             for (key, slot) in self.history.keys.iter().zip(&slots) {
                 let sum = rebuilt.entry(*slot).or_default();

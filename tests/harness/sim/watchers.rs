@@ -6,6 +6,7 @@ use super::world::{Due, World};
 use crate::history::KeyIndex;
 use crate::properties::c37_watches::Mirror;
 use crate::properties::{Check, violated};
+use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::key::{self, SortRange};
@@ -117,7 +118,7 @@ impl World {
         let (of, begun_us) = (watcher.of, watcher.request.1);
         let had_cursor = !std::mem::replace(&mut watcher.watch.cursor, reply.cursor).is_empty();
         self.count(if reply.reset && had_cursor { "watch reset" } else { "watch reply" });
-        reply.items.iter().try_for_each(|item| self.check_item(of, true, item, begun_us))
+        reply.items.iter().try_for_each(|item| self.check_item(of, true, item, Quorum::Count(1), begun_us))
     }
 
     /// Checks C37. A write-back or an expiry may still be due, so a difference must last to count.

@@ -247,7 +247,7 @@ impl Stage<'_> {
         };
         self.insist("a delete", delete).await?;
         self.world().run_for(1_000_000)?;
-        // A resolution that was stored concurrently survives the delete.
+        // Exemption: limitations.md, P4, "A resolution is stored while the delete is still on its way".
         if self.read(key).await?.is_some() {
             return Ok(());
         }
