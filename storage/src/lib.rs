@@ -45,6 +45,7 @@ pub use names::is_database_file;
 pub use options::{Background, Options};
 pub use packed::PackedBody;
 pub use record::{
-    CommitSink, Durability, Expiry, Fold, FoldError, Lookup, NewestWins, NoSink, Op, Record, Winner, Write,
+    CommitSink, Durability, Expiry, Fold, FoldError, Lookup, NewestWins, NoSink, Op, Priority, Record,
+    Winner, Write,
 };
 pub use table::health::Damage;

@@ -93,6 +93,8 @@ counters! {
     ops,
     /// Bytes that callers submitted.
     ingested_bytes,
+    /// The part of those bytes that was in bodies.
+    ingested_body_bytes,
     /// Bytes written to logs.
     log_bytes,
     /// Syncs of the log.

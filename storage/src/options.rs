@@ -95,8 +95,10 @@ pub struct Options {
     pub garbage_percent_leveled: u64,
     /// Replaces both while the database is idle or the disk is nearly full.
     pub garbage_percent_idle: u64,
+    /// Replaces that too while the database is quiet: it is idle, and hardly any of the writes have bodies.
+    pub garbage_percent_quiet: u64,
     /// Number of consecutive background polls (about one per second) with no work and few writes, after which
-    /// the database is idle.
+    /// the database is idle or quiet.
     pub idle_polls: u32,
     /// Size above which the manifest is rewritten, provided that it is also several times the size of its
     /// snapshot.
@@ -143,6 +145,7 @@ impl Default for Options {
             garbage_percent: 60,
             garbage_percent_leveled: 30,
             garbage_percent_idle: 20,
+            garbage_percent_quiet: 1,
             idle_polls: 30,
             manifest_bytes_max: 4 << 20,
         }

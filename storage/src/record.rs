@@ -46,6 +46,14 @@ impl Op {
         }
     }
 
+    /// Returns the size of the body, or 0 for a remove.
+    pub(crate) fn body_bytes(&self) -> usize {
+        match self {
+            Op::Put { record, .. } | Op::Merge { record, .. } => record.body.len(),
+            Op::Remove { .. } => 0,
+        }
+    }
+
     /// Returns the total size of the key, head and body.
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -103,6 +111,18 @@ pub struct Expiry {
     pub head: Bytes,
 }
 
+/// Whether a full disk accepts a record that has a body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// It is refused.
+    Value,
+    /// It holds a delete beside the values that remain. It is accepted while half of the ballast's space is
+    /// free, so that such values cannot use up the reserve.
+    Delete,
+    /// The caller cannot work without it, and writes few such records. It is accepted.
+    Essential,
+}
+
 /// The merge operator, which the caller supplies to combine a key's fragments into one record.
 ///
 /// It must be a pure function, and associative over adjacent fragments: `fold([a, b, c])` equals `fold([a,
@@ -127,6 +147,11 @@ pub trait Fold: Send + Sync {
     /// smallest bodies, so returning `None` must be cheap.
     fn expiry(&self, _key: &[u8], _head: &Bytes) -> Option<Expiry> {
         None
+    }
+
+    /// Returns the priority of a record that has a body. Called only while the disk is full.
+    fn priority(&self, _key: &[u8], _head: &Bytes) -> Priority {
+        Priority::Value
     }
 
     /// Folds two small fragments without bodies when the newer one is written. This suits counters, for which

@@ -152,3 +152,40 @@ fn on_a_full_disk_writes_without_values_are_taken_out_of_the_same_group() {
     assert!(result(2).is_ok() && result(4).is_ok());
     assert!(result(1).is_err() && result(3).is_err());
 }
+
+/// A fold whose heads name their priority.
+struct Prioritized;
+
+impl Fold for Prioritized {
+    fn fold(&self, key: &[u8], newest_first: &[Record]) -> Result<Record, FoldError> {
+        NewestWins.fold(key, newest_first)
+    }
+
+    fn priority(&self, _key: &[u8], head: &bytes::Bytes) -> Priority {
+        match &head[..] {
+            b"essential" => Priority::Essential,
+            b"delete" => Priority::Delete,
+            _ => Priority::Value,
+        }
+    }
+}
+
+#[test]
+fn priority_decides_who_may_use_the_reserve() {
+    let fs = SimFs::new();
+    fs.set_capacity_bytes(Some(90_000));
+    let opened =
+        Db::open(Arc::new(fs.clone()), DIR.as_ref(), tiny_options(), Arc::new(Prioritized), Arc::new(NoSink));
+    let db = opened.unwrap().0;
+    fill(&db, 0);
+    run_until_idle(&db);
+    for (free_bytes, expected) in [(20_000, [false, true, true]), (10_000, [false, false, true])] {
+        let accepted = ["value", "delete", "essential"].map(|head| {
+            let used: u64 = fs.files().iter().map(|(_, bytes)| bytes).sum();
+            fs.set_capacity_bytes(Some(used + free_bytes));
+            let record = Record { head: head.into(), body: "body".into() };
+            db.write(vec![Op::Put { key: head.into(), record }], Durability::Sync).is_ok()
+        });
+        assert_eq!(accepted, expected, "with {free_bytes} bytes free");
+    }
+}

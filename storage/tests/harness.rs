@@ -131,7 +131,13 @@ pub(crate) fn tiny_options() -> Options {
 
 /// Like `tiny_options`, but flushed tables are not compacted.
 pub(crate) fn unmerged() -> Options {
-    Options { tier_fanout: 64, garbage_percent: 1_000, garbage_percent_idle: 1_000, ..tiny_options() }
+    Options {
+        tier_fanout: 64,
+        garbage_percent: 1_000,
+        garbage_percent_idle: 1_000,
+        garbage_percent_quiet: 1_000,
+        ..tiny_options()
+    }
 }
 
 pub(crate) fn open_with(fs: &SimFs, options: Options) -> Result<(Db, Recovery), Error> {

@@ -1,13 +1,15 @@
-//! Tests disk and memory usage: tables stay bounded however much is compacted, and the space of expired data
-//! is reclaimed.
+//! Tests disk and memory usage: tables stay bounded however much is compacted, and the space of expired and
+//! removed data is reclaimed.
 //!
-//! `basics` covers removed and overwritten data, and `full_disk` covers a full disk.
+//! `basics` covers overwritten data, and `full_disk` covers what works on a full disk.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
 
 use crate::harness::*;
 
@@ -136,4 +138,142 @@ fn expired_data_is_reclaimed_without_writes() {
     let merges = db.metrics().compactions;
     idle();
     assert_eq!(db.metrics().compactions, merges, "no further compactions run");
+}
+
+/// The polls of five minutes, if only one thread polls.
+const FIVE_MINUTES: usize = 300;
+
+/// Opens a database with the server's policies, at a sixteenth of its sizes.
+fn open_scaled(fs: &SimFs) -> Db {
+    let options = Options {
+        background: Background::Stepped,
+        memtable_bytes: 4 << 20,
+        log_file_bytes: 4 << 20,
+        table_bytes_max: 4 << 20,
+        ballast_bytes: 8 << 20,
+        value_files: true,
+        ..Options::default()
+    };
+    open_with(fs, options).unwrap().0
+}
+
+/// Stores `count` incompressible values, and returns their keys.
+fn store(db: &Db, prefix: &str, count: u32, len: usize) -> Vec<Bytes> {
+    let mut random = SmallRng::seed_from_u64(len as u64);
+    let keys: Vec<Bytes> = (0..count).map(|n| format!("{prefix}-{n:05}").into()).collect();
+    for key in &keys {
+        let mut body = vec![0; len];
+        random.fill_bytes(&mut body);
+        let record = Record { head: "h".into(), body: body.into() };
+        db.write(vec![Op::Put { key: key.clone(), record }], Durability::None).unwrap();
+    }
+    keys
+}
+
+fn poll(db: &Db, polls: usize) {
+    for _ in 0..polls {
+        run_until_idle(db);
+    }
+}
+
+/// Flushes, waits until the database is idle, and returns the size of its tables and value files.
+fn settle(db: &Db) -> u64 {
+    db.flush().unwrap();
+    poll(db, 40);
+    db.metrics().table_bytes
+}
+
+fn remove(db: &Db, key: &Bytes) {
+    db.write(vec![Op::Remove { key: key.clone() }], Durability::None).unwrap();
+}
+
+#[test]
+fn slow_removes_free_their_space() {
+    for removes_per_poll in [1, 10, 1_000] {
+        let db = open_scaled(&SimFs::new());
+        let keys = store(&db, "k", 100, 20_000);
+        let before = settle(&db);
+        for keys in keys.chunks(removes_per_poll) {
+            keys.iter().for_each(|key| remove(&db, key));
+            poll(&db, 1);
+        }
+        poll(&db, FIVE_MINUTES);
+        let left = db.metrics().table_bytes;
+        assert!(left < before / 10, "{removes_per_poll} per poll: {left} of {before} bytes are left");
+    }
+}
+
+/// The mean size of a key says nothing about the removed ones, and a sample of the removes can miss them.
+#[test]
+fn large_values_among_tiny_ones_free_their_space() {
+    for (count, len, removes_tiny, flushes) in [
+        (100, 20_000, false, true),
+        (100, 20_000, false, false),
+        (2, 1_000_000, true, true),
+        (1_000, 1_900, false, true),
+    ] {
+        let db = open_scaled(&SimFs::new());
+        let tiny = store(&db, "a", 10_000, 1);
+        let large = store(&db, "b", count, len);
+        let before = settle(&db);
+        large.iter().chain(tiny.iter().filter(|_| removes_tiny)).for_each(|key| remove(&db, key));
+        if flushes {
+            db.flush().unwrap();
+        }
+        poll(&db, FIVE_MINUTES);
+        let (freed, removed) =
+            (before.saturating_sub(db.metrics().table_bytes), u64::from(count) * len as u64);
+        assert!(freed >= removed * 9 / 10, "{count} of {len} bytes: {freed} bytes were freed");
+    }
+}
+
+#[test]
+fn a_small_share_is_freed_once_puts_stop() {
+    let fs = SimFs::new();
+    let db = open_scaled(&fs);
+    let keys = store(&db, "k", 1_000, 10_000);
+    let before = settle(&db);
+    // Every value file loses a twentieth of its values.
+    keys.iter().step_by(20).for_each(|key| remove(&db, key));
+    for _ in 0..100 {
+        store(&db, "trickle", 1, 1_000);
+        poll(&db, 1);
+    }
+    assert_eq!(db.metrics().relocated_bytes, 0, "that would cost too much beside steady puts");
+    poll(&db, FIVE_MINUTES);
+    let freed = before - db.metrics().table_bytes;
+    assert!(freed >= 50 * 10_000 * 9 / 10, "{freed}");
+    assert_eq!(files_named(&fs, ".wal").len(), 1, "no spare log takes the freed space");
+    assert_eq!(contents(&db).unwrap().0.len(), 951);
+
+    let work = |db: &Db| (db.metrics().flushes, db.metrics().compactions);
+    let done = work(&db);
+    poll(&db, FIVE_MINUTES);
+    assert_eq!(work(&db), done, "the work ends");
+}
+
+#[test]
+fn removing_a_tenth_ends_a_full_disk() {
+    for len in [200, 20_000] {
+        let fs = SimFs::new();
+        let db = open_scaled(&fs);
+        let mut keys = Vec::new();
+        for run in 0..3 {
+            keys.extend(store(&db, &format!("run-{run}"), 3_000_000 / len as u32, len));
+            db.flush().unwrap();
+        }
+        settle(&db);
+        // The disk fills up, and then lacks half a megabyte to accept values again.
+        let used = |fs: &SimFs| fs.files().iter().map(|(_, bytes)| bytes).sum::<u64>();
+        fs.set_capacity_bytes(Some(used(&fs)));
+        store(&db, "last", 1, 1);
+        db.flush().unwrap();
+        fs.set_capacity_bytes(Some(used(&fs) + (12 << 20) - 500_000));
+        poll(&db, 40);
+        assert!(db.is_full() && (490_000..510_000).contains(&db.lacking_bytes()), "{}", db.lacking_bytes());
+
+        keys.iter().step_by(10).for_each(|key| remove(&db, key));
+        poll(&db, FIVE_MINUTES);
+        assert!(!db.is_full(), "values of {len} bytes: {} bytes are lacking", db.lacking_bytes());
+    }
 }

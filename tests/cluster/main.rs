@@ -18,6 +18,7 @@ mod document_commands;
 mod documents;
 mod export;
 mod first_use;
+mod full_disks;
 mod hostile;
 mod import_directory;
 mod languages;

@@ -69,9 +69,14 @@ impl Operator<'_> {
 
     /// Invites a node with more flags, starts it, and waits until it is a candidate.
     pub(crate) async fn join_with(&self, name: &str, flags: &str) -> Child {
+        self.join_serving(name, flags, "").await
+    }
+
+    /// Like [`Operator::join_with`], and also passes flags to `serve`.
+    pub(crate) async fn join_serving(&self, name: &str, flags: &str, serve_flags: &str) -> Child {
         let addresses = format!("--address {} --peer-address {}", free_address(), free_address());
         let token = self.run(format!("cluster invite {name} {addresses} {flags}").trim()).await;
-        let node = self.serve(&format!("--join {}", token.trim()));
+        let node = self.serve(format!("--join {} {serve_flags}", token.trim()).trim());
         eventually("the node joins", async || {
             let status: Value =
                 serde_json::from_slice(&self.command("cluster status --json").output().await?.stdout)?;

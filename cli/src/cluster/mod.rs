@@ -4,6 +4,7 @@
 //! delay. The other subcommands are in submodules.
 
 mod datacenters;
+mod disks;
 mod drain;
 pub(crate) mod foreign;
 mod invite;
@@ -190,7 +191,7 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         let lines = foreign
             .iter()
             .map(|Foreign { what, advice }| format!("\n\nANOTHER CLUSTER: {what}\nnext: {advice}"));
-        status_text(&first, &statuses, metrics) + &lines.collect::<String>()
+        status_text(&first, &statuses, metrics) + &disks::text(&statuses) + &lines.collect::<String>()
     };
     output.result(text, || {
         let mut value = status_json(&first, &statuses);
@@ -198,7 +199,11 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         value
     })?;
     let all_answered = statuses.iter().all(|(_, own)| own.is_ok());
-    Ok(if all_answered && foreign.is_empty() { Exit::Ok } else { Exit::Error })
+    Ok(if all_answered && foreign.is_empty() && disks::full(&statuses).is_empty() {
+        Exit::Ok
+    } else {
+        Exit::Error
+    })
 }
 
 fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) -> String {
@@ -296,6 +301,7 @@ fn own_state(own: &StatusReply) -> &'static str {
     match own_entry(own) {
         _ if own.drained => "drained",
         Some(NodeStatus { joining: true, .. }) => "joining",
+        Some(NodeStatus { storage: Some(storage), .. }) if storage.full => "disk full",
         _ => "up",
     }
 }
@@ -343,6 +349,7 @@ fn status_json(first: &StatusReply, statuses: &[MemberStatus]) -> Value {
                 "incarnation": format!("{:016x}", own.incarnation),
                 "joining": own_state(own) == "joining",
                 "drained": own.drained,
+                "storage": disks::of(own).map(disks::to_json),
                 "transfer": own.transfer.as_ref().map(progress::transfer_json),
                 "datacenters": own.datacenters.iter().map(datacenters::view_json).collect::<Vec<_>>(),
                 "insecure": own.insecure,

@@ -237,8 +237,8 @@ impl Error {
             Error::UnknownDatacenter { .. } => "use one of these as the local datacenter",
             Error::Overloaded { .. } => "try again later, or send fewer concurrent requests",
             Error::DiskFull { .. } => {
-                "free up disk space on that node, or delete unneeded keys; it resumes accepting \
-                 writes automatically"
+                "free up disk space on that node, delete unneeded keys, or see `merganser cluster status` \
+                 for other ways out; it then accepts puts again by itself"
             }
             Error::KeyTooHot { .. } => "request the key less often, or raise the keyspace's key_rate_max",
             Error::RequestIdReused => {

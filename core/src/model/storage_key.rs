@@ -128,6 +128,12 @@ pub fn system_all() -> (Bytes, Bytes) {
     (Bytes::new(), Bytes::from_static(&[0, 0, 0, 1]))
 }
 
+/// Returns whether a storage key belongs to a record about this node or the cluster, and not to an object or a
+/// copy of one.
+pub fn is_bookkeeping(storage_key: &[u8]) -> bool {
+    matches!(storage_key, [0, 0, 0, 0, tag, ..] if ![HINT, EVIDENCE].contains(tag))
+}
+
 /// Returns the keyspace and key of an object, or `None` for any other storage key.
 pub fn parse_object(storage_key: &Bytes) -> Option<(KeyspaceId, Bytes)> {
     Some((keyspace_of_object(storage_key)?, storage_key.slice(PREFIX_BYTES..)))

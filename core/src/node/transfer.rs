@@ -2,7 +2,7 @@
 //! progress to the voters.
 
 use super::Node;
-use crate::base::id::Millis;
+use crate::base::id::{Millis, NodeId};
 use crate::base::mutant::mutant;
 use crate::cluster::placement::Placement;
 use crate::model::chunk::{DiskUse, StagedChunk};
@@ -12,6 +12,7 @@ use crate::request_path::replica::{Completion, Replica};
 use crate::runtime::step::StepContext;
 use crate::services::transfer::{Action, TransferView, Transfers};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 impl Node {
     /// Calls a transfer handler, then runs the actions that it queued.
@@ -85,6 +86,12 @@ impl Node {
     /// Sets this node's disk usage. Membership changes use the latest value.
     pub fn set_disk_usage(&mut self, disk: DiskUse) {
         self.transfers.disk = disk;
+    }
+
+    /// Sets the members whose disks are full, among this node and its linked peers. A put that needs one of
+    /// them is refused at once, instead of timing out.
+    pub fn set_full_disks(&mut self, nodes: BTreeSet<NodeId>) {
+        self.membership.full_disks = nodes;
     }
 
     /// Handles a staged chunk. It is accepted only from a peer whose data messages would be.

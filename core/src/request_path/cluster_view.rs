@@ -84,6 +84,33 @@ impl<'a> ClusterView<'a> {
         unreachable.filter_map(substitute).collect()
     }
 
+    /// Fails if this node's disk is full, or if too few replicas of a key have disk space for a value.
+    pub(crate) fn check_disk_space(&self, target: &Target, need: Need, sloppy: bool) -> Result<(), Problem> {
+        let full_disks = &self.membership.full_disks;
+        if full_disks.is_empty() {
+            return Ok(());
+        }
+        let disk_full = |node| Problem::DiskFull { node: self.metadata_service.names(std::iter::once(node)) };
+        if full_disks.contains(&self.config.node) {
+            return Err(disk_full(self.config.node));
+        }
+        for required in [Some(self.requirement(target, need)), self.second_requirement(target, need)] {
+            let Some(required) = required else { continue };
+            let Some(full) = required.primaries.iter().find(|node| full_disks.contains(node)) else {
+                continue;
+            };
+            let mut replicas: Vec<NodeId> = self.reachable(&required.primaries).collect();
+            if sloppy {
+                replicas.extend(self.reachable_fallbacks(target, &required.primaries));
+            }
+            replicas.retain(|node| !full_disks.contains(node));
+            if required.missing(replicas.iter().copied()) > 0 {
+                return Err(disk_full(*full));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether a node stores its own copy of a key: as a primary, a future primary, or a former one
     /// that still counts.
     pub(crate) fn holds(&self, node: NodeId, target: &Target) -> bool {

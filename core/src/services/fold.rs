@@ -8,8 +8,8 @@ use crate::base::id::Millis;
 use crate::base::wire::Malformed;
 use crate::model::leaf;
 use crate::model::storage_key;
-use crate::model::version::codec;
 use crate::model::version::expiry::EXPIRED_KEPT_MS;
+use crate::model::version::{Content, KeyState, codec};
 use crate::protocol::event::Record;
 use crate::services::handoff;
 use bytes::Bytes;
@@ -53,6 +53,21 @@ pub fn expiry(storage_key: &[u8], head: &Bytes) -> Option<(Millis, Bytes)> {
     let at = state.values_expire_at()?;
     let is_dropped = state.drop_expired(at.after(EXPIRED_KEPT_MS));
     is_dropped.then(|| (at.after(EXPIRED_STORED_MS), codec::record(&state).head))
+}
+
+/// Returns whether an object holds a delete beside values, such as those that the delete had not seen. A full
+/// disk must store it although it has a body.
+pub fn holds_delete(storage_key: &[u8], head: &Bytes) -> bool {
+    if storage_key::slot_of(storage_key).is_none() {
+        return false;
+    }
+    match codec::outline(head) {
+        Ok(KeyState::Causal(siblings)) => {
+            siblings.iter().any(|(_, version)| version.content == Content::Tombstone)
+        }
+        Ok(KeyState::Lattice(fragments)) => !fragments.removed.is_empty(),
+        Ok(KeyState::Lww(_)) | Err(_) => false,
+    }
 }
 
 /// Returns the join of a key's fragments, or an error if one does not decode or their kinds differ. Hints and

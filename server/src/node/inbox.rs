@@ -28,8 +28,10 @@ use merganser_core::services::handoff::HintView;
 use merganser_core::services::scrub::ScrubView;
 use merganser_core::services::tombstone_gc::CollectionView;
 use merganser_core::services::transfer::TransferView;
+use merganser_proto::internal::v1::StorageReport;
 use merganser_proto::v1::Metric;
 use merganser_storage::SyncTimes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -57,6 +59,8 @@ pub(crate) enum Input {
     LinkDown { peer: NodeId, link: u64 },
     /// A peer has sent address announcements.
     Announced { from: NodeId, link: u64, addresses: Vec<(NodeId, Announcement)> },
+    /// A peer has reported the state of its disk.
+    StorageReported { from: NodeId, link: u64, report: StorageReport },
     /// A different node has answered at a member's address.
     AddressInDoubt,
     /// All messages of one frame. Dropping `permit` lets the link read another frame.
@@ -137,6 +141,8 @@ pub(crate) struct Snapshot {
     pub(crate) drained: bool,
     /// The members that have joined, as this node sees them.
     pub(crate) members: Vec<MemberView>,
+    /// The latest reports of this node and its linked peers.
+    pub(crate) storage: BTreeMap<NodeId, StorageReport>,
     /// The state of the metadata log, and its voters.
     pub(crate) metadata_log: MetadataLogView,
     /// The members, and any membership change in progress.

@@ -21,7 +21,7 @@ use merganser_core::protocol::event::{self, PageWanted, StorageFailure};
 use merganser_core::protocol::migrate;
 use merganser_storage::{
     Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, FormatCheck, KeySpan, Lookup, Op,
-    Options, Page, PageRequest, Record, Step, Winner, Write,
+    Options, Page, PageRequest, Priority, Record, Step, Winner, Write,
 };
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
@@ -93,6 +93,16 @@ impl Fold for CoreFold {
     fn wins(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Winner> {
         let newer_wins = merganser_core::services::fold::newer_wins(key, newer_head, older_head)?;
         Some(if newer_wins { Winner::Newer } else { Winner::Older })
+    }
+
+    fn priority(&self, key: &[u8], head: &Bytes) -> Priority {
+        if storage_key::is_bookkeeping(key) {
+            Priority::Essential
+        } else if merganser_core::services::fold::holds_delete(key, head) {
+            Priority::Delete
+        } else {
+            Priority::Value
+        }
     }
 
     fn expiry(&self, key: &[u8], head: &Bytes) -> Option<Expiry> {

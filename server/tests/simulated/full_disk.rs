@@ -2,11 +2,11 @@
 
 use super::{World, pass, run_scenario};
 use crate::cluster::problem;
-use merganser_client::Quorum;
 use merganser_client::proto::kv_client::KvClient;
 use merganser_client::proto::problem::Detail;
 use merganser_client::proto::quorum::{Kind, Level};
-use merganser_client::proto::{self, DeleteRequest, GetRequest, PutRequest};
+use merganser_client::proto::{self, DeleteRequest, GetRequest, InviteRequest, KeyspaceSettings, PutRequest};
+use merganser_client::{Error, Quorum};
 use std::time::Duration;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -109,6 +109,86 @@ fn a_full_disk_gives_a_typed_error_serves_reads_and_deletes_and_recovers() {
             for number in 0..2 {
                 assert!(all.get(format!("key-{number}")).await?.value()?.is_none(), "key-{number}");
             }
+            Ok(())
+        },
+    );
+}
+
+/// Fills the disks of these nodes through puts, until they have released their ballast.
+async fn fill(world: &World, names: &[&str]) -> anyhow::Result<()> {
+    for name in names {
+        world.limit_disk(name, Some(world.disk_used(name) + (1 << 20)));
+    }
+    let keys = world.connect(9).await?.keyspace("k");
+    for number in 0..100 {
+        let mut full = 0;
+        for name in names {
+            full += usize::from(is_full(world, name).await?);
+        }
+        if full == names.len() {
+            // The peers learn of it within a second.
+            pass(Duration::from_secs(2)).await;
+            return Ok(());
+        }
+        // A put fails if it is the one that fills a disk.
+        let _ = keys.put_blind(format!("filler-{number}"), noise(number)).await;
+    }
+    anyhow::bail!("the disks never got full")
+}
+
+#[test]
+fn a_full_majority_takes_deletes_and_changes() {
+    run_scenario(
+        32,
+        |_| {},
+        async |world| {
+            let client = world.connect(1).await?;
+            let admin = client.admin();
+            admin
+                .create_keyspace("lww", KeyspaceSettings { policy: "lww".into(), ..Default::default() })
+                .await?;
+            let [registers, keys] = ["lww", "k"].map(|name| client.keyspace(name).with_write(Quorum::All));
+            registers.put_blind("key", "value").await?;
+            keys.put_blind("key", "seen").await?;
+            let mut seen = keys.get("key").await?;
+            keys.put_blind("key", "unseen").await?;
+            fill(&world, &["b", "c"]).await?;
+
+            // The node that has space names a full one, instead of waiting for it.
+            let status = KvClient::new(world.channel("a").await?).put(put(1)).await.unwrap_err();
+            let detail = problem(&status).detail;
+            assert!(matches!(&detail, Some(Detail::DiskFull(full)) if full.node != "a"), "{detail:?}");
+            for node in world.status("a").await?.nodes {
+                let storage = node.storage.expect("every node has reported");
+                assert_eq!((storage.full, storage.lacking_bytes > 0), (node.name != "a", node.name != "a"));
+            }
+
+            registers.get("key").await?.delete().await?;
+            // This delete leaves a value, which each replica writes again.
+            seen.delete().await?;
+            assert_eq!(keys.get("key").await?.value()?.unwrap().as_ref(), b"unseen");
+            admin.truncate_keyspace("lww").await?;
+            admin.drop_keyspace("lww", Duration::ZERO).await?;
+            let (client_address, peer_address) = ("d:1".into(), "d:2".into());
+            admin
+                .invite(InviteRequest {
+                    name: "d".into(),
+                    client_address,
+                    peer_address,
+                    ..Default::default()
+                })
+                .await?;
+            assert!(is_full(&world, "b").await? && is_full(&world, "c").await?);
+
+            // Something else takes the reserve too.
+            for name in ["b", "c"] {
+                world.limit_disk(name, Some(0));
+            }
+            let error = admin.truncate_keyspace("k").await.unwrap_err();
+            assert!(
+                matches!(&error, Error::Refused { reason } if reason.contains("disk full on b, c")),
+                "{error}"
+            );
             Ok(())
         },
     );

@@ -228,6 +228,10 @@ impl World {
         self.machine(name).files.set_capacity_bytes(bytes);
     }
 
+    pub(crate) fn disk_used(&self, name: &str) -> u64 {
+        self.machine(name).files.files().iter().map(|(_, bytes)| bytes).sum()
+    }
+
     /// Returns a client builder with default settings for the simulated network. Each client of a scenario
     /// needs a different `number`.
     pub(crate) fn client(&self, number: u64) -> Builder {

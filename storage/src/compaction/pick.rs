@@ -18,6 +18,8 @@ const RECLAIMED_PER_TABLE_BYTE: u64 = 4;
 /// If the shadowed data is this many times the size of the tables, they are merged before victims are chosen.
 /// That is cheap, and shows which value files hold the garbage.
 const SHADOWED_PER_TABLE_BYTE: u64 = 16;
+/// A thorough collection leaves one in this many garbage bytes: those in the files that cost most to copy.
+const THOROUGH_REST_DIVISOR: u64 = 20;
 
 /// The properties of a sorted run that the picker needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,11 +61,17 @@ pub(crate) struct GarbageThreshold {
     pub(crate) percent: u64,
     /// Minimum garbage in bytes.
     pub(crate) bytes_min: u64,
+    /// Whether to reclaim nearly all garbage, instead of just enough to end well below the threshold.
+    pub(crate) is_thorough: bool,
 }
 
 impl GarbageThreshold {
     fn is_reached(&self, waste_bytes: u64, of: &Run) -> bool {
-        waste_bytes >= self.bytes_min.max(1) && waste_bytes * 100 >= (of.bytes + of.dead_bytes) * self.percent
+        self.is_reached_in(waste_bytes, of.bytes + of.dead_bytes)
+    }
+
+    pub(crate) fn is_reached_in(&self, waste_bytes: u64, total_bytes: u64) -> bool {
+        waste_bytes >= self.bytes_min.max(1) && waste_bytes * 100 >= total_bytes * self.percent
     }
 }
 
@@ -131,6 +139,10 @@ pub(crate) fn collection(runs: &[Run], garbage: GarbageThreshold) -> Collection 
     let sum = runs.iter().rev().fold(Run::default(), Run::with_newer);
     if sum.hidden_bytes >= sum.table_bytes * SHADOWED_PER_TABLE_BYTE {
         return Collection::default();
+    }
+    if garbage.is_thorough {
+        let waste = sum.hidden_bytes + sum.dead_bytes;
+        return Collection { dead_percent_min: 0, bytes: waste - waste / THOROUGH_REST_DIVISOR };
     }
     let tolerated = (sum.bytes - sum.hidden_bytes) * garbage.percent / (100 - garbage.percent.min(99));
     let excess = (sum.hidden_bytes + sum.dead_bytes).saturating_sub(tolerated);
@@ -257,7 +269,7 @@ mod tests {
         };
         let runs: Vec<Run> = runs.split_whitespace().map(parse).collect();
         assert_eq!(
-            pick_shadowing(&runs, GarbageThreshold { percent: 50, bytes_min: 10 }),
+            pick_shadowing(&runs, GarbageThreshold { percent: 50, bytes_min: 10, is_thorough: false }),
             expected,
             "{runs:?}"
         );
@@ -305,7 +317,7 @@ mod tests {
             };
             let runs: Vec<Run> = runs.split_whitespace().map(parse).collect();
             assert_eq!(
-                pick_expired(&runs, GarbageThreshold { percent: 50, bytes_min: 10 }),
+                pick_expired(&runs, GarbageThreshold { percent: 50, bytes_min: 10, is_thorough: false }),
                 expected,
                 "{runs:?}"
             );
@@ -328,7 +340,8 @@ mod tests {
                     ..Run::default()
                 })
                 .collect();
-            let rule = GarbageThreshold { percent: 20 + below(60), bytes_min: below(300) };
+            let rule =
+                GarbageThreshold { percent: 20 + below(60), bytes_min: below(300), is_thorough: false };
             let mut merges = 0;
             while let Some(range) = pick_shadowing(&runs, rule) {
                 assert_eq!(range.end, runs.len());

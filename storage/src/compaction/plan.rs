@@ -62,6 +62,8 @@ pub(crate) struct Plan {
     pub(crate) debt_bytes: u64,
     /// Whether the compaction frees space, and may therefore use the ballast.
     pub(crate) reclaims_space: bool,
+    /// Whether it reclaims so little that it is abandoned when writes resume, and never uses the ballast.
+    pub(crate) is_thorough: bool,
 }
 
 /// One step of a plan.
@@ -80,7 +82,8 @@ pub(crate) struct Job {
 impl Plan {
     pub(crate) fn new(area: Area, runs: &[SortedRun], victims: BTreeSet<u64>, reclaims_space: bool) -> Plan {
         let debt_bytes = area.tables(runs).iter().map(|table| rewritten_bytes(table, &victims)).sum();
-        Plan { rest: area.keys.clone(), area, victims: Arc::new(victims), debt_bytes, reclaims_space }
+        let (rest, victims) = (area.keys.clone(), Arc::new(victims));
+        Plan { rest, area, victims, debt_bytes, reclaims_space, is_thorough: false }
     }
 
     /// Returns the next job, of about `bytes_max` plus one table of each run, or `None` if the plan is

@@ -9,16 +9,17 @@ use std::sync::Arc;
 
 use super::zones::Zone;
 use crate::error::Error;
-use crate::fragment::{Body, reduce};
+use crate::fragment::{Body, Kind, reduce};
 use crate::merge::{MergingIterator, Source, SourceItem};
 use crate::metrics::Counters;
 use crate::record::Fold;
 use crate::table::builder::{TableBuilder, TableOptions};
 use crate::table::files::Files;
+use crate::table::sorted_run::stored_bytes;
 use crate::table::{ReadMode, SortedRun, TableMeta};
 
-/// Shadowed bytes are estimated for each of a table's first keys, which may be a few removes of large values.
-/// After every this many keys, the distance between samples grows by one.
+/// Shadowed bytes are estimated for each of a table's first keys. After every this many keys, the distance
+/// between samples grows by one.
 const SAMPLING_STEP_KEYS: u64 = 1024;
 
 /// The place of a merge's output among the runs.
@@ -35,7 +36,7 @@ pub(crate) struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// Estimates a key's size in older tables from their filters.
+    /// Estimates a key's size in older tables from their filters and mean sizes, without reading data.
     fn older_bytes(&self, key: &[u8]) -> u64 {
         let mut tables = self.older.iter().filter_map(|run| run.table_for(key));
         let holder = tables.find(|table| matches!(table.may_hold(key, ReadMode::Blocking), Ok(Some(true))));
@@ -50,6 +51,8 @@ pub(crate) struct Merger<'a> {
     pub(crate) zones: &'a [Zone],
     /// The current time on the caller's clock, for expiry.
     pub(crate) now_ms: u64,
+    /// Whether to look up what each key shadows, instead of estimating it.
+    pub(crate) is_thorough: bool,
     /// Converts a folded body to its stored, possibly compressed form.
     pub(crate) pack: &'a dyn Fn(bytes::Bytes) -> Body,
     /// Called for every key, with the bytes written since the last call. An error cancels the merge.
@@ -91,12 +94,17 @@ impl Merger<'_> {
                     none.insert(TableBuilder::create(self.files, target.table)?)
                 }
             };
-            if !target.bottom && keys == next_sample {
-                let distance = 1 + keys / SAMPLING_STEP_KEYS;
-                builder.add_shadowed_bytes(distance * target.older_bytes(&key));
-                next_sample += distance;
+            if self.is_thorough || reduced.fragments[0].kind == Kind::Remove {
+                // A few removes can free most of the space, which neither a sample nor a mean would show.
+                builder.add_shadowed_bytes(stored_bytes(target.older, &key));
+            } else if !target.bottom {
+                if keys == next_sample {
+                    let distance = 1 + keys / SAMPLING_STEP_KEYS;
+                    builder.add_shadowed_bytes(distance * target.older_bytes(&key));
+                    next_sample += distance;
+                }
+                keys += 1;
             }
-            keys += 1;
             reduced
                 .fragments
                 .iter_mut()

@@ -39,7 +39,8 @@ pub(crate) fn choose(
         |file: &StoredFile| file.dead_bytes() * 1000 / (file.dead_bytes() + file.live_bytes()).max(1);
     let files = tables.iter().flat_map(|table| table.value_files()).map(|(file, _)| file);
     let mut files: Vec<_> = files
-        .filter(|file| collection.bytes > 0 && dead_permille(file) >= collection.dead_percent_min * 10)
+        .filter(|file| collection.bytes > 0 && file.dead_bytes() > 0)
+        .filter(|file| dead_permille(file) >= collection.dead_percent_min * 10)
         .collect();
     files.sort_by_cached_key(|file| Reverse(dead_permille(file)));
     let mut reclaimed = 0;

@@ -9,19 +9,14 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::Inner;
-use super::read_state::ReadState;
 use crate::error::Error;
 
-/// A poll counts as idle if at most `memtable_bytes >> IDLE_BYTES_SHIFT` bytes were written since the
-/// previous poll.
-const IDLE_BYTES_SHIFT: u32 = 10;
 /// How long a thread waits before it polls for work again, including after an error.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,9 +28,6 @@ struct Work {
     last_error: String,
     /// The error of the last flush, until a flush succeeds.
     flush_failure: Option<Error>,
-    /// Total bytes written as of the last poll. The next field counts consecutive idle polls.
-    ingested_bytes: u64,
-    idle_polls: u32,
     /// Counts wake-ups, so that none is lost between checking for work and waiting.
     changes: u64,
 }
@@ -81,11 +73,6 @@ impl BackgroundState {
 
     pub(super) fn set_flush_failure(&self, failure: Option<Error>) {
         self.work.lock().flush_failure = failure;
-    }
-
-    /// Ends an idle period. Under steady writes, the threads may never time out and poll.
-    pub(super) fn end_idle(&self) {
-        self.work.lock().idle_polls = 0;
     }
 
     pub(super) fn last_error(&self) -> String {
@@ -149,39 +136,6 @@ impl Inner {
                 }
             }
         }
-    }
-
-    /// Records a poll that found no work. After enough idle polls, freezes the active memtable if it may
-    /// shadow much data, so that its removes and overwrites reach the tables and the compaction picker sees
-    /// them. Returns true if it froze a memtable.
-    pub(super) fn on_idle(&self) -> bool {
-        self.charge_cache();
-        self.restore_ballast();
-        let ingested = self.counters.ingested_bytes.load(Ordering::Relaxed);
-        let mut work = self.background.work.lock();
-        let little = ingested - work.ingested_bytes <= self.options.memtable_bytes as u64 >> IDLE_BYTES_SHIFT;
-        work.ingested_bytes = ingested;
-        work.idle_polls = if little { work.idle_polls.saturating_add(1) } else { 0 };
-        let due = work.idle_polls == self.options.idle_polls;
-        drop(work);
-        if !due || !self.shadows_much_data(&self.read_state()) {
-            return false;
-        }
-        let rotated = self.rotate(&mut self.log.lock());
-        rotated.inspect_err(|error| self.record_error(error)).is_ok()
-    }
-
-    /// Returns whether the active memtable may shadow enough table data to justify an early flush.
-    fn shadows_much_data(&self, read_state: &ReadState) -> bool {
-        let keys: u64 = read_state.tables().map(|table| table.meta().properties.keys).sum();
-        let bytes_per_key = read_state.data_bytes() / keys.max(1);
-        let hidden = read_state.active.keys() as u64 * bytes_per_key;
-        hidden >= self.options.memtable_bytes as u64 / 4
-            && hidden * 100 >= read_state.data_bytes() * self.options.garbage_percent_idle
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.background.work.lock().idle_polls >= self.options.idle_polls
     }
 
     /// Records a background error. A failed sync poisons the database.

@@ -1,8 +1,8 @@
 //! The ballast: a file that reserves disk space, and is deleted when the disk fills up.
 //!
 //! `commit`, `install` and `recovery` release it when they run out of space. Until it is restored, the disk
-//! counts as full, and only writes that free space or keep the node running are accepted: removes, and
-//! records without a body, such as the tombstone of a delete.
+//! counts as full, and only writes that free space or keep the node running are accepted: removes,
+//! records without a body, such as the tombstone of a delete, and those with a [`Priority`] above a value's.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::Inner;
 use crate::error::Error;
 use crate::fs::{File, Fs};
 use crate::names;
-use crate::record::Op;
+use crate::record::{Op, Priority};
 
 /// Size of each write when the ballast has to be filled with data.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -107,15 +107,21 @@ pub(super) fn release(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
     }
 }
 
-/// Returns whether the operations contain no values, and are therefore allowed on a full disk.
-pub(super) fn allowed_when_full(ops: &[Op]) -> bool {
-    ops.iter().all(|op| match op {
-        Op::Put { record, .. } | Op::Merge { record, .. } => record.body.is_empty(),
-        Op::Remove { .. } => true,
-    })
-}
-
 impl Inner {
+    /// Returns whether a full disk accepts a write with these operations.
+    pub(super) fn is_allowed_when_full(&self, ops: &[Op]) -> bool {
+        ops.iter().all(|op| match op {
+            Op::Put { key, record } | Op::Merge { key, record } if !record.body.is_empty() => {
+                match self.fold.priority(key, &record.head) {
+                    Priority::Value => false,
+                    Priority::Delete => self.available_bytes() >= self.options.ballast_bytes / 2,
+                    Priority::Essential => true,
+                }
+            }
+            _ => true,
+        })
+    }
+
     /// Returns whether the ballast has been released, so that writes with values are rejected.
     pub(super) fn is_full(&self) -> bool {
         self.options.ballast_bytes > 0 && !self.ballast.is_held()
@@ -133,7 +139,7 @@ impl Inner {
                 tracing::warn!(
                     dir = %self.dir.display(),
                     bytes = self.options.ballast_bytes,
-                    "disk full: ballast released; only removes are accepted until space is freed"
+                    "disk full: ballast released; values are refused until space is freed"
                 );
                 released
             }

@@ -10,7 +10,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::ballast::allowed_when_full;
 use super::queue::{Queued, Waiter};
 use super::{Inner, Step};
 use crate::compress;
@@ -82,9 +81,9 @@ impl Inner {
         count
     }
 
-    /// If the disk is full, fails the writes that contain values. Returns the remaining writes.
+    /// If the disk is full, fails the writes that may not use its reserve. Returns the remaining writes.
     fn refuse_values_while_full(&self, group: Vec<Queued>) -> Vec<Queued> {
-        if !self.is_full() || group.iter().all(|write| allowed_when_full(&write.ops)) {
+        if !self.is_full() || group.iter().all(|write| self.is_allowed_when_full(&write.ops)) {
             return group;
         }
         self.restore_ballast();
@@ -92,7 +91,7 @@ impl Inner {
             return group;
         }
         let (accepted, refused): (Vec<_>, Vec<_>) =
-            group.into_iter().partition(|write| allowed_when_full(&write.ops));
+            group.into_iter().partition(|write| self.is_allowed_when_full(&write.ops));
         let error =
             Error::NoSpace { file: names::ballast(&self.dir), needed_bytes: Some(self.lacking_bytes()) };
         self.complete(refused.into_iter().map(|write| write.waiter), Err(error));
@@ -121,6 +120,8 @@ impl Inner {
         });
         if result.is_ok() {
             Counters::add(&self.counters.ingested_bytes, bytes as u64);
+            let body_bytes: usize = group.iter().flat_map(|write| &write.ops).map(Op::body_bytes).sum();
+            Counters::add(&self.counters.ingested_body_bytes, body_bytes as u64);
             let threads = self.options.background != Background::Stepped;
             if sync {
                 log.unsynced_since = None;
@@ -215,7 +216,7 @@ impl Inner {
         if held < log.retry_at_bytes {
             return Ok(());
         }
-        self.background.end_idle();
+        self.end_idle();
         let held_max = 4 * self.options.memtable_bytes;
         match self.rotate(log) {
             Err(error) if self.check_poison().is_ok() && held < held_max => {

@@ -75,8 +75,8 @@ impl Inner {
     fn retire_log(&self, number: u64) {
         let log = names::log(&self.dir, number);
         let mut recycled_logs = self.recycled_logs.lock();
-        // On a full disk, freeing the space matters more than the cheaper syncs of a recycled log.
-        if recycled_logs.len() < self.options.log_files_recycled_max && !self.is_full() {
+        // On a full disk or without writes, the space matters more than the cheaper syncs of a recycled log.
+        if recycled_logs.len() < self.options.log_files_recycled_max && !self.is_thorough() {
             recycled_logs.push(log);
         } else {
             // A log rotation needs the lock, and must not wait for the deletion.
@@ -182,6 +182,7 @@ impl Inner {
             fold: self.fold.as_ref(),
             zones: &self.zones(),
             now_ms: self.now_ms.load(Ordering::Relaxed),
+            is_thorough: self.is_thorough(),
             pack: &|body| pack(&self.options, body),
             progress: &mut |written_bytes| {
                 Counters::add(&self.counters.merged_keys, 1);

@@ -18,6 +18,7 @@ mod commit;
 mod compact;
 mod export;
 mod format_check;
+mod idle;
 mod ingest;
 mod install;
 mod pace;
@@ -64,6 +65,7 @@ pub use scan::{Scan, ScanHeads};
 use background::BackgroundState;
 use ballast::Ballast;
 use commit::LogState;
+use idle::Activity;
 use install::ManifestState;
 use pace::Pacing;
 use queue::Queue;
@@ -127,6 +129,7 @@ struct Inner {
     queue: Queue,
     log: Mutex<LogState>,
     background: BackgroundState,
+    activity: Mutex<Activity>,
     manifest_state: Mutex<ManifestState>,
     /// Obsolete log files that are kept for reuse.
     recycled_logs: Mutex<Vec<PathBuf>>,
@@ -337,6 +340,12 @@ impl Db {
     /// fail with [`Error::NoSpace`] until there is enough space to restore it.
     pub fn is_full(&self) -> bool {
         self.inner.is_full()
+    }
+
+    /// Returns how many more bytes must be free before a full disk accepts values again, or 0 if it is not
+    /// full.
+    pub fn lacking_bytes(&self) -> u64 {
+        if self.is_full() { self.inner.lacking_bytes() } else { 0 }
     }
 
     /// Returns the free disk space, or `u64::MAX` if it is unknown.

@@ -161,6 +161,7 @@ pub(super) fn open(
         recycled_logs: Mutex::new(recycled_logs),
         ballast,
         background: BackgroundState::default(),
+        activity: Mutex::default(),
         counters: table_files.counters.clone(),
         files: table_files,
         schedule: Mutex::default(),

@@ -19,6 +19,10 @@ use crate::table::{SortedRun, Table};
 const REMOVED_SPANS_MAX: usize = 4096;
 /// The disk is nearly full if a zone's data is more than this many times the free space.
 const NEARLY_FULL_RATIO: u64 = 4;
+/// A compaction is worth its cost if it reclaims one part in this many of a memtable's size.
+const GARBAGE_MIN_DIVISOR: u64 = 4;
+/// The same for a thorough compaction.
+const THOROUGH_GARBAGE_MIN_DIVISOR: u64 = 64;
 
 /// The compactions and ingestions in progress.
 #[derive(Default)]
@@ -62,12 +66,39 @@ fn needs_rewrite(table: &Table) -> bool {
         || health.removed_bytes() >= table.meta().file_bytes
 }
 
+/// The positions of the runs to compact, and what to reclaim if that is the purpose.
+type Choice = (Range<usize>, Option<Collection>);
+
+/// Returns the compactions that reclaim space, the most urgent first, with the `merge` of a full tier in its
+/// place among them. Removed spans have their own threshold.
+fn choices_for(
+    sizes: &[Run],
+    garbage: GarbageThreshold,
+    removed: GarbageThreshold,
+    merge: Option<Choice>,
+) -> Vec<Option<Choice>> {
+    let collecting = |range: Range<usize>| (range.clone(), Some(pick::collection(&sizes[range], garbage)));
+    let dropping = |range| (range, Some(Collection::default()));
+    let shadowing = pick::pick_shadowing(sizes, garbage);
+    vec![
+        shadowing.clone().map(collecting),
+        merge,
+        pick::pick_expired(sizes, garbage).map(dropping),
+        pick::pick_removed(sizes, removed).map(dropping),
+        pick::pick_dead(sizes, garbage).map(collecting),
+        // A job needs space for a table of each of its runs, so two runs may fit where all do not.
+        shadowing.clone().map(|range| dropping(range.end.saturating_sub(2).max(range.start)..range.end)),
+        shadowing.map(|range| dropping(range.start..range.end.min(range.start + 2))),
+    ]
+}
+
 impl Inner {
     /// Chooses the next job and claims its area, atomically.
     pub(super) fn claim_job(&self) -> Option<Job> {
         let mut schedule = self.schedule.lock();
         let (read_state, zones) = (self.read_state(), self.zones());
         let runs = &read_state.runs;
+        schedule.plans.retain(|plan| !plan.is_thorough || self.is_thorough());
         schedule.plans.retain(|plan| self.feasible_job(plan, runs).is_some());
         for _ in 0..zones.len() {
             schedule.next_zone = (schedule.next_zone + 1) % zones.len();
@@ -103,7 +134,8 @@ impl Inner {
         let job = job.filter(|job| !job.awaits_repair())?;
         let needed = job.output_bytes(self.now_ms.load(Ordering::Relaxed)) + self.flush_reserve_bytes();
         let lacking = needed.saturating_sub(self.available_bytes());
-        let may_use_ballast = plan.reclaims_space && lacking <= self.options.ballast_bytes;
+        let may_use_ballast =
+            plan.reclaims_space && !plan.is_thorough && lacking <= self.options.ballast_bytes;
         (lacking == 0 || (may_use_ballast && self.release_ballast())).then_some(job)
     }
 
@@ -136,6 +168,19 @@ impl Inner {
         Plan::new(area, runs, victims, collection.is_some())
     }
 
+    /// Returns the garbage that is reclaimed while the database is idle or the disk is nearly full.
+    pub(super) fn idle_threshold(&self) -> GarbageThreshold {
+        let bytes_min = self.options.memtable_bytes as u64 / GARBAGE_MIN_DIVISOR;
+        GarbageThreshold { percent: self.options.garbage_percent_idle, bytes_min, is_thorough: false }
+    }
+
+    /// Returns the garbage that is reclaimed while the database is quiet or the disk is full.
+    pub(super) fn thorough_threshold(&self) -> GarbageThreshold {
+        let percent = if self.is_full() { 0 } else { self.options.garbage_percent_quiet };
+        let bytes_min = self.options.memtable_bytes as u64 / THOROUGH_GARBAGE_MIN_DIVISOR;
+        GarbageThreshold { percent, bytes_min, is_thorough: true }
+    }
+
     /// Returns the most urgent compaction of a zone that can start.
     fn plan_zone(&self, schedule: &Schedule, zone: &Zone, runs: &[SortedRun]) -> Option<Plan> {
         let options = &self.options;
@@ -146,7 +191,7 @@ impl Inner {
             true => (Tiers::leveled(base_bytes, fanout), options.garbage_percent_leveled),
             false => (Tiers::size_tiered(base_bytes, fanout), options.garbage_percent),
         };
-        let strict = GarbageThreshold { percent: options.garbage_percent_idle, bytes_min: base_bytes / 4 };
+        let strict = self.idle_threshold();
         let bytes: u64 = sizes.iter().map(|run| run.bytes + run.dead_bytes).sum();
         let is_strict = self.is_idle() || bytes / NEARLY_FULL_RATIO > self.available_bytes();
         let garbage = if is_strict { strict } else { GarbageThreshold { percent, ..strict } };
@@ -158,25 +203,24 @@ impl Inner {
         for (run, at) in grown.iter_mut().zip(&positions) {
             run.excluded |= self.is_growing(schedule, &runs[*at]);
         }
-        let collecting =
-            |range: Range<usize>| (range.clone(), Some(pick::collection(&sizes[range], garbage)));
-        let dropping = |range| (range, Some(Collection::default()));
-        let shadowing = pick::pick_shadowing(&sizes, garbage);
-        let choices = [
-            rewrite.map(|at| (at..at + 1, None)),
-            shadowing.clone().map(collecting),
-            pick::pick(&grown, tiers).map(|range| (range, None)),
-            pick::pick_expired(&sizes, garbage).map(dropping),
-            pick::pick_removed(&sizes, strict).map(dropping),
-            pick::pick_dead(&sizes, garbage).map(collecting),
-            // A job needs space for a table of each of its runs, so two runs may fit where all do not.
-            shadowing.map(|range| dropping(range.end.saturating_sub(2).max(range.start)..range.end)),
-        ];
-        let mut plans = choices.into_iter().flatten().map(|(range, collection)| {
-            let area = Area::of(zone.keys.clone(), &runs[positions[range.start]..=positions[range.end - 1]]);
-            self.plan(area, runs, collection)
-        });
-        plans.find(|plan| self.feasible_job(plan, runs).is_some())
+        let first_feasible = |choices: Vec<Option<Choice>>, is_thorough: bool| {
+            let mut plans = choices.into_iter().flatten().map(|(range, collection)| {
+                let chosen = &runs[positions[range.start]..=positions[range.end - 1]];
+                let mut plan = self.plan(Area::of(zone.keys.clone(), chosen), runs, collection);
+                plan.is_thorough = is_thorough;
+                plan
+            });
+            plans.find(|plan| self.feasible_job(plan, runs).is_some())
+        };
+        let merge = pick::pick(&grown, tiers).map(|range| (range, None));
+        let mut choices = vec![rewrite.map(|at| (at..at + 1, None))];
+        choices.extend(choices_for(&sizes, garbage, strict, merge));
+        let plan = first_feasible(choices, false);
+        if plan.is_some() || !self.is_thorough() {
+            return plan;
+        }
+        let thorough = self.thorough_threshold();
+        first_feasible(choices_for(&sizes, thorough, thorough, None), true)
     }
 
     /// Describes a zone's part of the first of `runs` for the picker. The others are the runs below it.

@@ -18,7 +18,7 @@ use super::health::Health;
 use super::outline::{Outline, Partition};
 use crate::cache::Cached;
 use crate::error::Error;
-use crate::fragment::{Body, Fragments};
+use crate::fragment::{Body, Fragments, Value};
 use crate::fs::{File, read_exact_at};
 use crate::key_span::{KeySpan, successor};
 use crate::metrics::Counters;
@@ -143,20 +143,55 @@ impl Table {
     pub(crate) fn get(self: &Arc<Self>, key: &[u8], mode: ReadMode) -> Result<Option<Fragments>, Error> {
         let Some(partition) = self.partition_for(key, mode)? else { return Ok(None) };
         let Some(at) = partition.index.block_for(key) else { return Ok(Some(Fragments::new())) };
+        let Some(block) = self.cached_block(&partition, at, mode)? else { return Ok(None) };
+        self.find(&partition, at, &block, key).map(Some)
+    }
+
+    /// Returns the disk space of a key's data, including its bodies in value files. Reads no such body.
+    pub(crate) fn stored_bytes(self: &Arc<Self>, key: &[u8]) -> Result<u64, Error> {
+        if !blocking(self.may_hold(key, ReadMode::Blocking))? {
+            return Ok(0);
+        }
+        let partition = blocking(self.partition_for(key, ReadMode::Blocking))?;
+        let Some(at) = partition.index.block_for(key) else { return Ok(0) };
+        let block = blocking(self.cached_block(&partition, at, ReadMode::Blocking))?;
+        let (mut inside, mut outside) = (0, 0);
+        for fragment in self.find(&partition, at, &block, key)? {
+            inside += (key.len() + fragment.head.len()) as u64;
+            match fragment.value {
+                Value::Held(body) => inside += body.stored.len() as u64,
+                Value::At(_, frame) => outside += u64::from(frame.len),
+            }
+        }
+        // A block is compressed as a whole.
+        Ok(outside + inside * partition.index.handle(at).len / block.len() as u64)
+    }
+
+    /// Reads a block through the cache. Returns `None` if a non-blocking read would block.
+    fn cached_block(&self, partition: &Partition, at: usize, mode: ReadMode) -> Result<Option<Block>, Error> {
         let (Files { cache, counters, .. }, offset) = (&*self.files, partition.index.handle(at).offset);
-        let block = if let Some(Cached::Block(block)) = cache.get(self.meta.number, offset) {
+        if let Some(Cached::Block(block)) = cache.get(self.meta.number, offset) {
             Counters::add(&counters.cache_hits, 1);
-            block
-        } else {
-            Counters::add(&counters.file_reads, 1);
-            let Some(block) = self.try_read_block(&partition, at, mode)? else { return Ok(None) };
-            cache.insert(self.meta.number, offset, Cached::Block(block.clone()));
-            block
-        };
-        let damaged = || self.undecodable(&partition, at);
+            return Ok(Some(block));
+        }
+        Counters::add(&counters.file_reads, 1);
+        let Some(block) = self.try_read_block(partition, at, mode)? else { return Ok(None) };
+        cache.insert(self.meta.number, offset, Cached::Block(block.clone()));
+        Ok(Some(block))
+    }
+
+    /// Returns the key's fragments in `block`, which is at the position `at` of the partition.
+    fn find(
+        self: &Arc<Self>,
+        partition: &Partition,
+        at: usize,
+        block: &Block,
+        key: &[u8],
+    ) -> Result<Fragments, Error> {
+        let damaged = || self.undecodable(partition, at);
         match block.seek(key).ok_or_else(damaged)? {
-            (at, true) => Ok(Some(block.group(at, self).ok_or_else(damaged)?.1)),
-            (_, false) => Ok(Some(Fragments::new())),
+            (group, true) => Ok(block.group(group, self).ok_or_else(damaged)?.1),
+            (_, false) => Ok(Fragments::new()),
         }
     }
 

@@ -114,3 +114,16 @@ impl Source for RunSource {
         self.source_for(key).map_or(Ok(false), |source| source.may_hold(key))
     }
 }
+
+/// Returns the disk space of a key's data in these runs. It only guides compactions, so what cannot be read
+/// counts as nothing.
+pub(crate) fn stored_bytes(runs: &[SortedRun], key: &[u8]) -> u64 {
+    let mut bytes = 0;
+    for table in runs.iter().filter_map(|run| run.table_for(key)) {
+        let health = table.health();
+        if !health.is_damaged() && !health.is_excised(key) && !health.is_removed(key) {
+            bytes += table.stored_bytes(key).unwrap_or(0);
+        }
+    }
+    bytes
+}

@@ -140,6 +140,8 @@ pub(crate) struct Membership {
     mutant: Option<Mutant>,
     tasks: Tasks<Task>,
     actions: Vec<Action>,
+    /// The members whose disks refuse values, possibly including this node.
+    pub(crate) full_disks: BTreeSet<NodeId>,
     pub(crate) drain: drain::Drain,
     pub(crate) counters: MemberCounts,
 }
@@ -283,6 +285,7 @@ impl Membership {
             mutant: config.active_mutant(),
             tasks: Tasks::default(),
             actions: Vec::new(),
+            full_disks: BTreeSet::new(),
             drain: drain::Drain::default(),
         };
         membership.index_dead_actors();

@@ -146,8 +146,8 @@ pub enum Problem {
     },
     /// The node's disk is full, so it accepts only deletes. Nothing was done.
     #[error(
-        "the disk of node {node:?} is full and accepts only deletes; nothing was done; try another \
-         node, or free disk space"
+        "the disk of node {node:?} is full and accepts only deletes; nothing was done; free disk \
+         space there, or see `merganser cluster status` for other ways out"
     )]
     DiskFull {
         /// The node's name.

@@ -128,8 +128,10 @@ pub(super) fn candidates(
     }
     let mut candidates = primaries.to_vec();
     // A primary that just stopped responding may be dead, or paused for longer than the client's timeout.
+    // One with a full disk refuses puts, which the others may still have a quorum for.
     candidates.sort_by_key(|node| {
-        (cluster_view.membership.state_of(*node) != MemberState::Up, cluster_view.is_remote(*node))
+        let is_full = is_write && cluster_view.membership.full_disks.contains(node);
+        (cluster_view.membership.state_of(*node) != MemberState::Up, cluster_view.is_remote(*node), is_full)
     });
     candidates.extend(fallbacks);
     Ok(Some(candidates))

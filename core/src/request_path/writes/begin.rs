@@ -157,14 +157,17 @@ impl Writes {
         Ok(())
     }
 
-    /// Checks that a new write can start: the clock must not be skewed if the write depends on it, and its id
-    /// must fit in `recent`.
+    /// Checks that a new write can start: a value needs disk space, the clock must not be skewed if the write
+    /// depends on it, and its id must fit in `recent`.
     fn may_begin(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         write: &Write,
     ) -> Result<(), Problem> {
+        if !matches!(write.change, Change::Delete { .. }) {
+            cluster_view.check_disk_space(&write.target, write.need, write.sloppy)?;
+        }
         if write.change.needs_clock(&write.target.entry.settings.policy)
             && let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now)
         {

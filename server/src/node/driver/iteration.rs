@@ -120,6 +120,7 @@ impl Driver {
                     self.state.topology_changed = true;
                 }
             }
+            Input::StorageReported { from, link, report } => self.storage_reported(from, link, report),
             Input::AddressInDoubt => self.state.topology_changed = true,
             Input::Frame { from, link, incoming: Incoming { messages, parents, bodies }, permit } => {
                 drop(permit);

@@ -28,6 +28,7 @@ impl Driver {
             older.outbox.close(None);
             self.handle(now, Event::Link { peer, up: false });
         }
+        self.start_storage_reports(peer);
         self.state.topology_changed = true;
         self.handle(now, Event::Link { peer, up: true });
     }
@@ -48,6 +49,7 @@ impl Driver {
         // Ignore the closing of a link that has already been replaced.
         if self.state.links.get(&peer).is_some_and(|link| link.number == number) {
             self.state.links.remove(&peer);
+            self.forget_storage_report(peer);
             self.state.topology_changed = true;
             self.handle(now, Event::Link { peer, up: false });
         }

@@ -12,6 +12,7 @@
 
 mod bodies;
 mod compiling;
+mod disks;
 mod encoder;
 mod iteration;
 mod links;
@@ -37,12 +38,13 @@ use crate::node::verify::Verifier;
 use crate::observability::metrics::Metrics;
 use crate::observability::metrics::requests::{RequestTimer, Requests};
 use bodies::Bodies;
+use disks::Disks;
 use encoder::MessageEncoder;
 use merganser_core::Node;
 use merganser_core::base::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::cluster::membership::{RejoinReason, StandDown};
 use merganser_core::model::catalog::Protocol;
-use merganser_core::model::chunk::{ChunkId, ChunkOrder, DiskUse};
+use merganser_core::model::chunk::{ChunkId, ChunkOrder};
 use merganser_core::model::layout::Layout;
 use merganser_core::model::request::Outcome;
 use merganser_core::protocol::admin::AdminReply;
@@ -61,8 +63,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 const INPUTS_PER_ITERATION: usize = 1024;
 /// Interval at which the storage engine's write pressure is polled.
 const PRESSURE_PERIOD_MS: u64 = 50;
-/// Interval at which disk usage is reported to core.
-const DISK_PERIOD_MS: u64 = 1_000;
 /// Longest sleep of the event loop when core has no deadline.
 const IDLE_PERIOD_MS: u64 = 1_000;
 
@@ -112,7 +112,7 @@ pub(crate) struct LoopState {
     topology_changed: bool,
     pressure_at: Millis,
     pressure: f32,
-    disk_reported_at: Millis,
+    disks: Disks,
     stopping: Option<Stopping>,
     rejoin_empty: Option<RejoinReason>,
     stand_down: Option<StandDown>,
@@ -170,11 +170,11 @@ impl Driver {
             let timer_due = self.node.next_deadline().is_some_and(|deadline| deadline <= now);
             self.metrics.driver_turns.add(1);
             self.metrics.driver_events.add(batch.len() as u64);
+            self.watch_disk(now);
             for input in batch.drain(..) {
                 self.handle_input(now, input);
             }
             if timer_due {
-                self.report_disk_use(now);
                 self.handle(now, Event::TimerFired);
                 if self.node.metadata().layout.is_leaving(self.directory.this) {
                     self.publish_health(now);
@@ -205,15 +205,6 @@ impl Driver {
                 Ok(input) => batch.push(input),
                 Err(_) => return,
             }
-        }
-    }
-
-    fn report_disk_use(&mut self, now: Millis) {
-        if now.since(self.state.disk_reported_at) >= DISK_PERIOD_MS {
-            self.state.disk_reported_at = now;
-            let (metrics, available_bytes) = (self.db.metrics(), self.db.available_bytes());
-            let stored_bytes = metrics.table_bytes + metrics.memtable_bytes;
-            self.node.set_disk_usage(DiskUse { stored_bytes, keys: metrics.table_keys, available_bytes });
         }
     }
 

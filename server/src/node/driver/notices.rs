@@ -3,7 +3,6 @@
 use super::Driver;
 use crate::base::restored;
 use crate::node::store;
-use merganser_core::base::id::Millis;
 use merganser_core::protocol::event::Notice;
 
 impl Driver {
@@ -142,7 +141,8 @@ impl Driver {
                 tracing::info!(plan = %moving.record.digest, edits = moving.record.summary, phase = ?moving.phase, arrived = moving.arrived().share(), "members_change");
             }
             // Report disk usage soon, because a new change is divided into arcs by current usage.
-            (self.state.layout, self.state.disk_reported_at) = (Some(layout.clone()), Millis(0));
+            self.state.layout = Some(layout.clone());
+            self.state.disks.measure_soon();
             self.directory.follow(&self.node);
         }
     }

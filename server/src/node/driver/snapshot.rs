@@ -48,6 +48,7 @@ impl Driver {
             actor: status.incarnation.actor.0,
             drained: self.node.drain(now).is_some(),
             members,
+            storage: self.state.disks.reports.clone(),
             metadata_log: self.node.metadata_log(),
             hints: self.node.hints(now),
             repair: self.node.repair_views(now),

@@ -244,6 +244,9 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
                     let addresses = addresses.into_iter().filter_map(Announcement::from_wire).collect();
                     shared.driver.send(Input::Announced { from: peer, link, addresses });
                 }
+                if let Some(report) = messages.storage.take() {
+                    shared.driver.send(Input::StorageReported { from: peer, link, report });
+                }
                 let incoming = frames::decode(messages, |error| {
                     shared.metrics.peer_messages_malformed.add(1);
                     tracing::warn!(peer = name, %error, "cannot decode a message from a peer");

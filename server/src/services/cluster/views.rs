@@ -6,9 +6,10 @@ use merganser_core::DatacenterView;
 use merganser_core::cluster::membership::MemberState;
 use merganser_core::protocol::admin::MetadataLogView;
 use merganser_core::services::handoff::HintState;
+use merganser_proto::internal::v1::StorageReport;
 use merganser_proto::v1::{
     Chain, CollectionProgress, CollectionReply, DatacenterStatus, Equality, HintsFor, HintsReply, HotKey,
-    HotKeysReply, NodeStatus, RepairReply, Scrub,
+    HotKeysReply, NodeStatus, RepairReply, Scrub, StorageStatus,
     node_status::{Health, Link},
 };
 
@@ -53,9 +54,15 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
             joining: view.is_some_and(|view| view.joining),
             clock_ahead_ms: view.and_then(|view| view.clock).map(|clock| clock.ahead_ms),
             clock_error_ms: view.and_then(|view| view.clock).map_or(0, |clock| clock.error_ms),
+            storage: snapshot.storage.get(&id).map(storage),
         }
     };
     directory.roster().entries().map(node).collect()
+}
+
+fn storage(report: &StorageReport) -> StorageStatus {
+    let StorageReport { full, data_bytes, free_bytes, lacking_bytes, last_backup_ms } = *report;
+    StorageStatus { full, data_bytes, free_bytes, lacking_bytes, last_backup_ms }
 }
 
 pub(super) fn datacenters(snapshot: &Snapshot) -> Vec<DatacenterStatus> {

@@ -304,7 +304,8 @@ fn disk(snapshot: &Snapshot) -> Finding {
         found.map_or(0.0, |metric| metric.value)
     };
     if value_of("storage_full") > 0.0 {
-        let advice = "free up disk space or delete keys; the node then accepts writes again automatically";
+        let advice = "free up disk space, delete keys, or see `merganser cluster status` for other ways out; the \
+                      node then accepts puts again by itself";
         return finding("disk", Verdict::Broken, "the disk is full: only deletes are accepted", advice);
     }
     if snapshot.damaged_pieces > 0 {

@@ -140,7 +140,10 @@ impl MetadataService {
         membership: &mut Membership,
     ) {
         while self.proposals.queue.front().is_some_and(|first| first.until_ms <= membership.running_ms()) {
-            let problem = self.why_not_chosen(membership);
+            let mut problem = self.why_not_chosen(membership);
+            if matches!(problem, AdminProblem::NoMajority { .. }) {
+                problem = self.full_voters(ctx, membership).unwrap_or(problem);
+            }
             if self.proposals.queue[0].ticket.is_some() && matches!(problem, AdminProblem::NoMajority { .. })
             {
                 self.proposals.stuck_ms = Some(membership.running_ms());
@@ -321,6 +324,20 @@ impl MetadataService {
                 "this change needs every node, and {silent} did not agree in time"
             )),
         }
+    }
+
+    /// Returns the error for a change that enough voters were there for, if some of them have full disks. Such
+    /// a voter fails only once its reserve is used up too.
+    fn full_voters(&self, ctx: &StepContext, membership: &Membership) -> Option<AdminProblem> {
+        let voters = self.layout().voters.iter().copied();
+        let full = self.names(voters.filter(|node| membership.full_disks.contains(node)));
+        if full.is_empty() || self.reachable_voters(ctx.config, membership) < self.layout().votes_needed() {
+            return None;
+        }
+        Some(AdminProblem::Refused(format!(
+            "disk full on {full}: even the reserve is used up, so the change could not be stored; nothing was \
+             changed. Free some disk space there, and try again"
+        )))
     }
 
     fn no_majority(&self, reachable: usize) -> AdminProblem {

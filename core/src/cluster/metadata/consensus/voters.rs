@@ -182,7 +182,7 @@ impl MetadataService {
     }
 
     /// Returns the names of these members, separated by commas.
-    pub(in crate::cluster::metadata) fn names(&self, nodes: impl Iterator<Item = NodeId>) -> String {
+    pub(crate) fn names(&self, nodes: impl Iterator<Item = NodeId>) -> String {
         let nodes: BTreeSet<NodeId> = nodes.collect();
         let named = self.layout().members.iter().filter(|member| nodes.contains(&member.ring.id));
         named.map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
