@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyName } from "../../server/console/lib/bytes.js";
+import { alarms } from "../../server/console/lib/alarms.js";
+import { hexDump, keyName } from "../../server/console/lib/bytes.js";
 import { diff } from "../../server/console/lib/diff.js";
 import { between, read } from "../../server/console/lib/traffic.js";
 
@@ -52,4 +53,37 @@ test("rates and percentiles come from the difference of two readings", () => {
   const [first, second] = [reading(0, 7, 7, 9), reading(2000, 7, 107, 109)];
   assert.deepEqual(between(first, second), { reads: 0, writes: 50, failed: 0, p50: 375, p99: 497.5 });
   assert.equal(between(second, reading(4000, 1, 1, 1)), undefined);
+});
+
+test("a hex dump has offsets, and shows only printable bytes as text", () => {
+  assert.deepEqual(hexDump("89504e470d0a1a0a0000000d494844523c7e7f"), [
+    "000000  89 50 4e 47 0d 0a 1a 0a 00 00 00 0d 49 48 44 52  .PNG........IHDR",
+    "000010  3c 7e 7f                                         <~.",
+  ]);
+});
+
+test("alarms name lost quorums and full disks", () => {
+  /** Each letter is a node: up, down, full, or joined without keys. @type {(states: string, settings?: object) => string[]} */
+  const raised = (states, settings) => {
+    const nodes = [...states].map((state, index) => ({
+      name: "abcde"[index],
+      datacenter: "eu",
+      share: state === "j" ? 0 : 0.2,
+      link: state === "d" ? "down" : "up",
+      storage: { full: state === "f", lacking_bytes: 1 << 20 },
+    }));
+    const voters = nodes.filter((node) => node.share).map((node) => node.name);
+    const status = { node: "a", datacenter: "eu", nodes, chain: { voters } };
+    const keyspace = { name: "k", settings: { n: 3, r: 2, w: 2, copies: [], quorums: "sloppy", ...settings } };
+    const found = alarms(/** @type {any} */ (status), [/** @type {any} */ (keyspace)]);
+    return found.map(({ text }) => text.split(":")[0]);
+  };
+  assert.deepEqual(raised("uud"), []);
+  assert.deepEqual(raised("uddj"), ["Quorum lost", "No majority"]);
+  assert.deepEqual(raised("uud", { w: 3 }), ["Quorum lost"]);
+  assert.deepEqual(raised("udd", { r: 1, w: 1 }), ["No majority"]);
+  assert.deepEqual(raised("udd", { copies: [{ datacenter: "us", n: 3 }] }), ["No majority"]);
+  assert.deepEqual(raised("uuudd"), []);
+  assert.deepEqual(raised("uuudd", { quorums: "strict" }), ["Some keys of k may have lost their quorum"]);
+  assert.deepEqual(raised("uff"), ["Disk full on b, c"]);
 });

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { ROOT, launch, visit } from "./browser.js";
@@ -272,6 +274,80 @@ test("datacenters show with their lag, get their own copies, and are partitioned
   await press("Heal");
   await card("Nodes in us").filter({ hasNotText: "unreachable" }).waitFor();
   assertClean();
+});
+
+test("daily work: sizes, searches, values, backups and a lost quorum", async (t) => {
+  const cluster = await startCluster();
+  t.after(cluster.stop);
+  const dir = mkdtempSync(join(tmpdir(), "console-files-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  mkdirSync(join(dir, "users"));
+  for (let index = 0; index < 300; index++) writeFileSync(join(dir, "users", `user:${index}`), "v");
+  cluster.run("keyspace", "create", "users");
+  cluster.run("import", "--keyspace", "users", join(dir, "users"), "--blind");
+  for (const value of ["one", "two"]) cluster.run("put", "users", HTML, value, "--blind");
+  cluster.run("keyspace", "create", "tags", "--policy", "or-set");
+  cluster.run("apply", "tags", "post", JSON.stringify({ add: "<b>red</b>" }));
+  cluster.run("keyspace", "create", "hits", "--policy", "pn-counter");
+  cluster.run("apply", "hits", "home", "+4711");
+  const { page, card, press, follow, field, sees, picture, assertClean } = await visit(browser, cluster.console);
+
+  await sees("no backup reported");
+  await sees(/^[\d.,]+ [KMGT]iB$/, card("Disks"));
+  cluster.run("backup", "create", join(dir, "backups"));
+  await sees(/last backup \d.* ago/);
+
+  await follow("Keyspaces");
+  const users = page.getByRole("row", { name: "users" });
+  await sees(/^301$/, users);
+  await users.getByRole("link", { name: "1", exact: true }).waitFor();
+  await picture("keyspace-sizes");
+  for (const [keyspace, value] of [
+    ["hits", "4711"],
+    ["tags", '["<b>red</b>"]'],
+  ]) {
+    await follow(keyspace);
+    await sees(value, card("Keys")).then(() => picture(`values-of-${keyspace}`));
+    assert.equal(await page.locator("main b").count(), 0);
+    await follow("Keyspaces");
+  }
+
+  await follow("users");
+  /** @type {(part: string, result: string) => Promise<void>} */
+  const find = async (part, result) => {
+    await field("Key to find").fill(part);
+    await press("Find");
+    await sees(result, card("Keys"));
+  };
+  await find("ER:29", "11 found in 301 keys. The search is complete.").then(() => picture("search"));
+  await find("<script>", "1 found in 301 keys. The search is complete.");
+  await sees(HTML, card("Keys"));
+  assert.equal(await page.locator("main :is(img, script)").count(), 0);
+  await find("nobody", "No such key");
+  await find("user", "The search is paused.");
+  const paused = await card("Keys").getByRole("link").count();
+  await press("Continue");
+  await card("Keys").getByRole("link").nth(paused).waitFor();
+  await field("Match").selectOption("exact");
+  await find("user:", "Choose “contains”");
+
+  await press("New key");
+  await field("Key").fill("logo");
+  await field("Or use a file").setInputFiles(join(ROOT, "docs/images/console.png"));
+  await press("Create");
+  await sees(/^000000 +89 50 4e 47 .* \.PNG/, card("Value")).then(() => picture("hex-dump"));
+  assertClean();
+
+  await follow("Cluster");
+  await press("Kill b");
+  await press("Kill c");
+  await sees("Quorum lost: a cannot reach b, c");
+  await sees("No majority").then(() => picture("lost-quorum"));
+  await follow("Keyspaces");
+  await follow("users");
+  await follow("Read from one replica");
+  await sees("user:", card("Keys")).then(() => picture("one-replica"));
+  assertClean(502, 503);
 });
 
 test("a node's own console asks for a token, and shows only what its user may see", async (t) => {

@@ -50,7 +50,7 @@ export const rollBack = ({ name, revision }) =>
 
 /** @type {(keyspace: string, query: Options["query"]) => Promise<Api["ScanReply"]>} */
 export const scan = (keyspace, query) =>
-  call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: quorum() } });
+  call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: query?.read ?? quorum() } });
 /** @type {(key: Key, read?: string) => Promise<Api["GetReply"]>} */
 export const get = (key, read) => call("GET", ...at(key, "", { query: { json: true, read } }));
 /** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
@@ -78,8 +78,12 @@ export function putWithBase(key, context, version, value, type) {
 export const remove = (key, headers) => call("DELETE", ...at(key, "", { headers, query: { write: quorum() } }));
 /** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
 export const apply = (key, body) => call("POST", ...at(key, "/apply", { body, query: { write: quorum() } }));
-/** @param {Key} key */
-export const query = (key) => send("GET", ...at(key, "/query", { query: { read: quorum() } }));
+/** Returns a key's value as its plugin presents it. @type {(key: Key, read?: string) => Promise<import("./bytes.js").Value>} */
+export async function query(key, read = quorum()) {
+  const response = await send("GET", ...at(key, "/query", { query: { read } }));
+  const isText = response.headers.get("content-type")?.startsWith("text/");
+  return isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
+}
 /** @type {(key: Key, signal: AbortSignal) => Promise<Response>} */
 export const watch = (key, signal) => send("GET", ...at(key, "/watch", { signal, query: { read: quorum() } }));
 

@@ -17,6 +17,19 @@ export function fromHex(text) {
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
+const DUMP_LINE_BYTES = 16;
+
+/** Returns the lines of a hex dump: an offset, the bytes, and those that are printable as text. @param {string} hex */
+export function hexDump(hex) {
+  const lines = [];
+  for (let offset = 0; offset * 2 < hex.length; offset += DUMP_LINE_BYTES) {
+    const pairs = hex.slice(offset * 2, (offset + DUMP_LINE_BYTES) * 2).match(/../g) ?? [];
+    const text = String.fromCharCode(...pairs.map((pair) => parseInt(pair, 16))).replace(/[^ -~]/g, ".");
+    lines.push(`${offset.toString(16).padStart(6, "0")}  ${pairs.join(" ").padEnd(DUMP_LINE_BYTES * 3)} ${text}`);
+  }
+  return lines;
+}
+
 /** @param {Value} content */
 export const bytesOf = ({ value, value_hex }) => (value_hex ? fromHex(value_hex) : new TextEncoder().encode(value));
 

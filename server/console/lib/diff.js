@@ -1,5 +1,6 @@
 // Splits values into lines and compares them, in bounded time.
 
+import { hexDump } from "./bytes.js";
 /** @import { Value } from "./bytes.js" */
 /** @typedef {{kind: "same" | "added" | "removed", text: string}} Line */
 
@@ -24,7 +25,7 @@ function indented(text) {
 
 /** @type {(content: Value) => {lines: string[], isJson?: boolean}} */
 function split({ value = "", value_hex }) {
-  if (value_hex) return { lines: value_hex.match(/.{1,32}/g) ?? [] };
+  if (value_hex) return { lines: hexDump(value_hex) };
   try {
     JSON.parse(value);
     return { lines: indented(value), isJson: true };

@@ -1,5 +1,6 @@
 // The cluster: nodes and rings by datacenter, traffic, hints, repair and membership changes.
 
+import { alarms, isUnreachable } from "../lib/alarms.js";
 import * as api from "../lib/api.js";
 import { datacentersOf } from "../lib/datacenters.js";
 import { askAll, command, dev, scope } from "../lib/dev.js";
@@ -14,13 +15,16 @@ import { badge, button, card, empty, heading, link, live, muted, notice, row, ta
 
 const PERIOD_MS = 2000;
 const SAMPLES_MAX = 60;
+/** The limit of the alert `MerganserBackupTooOld`. */
+const BACKUP_AGE_MAX_MS = 26 * 3_600_000;
 
 /** @param {Api["NodeStatus"]} node */
-function health({ health, link, joining, forgotten }) {
+function health(node) {
+  const { health, joining, forgotten } = node;
   if (forgotten) return badge("forgotten", "bad");
-  if (health === "down" || link === "down") return badge("unreachable", "bad");
+  if (isUnreachable(node)) return badge("unreachable", "bad");
   if (joining || health === "suspect") return badge(joining ? "joining" : "suspect", "warn");
-  return badge("up", "good");
+  return node.storage?.full ? badge("disk full", "bad") : badge("up", "good");
 }
 
 /** @param {string} name */
@@ -76,6 +80,34 @@ function datacenter(status, name) {
 
 /** @param {Api["StatusReply"]} status */
 const nodes = (status) => datacentersOf(status).map((name) => datacenter(status, name));
+
+/** @param {Api["StatusReply"]} status */
+async function notices(status) {
+  const keyspaces = status.nodes.some(isUnreachable) ? (await api.keyspaces()).keyspaces : [];
+  return alarms(status, keyspaces).map(({ tone, text }) => notice(tone, text));
+}
+
+/** Each backup reports to one node, which remembers it until it restarts. @param {Api["StatusReply"]} status */
+function lastBackup({ nodes }) {
+  const at = Math.max(...nodes.map((node) => node.storage?.last_backup_ms ?? 0));
+  if (!at) return nodes.some(isUnreachable) ? "last backup unknown" : "no backup reported since the nodes started";
+  const age = Math.max(0, Date.now() - at);
+  return age > BACKUP_AGE_MAX_MS
+    ? badge(`last backup ${duration(age)} ago`, "warn")
+    : `last backup ${duration(age)} ago`;
+}
+
+/** @param {Api["StatusReply"]} status */
+function disks(status) {
+  const members = status.nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  const rows = members.map(({ name, storage }) => [
+    h("strong", "", name),
+    storage ? size(storage.data_bytes) : muted("unknown"),
+    storage?.free_bytes === undefined ? muted("unknown") : size(storage.free_bytes),
+    storage && (storage.full ? badge(`refused until ${size(storage.lacking_bytes)} more is free`, "bad") : "accepted"),
+  ]);
+  return card("Disks", lastBackup(status), table(["Node", "Data", "Free", "Puts"], rows));
+}
 
 /** They outlast the page, so that the charts continue after a fault. @type {traffic.Sample[]} */
 let samples = [];
@@ -182,10 +214,12 @@ function moves({ members, transfer }) {
 /** @type {Page} */
 export async function cluster(_, signal) {
   let status = await api.status();
-  const draws = [async () => nodes((status = await api.status())), charts, hints, repair, async () => moves(status)];
-  const [members, load, hinted, repaired, moved] = await Promise.all(
-    draws.map((draw) => live(PERIOD_MS, signal, draw)),
-  );
+  const overview = async () => {
+    status = await api.status();
+    return [await notices(status), nodes(status)];
+  };
+  const draws = [overview, charts, hints, repair, async () => [disks(status), moves(status)]];
+  const [members, load, hinted, repaired, rest] = await Promise.all(draws.map((draw) => live(PERIOD_MS, signal, draw)));
   const about = [`${status.cluster} · Merganser ${status.version}`, status.insecure && badge("no TLS", "warn")];
   const isUnfinalized = status.protocol > 0 && status.protocol < status.protocol_newest;
   return [
@@ -195,6 +229,6 @@ export async function cluster(_, signal) {
     members,
     load,
     h("div", "halves", card("Hints", scope(), hinted), card("Repair", `on ${status.node}`, repaired)),
-    moved,
+    rest,
   ];
 }

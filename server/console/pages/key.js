@@ -90,21 +90,12 @@ function apply(key) {
   );
 }
 
-/** @param {Key} key */
-async function queried(key) {
-  const response = await api.query(key);
-  const isText = response.headers.get("content-type")?.startsWith("text/");
-  return valueView(
-    isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) },
-  );
-}
-
 /** @type {(key: Key, state: Api["ExplainReply"], takesOperations: boolean) => Promise<Child>} */
 async function contents(key, state, takesOperations) {
   const { versions, context } = state;
   if (!versions.some((it) => it.content))
     return card("Value", null, empty(versions.length ? ANSWERS.deleted : ANSWERS.not_found, "Readers get no value."));
-  if (takesOperations) return card("Value", "as the plugin presents it", await queried(key).catch(failure));
+  if (takesOperations) return card("Value", "as the plugin presents it", await api.query(key).then(valueView, failure));
   const [only] = versions;
   if (versions.length === 1 && only.content) {
     const footer = h(

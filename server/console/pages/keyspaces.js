@@ -7,7 +7,7 @@ import { h } from "../lib/dom.js";
 import { count, duration, number, size, time } from "../lib/format.js";
 import { isProblem } from "../lib/http.js";
 import { go } from "../lib/router.js";
-import { dialog, field, input, valueEditor } from "../ui/forms.js";
+import { dialog, field, input, select, valueEditor } from "../ui/forms.js";
 import {
   hasConflicts,
   isReplicatedType,
@@ -16,6 +16,7 @@ import {
   rollbackButton,
   settingsDialog,
 } from "../ui/policy.js";
+import { search } from "../ui/search.js";
 import { preview } from "../ui/value.js";
 import {
   badge,
@@ -25,6 +26,7 @@ import {
   failure,
   heading,
   keyLink,
+  lazyCells,
   link,
   muted,
   notice,
@@ -32,6 +34,8 @@ import {
   row,
   table,
 } from "../ui/widgets.js";
+/** @import { Key } from "../lib/bytes.js" */
+/** @import { Child } from "../lib/dom.js" */
 /** @import { Page } from "../lib/router.js" */
 
 /** @param {Api["Keyspace"]} keyspace */
@@ -40,22 +44,55 @@ function replication({ settings }) {
   return `${copies} R=${settings?.r} W=${settings?.w}, ${settings?.quorums}`;
 }
 
+/** Adds up the counters that the replicas keep, which needs no scan of the keys. @param {string} name */
+async function countsOf(name) {
+  const total = { keys: 0, value_bytes: 0, conflicts: 0 };
+  let page = "";
+  do {
+    const { counts, next } = await api.scan(name, { show: "kept_counts", page });
+    total.keys += counts?.keys ?? 0;
+    total.value_bytes += counts?.value_bytes ?? 0;
+    total.conflicts += counts?.conflicts ?? 0;
+    page = next;
+  } while (page);
+  return total;
+}
+
+/** Returns the cells for a keyspace's keys, size and conflicts. @type {(keyspace: Api["Keyspace"], lazy: ReturnType<typeof lazyCells>) => Child[]} */
+function countCells({ name, settings }, lazy) {
+  /** @type {ReturnType<typeof countsOf> | undefined} */
+  let counts;
+  const read = () => (counts ??= countsOf(name));
+  const conflicts = async () => {
+    const { conflicts } = await read();
+    return conflicts ? link(number(conflicts), "conflicts", { keyspace: name }, "badge warn") : "0";
+  };
+  return [
+    lazy(async () => number((await read()).keys)),
+    lazy(async () => size((await read()).value_bytes)),
+    hasConflicts(settings?.policy) ? lazy(conflicts) : "–",
+  ];
+}
+
 /** @type {Page} */
-export async function keyspaces() {
+export async function keyspaces(_, signal) {
+  const lazy = lazyCells(signal);
   const rows = (await api.keyspaces()).keyspaces.map((it) => [
     link(it.name, "keyspace", { keyspace: it.name }),
     policyBadge(it),
+    ...countCells(it, lazy),
     row(replication(it), it.thin && badge("under-replicated", "warn")),
     it.settings?.conflict_log_ms ? duration(it.settings.conflict_log_ms) : muted("off"),
     it.settings?.ttl_ms ? duration(it.settings.ttl_ms) : muted("never"),
   ]);
+  const columns = ["Name", "Policy", "Keys", "Size", "Conflicts", "Replication", "Conflict log", "Values expire"];
   const none = empty("No keyspaces yet", "Create one to store your first key.");
   return [
     heading(
       { title: "Keyspaces", about: "Each keyspace has its own replication and its own policy for conflicts." },
       button("New keyspace", settingsDialog, "primary"),
     ),
-    h("div", "card", table(["Name", "Policy", "Replication", "Conflict log", "Values expire"], rows, none)),
+    h("div", "card", table(columns, rows, none)),
   ];
 }
 
@@ -94,46 +131,73 @@ function summary({ reply, problem }) {
   ];
 }
 
-/** @type {(keyspace: Api["Keyspace"], params: Record<string, string>) => Promise<import("../lib/dom.js").Child>} */
-async function keys(keyspace, { find, prefix, page }) {
-  const { name } = keyspace;
-  const show = (await isReplicatedType(keyspace)) ? "keys" : "values";
-  const query = { key: find, prefix, show, limit: api.PAGE_ITEMS };
+/** @type {(keyspace: Api["Keyspace"], params: Record<string, string>, signal: AbortSignal) => Promise<Child>} */
+async function keys(keyspace, params, signal) {
+  const [{ name }, { find, prefix, page, read, match }] = [keyspace, params];
+  const lazy = lazyCells(signal);
+  // The stored state of a counter or set means nothing to a reader, so its plugin is asked for each key.
+  const queried = (await isReplicatedType(keyspace))
+    ? (/** @type {Key} */ key) => lazy(async () => preview(await api.query(key, read)))
+    : undefined;
+  const isExact = find && match === "exact";
+  if (!isExact && (find || prefix)) return search(name, params, signal, queried);
+
+  const query = { key: find, prefix, read, show: queried ? "keys" : "values", limit: api.PAGE_ITEMS };
   const { items, next } = await api.collect(
     page,
     (page) => api.scan(name, { ...query, page }),
     (reply) => reply.items,
   );
-  const rows = items.map((item) => [keyLink(keyOf(name, item)), ...summary(item)]);
+  const rows = items.map((item) => {
+    const key = keyOf(name, item);
+    return [keyLink(key), ...(queried ? [queried(key)] : summary(item))];
+  });
   const none = find
-    ? empty("No such key", "The search takes a whole key, not a part of one.")
+    ? empty("No such key", "Choose “contains” to search for a part of a key.")
     : empty("No keys here", next ? "There may be some on the next page." : "Add one with “New key”.");
-  return [table(show === "keys" ? ["Key"] : ["Key", "Value", "Size", "Written"], rows, none), pager("page", next)];
+  return [table(queried ? ["Key", "Value"] : ["Key", "Value", "Size", "Written"], rows, none), pager("page", next)];
 }
 
-/** @type {Page} */
-export async function keyspace(params) {
-  const keyspace = await api.keyspace(params.keyspace);
-  const [list, counts] = await Promise.all([
-    keys(keyspace, params).catch(failure),
-    // The list shows why a scan fails.
-    api.scan(keyspace.name, { show: "kept_counts" }).then(
-      (reply) => reply.counts,
-      () => undefined,
-    ),
-  ]);
-  const find = input({ type: "search", "aria-label": "Exact key", placeholder: "Exact key", value: params.find });
-  const prefix = input({
+/** @param {Record<string, string>} params */
+function searchForm({ keyspace, find, prefix, match, read }) {
+  const matches = select(
+    [
+      ["", "contains"],
+      ["exact", "is exactly"],
+    ],
+    match,
+  );
+  matches.ariaLabel = "Match";
+  const key = input({ type: "search", "aria-label": "Key to find", placeholder: "Key", value: find });
+  const sort = input({
     type: "search",
     "aria-label": "Sort key prefix",
     placeholder: "Sort key prefix",
-    value: params.prefix,
+    value: prefix,
   });
-  const search = h("form", { class: "row", role: "search" }, find, prefix, h("button", "", "Find"));
-  search.onsubmit = (event) => {
+  const form = h("form", { class: "row", role: "search" }, matches, key, sort, h("button", "", "Find"));
+  form.onsubmit = (event) => {
     event.preventDefault();
-    go("keyspace", { keyspace: keyspace.name, find: find.value, prefix: prefix.value });
+    go("keyspace", { keyspace, find: key.value, prefix: sort.value, match: matches.value, read });
   };
+  return form;
+}
+
+/** @type {Page} */
+export async function keyspace(params, signal) {
+  const keyspace = await api.keyspace(params.keyspace);
+  /** @param {unknown} error */
+  const failed = (error) => [
+    failure(error),
+    isProblem(error, "not_enough_replicas") &&
+      !params.read &&
+      h("footer", "", link("Read from one replica", "keyspace", { ...params, read: "one" }, "button small")),
+  ];
+  const [list, counts] = await Promise.all([
+    keys(keyspace, params, signal).catch(failed),
+    // The list shows why a scan fails.
+    countsOf(keyspace.name).catch(() => undefined),
+  ]);
   const about = [
     policyBadge(keyspace),
     replication(keyspace),
@@ -148,6 +212,12 @@ export async function keyspace(params) {
       button("New key", () => newKey(keyspace), "primary"),
     ),
     keyspace.warnings.map((warning) => notice("warn", warning)),
-    card("Keys", search, list),
+    params.read &&
+      notice(
+        "warn",
+        "These keys come from one replica, which may have missed writes.",
+        link("Read a quorum", "keyspace", { ...params, read: undefined }, "button small"),
+      ),
+    card("Keys", searchForm(params), list),
   ];
 }

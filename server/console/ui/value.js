@@ -57,7 +57,7 @@ export function valueView(content, base) {
   const isComparable = base && !isTruncated(base) && !isTruncated(content);
   const view = linesView(diff(isComparable ? base : content, content));
   const notes = [
-    content.value_hex && "Binary, in hexadecimal",
+    content.value_hex && "Binary, as a hex dump",
     isTruncated(content) ? `The beginning of ${size(content.size_bytes ?? 0)}` : content.value === "" && "Empty value",
     base && !isComparable && "Too large to compare",
   ];

@@ -1,7 +1,7 @@
 // The parts from which pages are built.
 
 import { keyName } from "../lib/bytes.js";
-import { h, update } from "../lib/dom.js";
+import { fill, h, update } from "../lib/dom.js";
 import { isProblem } from "../lib/http.js";
 import { current, every, href, reload } from "../lib/router.js";
 /** @import { Key } from "../lib/bytes.js" */
@@ -159,6 +159,24 @@ export async function live(ms, signal, draw) {
   };
   if (await redraw()) void every(ms, signal, redraw);
   return region;
+}
+
+/**
+ * Returns a function that makes a table cell, and fills it once `load` has finished. Cells load one after
+ * another, so that a long list does not flood the node.
+ * @type {(signal: AbortSignal) => (load: () => Promise<Child>) => HTMLElement}
+ */
+export function lazyCells(signal) {
+  let last = Promise.resolve();
+  return (load) => {
+    const cell = h("span", "", muted("…"));
+    /** @param {unknown} error */
+    const unknown = (error) => h("span", { class: "muted", title: messageOf(error) }, "unknown");
+    last = last.then(async () => {
+      if (!signal.aborted) fill(cell, await load().catch(unknown));
+    });
+    return cell;
+  };
 }
 
 /** Returns the color class of a node or version. @param {number} index */

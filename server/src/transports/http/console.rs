@@ -29,6 +29,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files![
     "icon.svg",
     "index.html",
+    "lib/alarms.js",
     "lib/api.js",
     "lib/bytes.js",
     "lib/datacenters.js",
@@ -58,6 +59,7 @@ const FILES: &[(&str, &str)] = files![
     "ui/merge.js",
     "ui/policy.js",
     "ui/ring.js",
+    "ui/search.js",
     "ui/shell.js",
     "ui/value.js",
     "ui/widgets.js",
