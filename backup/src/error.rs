@@ -9,6 +9,9 @@ pub enum Error {
     /// The store or the cluster failed at the described step.
     #[error("failed to {0}")]
     Failed(String, #[source] Cause),
+    /// The cluster failed to return the keys or the plugin of this keyspace.
+    #[error("failed to read keyspace {0}")]
+    Unreadable(String, #[source] Cause),
     /// The object with this path does not exist.
     #[error("object {0} is missing")]
     Missing(String),
@@ -52,9 +55,19 @@ impl Error {
     pub fn is_damage(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::Damaged(..))
     }
+
+    /// Returns whether a backup can go on with other keyspaces.
+    pub(crate) fn concerns_one_keyspace(&self) -> bool {
+        matches!(self, Error::Unreadable(..) | Error::KeepsChanging(_) | Error::InvalidReply(_))
+    }
 }
 
 /// Returns a function that names the step at which a cause arose.
 pub(crate) fn failed(action: &str, what: &str) -> impl FnOnce(Cause) -> Error {
     move |cause| Error::Failed(format!("{action} {what}"), cause)
+}
+
+/// Returns a function that names the keyspace whose reading failed.
+pub(crate) fn unreadable(keyspace: &str) -> impl FnOnce(Cause) -> Error {
+    move |cause| Error::Unreadable(keyspace.into(), cause)
 }

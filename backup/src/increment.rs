@@ -3,12 +3,12 @@
 //! A deleted key may have left no tombstone, so a key is gone exactly if the listing lacks it. A page that
 //! cannot be read therefore fails the backup.
 
-use crate::error::{Cause, Error, failed};
+use crate::error::{Cause, Error, unreadable};
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Page, Replicas, Store};
 use crate::manifest::{Keyspace, Run, Segment, objects};
 use crate::mutant::mutant;
 use crate::repository::Repository;
-use crate::run::{ENTRY_BYTES_MAX, Merge, Parts, Position, RunWriter};
+use crate::run::{ENTRY_BYTES_MAX, Merge, Position, RunWriter};
 use bytes::Bytes;
 use std::cell::Cell;
 
@@ -66,7 +66,7 @@ impl Segment {
 impl<S: Store, C: Cluster> Increment<'_, S, C> {
     pub(crate) async fn save(&self, segment: u32, base: &[Run]) -> Result<Segment, Error> {
         let Increment { repository, keyspace, .. } = *self;
-        let mut saved = Merge::open(repository, keyspace, base, Parts::Keys).await?;
+        let mut saved = Merge::open(repository, keyspace, base, None).await?;
         let mut old = saved.next().await?;
         let mut output = Output {
             segment: Segment { runs: base.to_vec(), ..Segment::default() },
@@ -173,7 +173,7 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         F: Future<Output = Result<T, Cause>>,
     {
         if self.is_local {
-            return read(Replicas::LocalMajority).await.map_err(failed("read keyspace", &self.keyspace.name));
+            return read(Replicas::LocalMajority).await.map_err(unreadable(&self.keyspace.name));
         }
         let overlapping = self.keyspace.n.saturating_sub(self.keyspace.w) + 1;
         let attempt = async |is_degraded: bool| {
@@ -190,7 +190,7 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         let is_degraded = self.is_degraded.get();
         match attempt(is_degraded).await {
             Ok(reply) => Ok(reply),
-            Err(_) => attempt(!is_degraded).await.map_err(failed("read keyspace", &self.keyspace.name)),
+            Err(_) => attempt(!is_degraded).await.map_err(unreadable(&self.keyspace.name)),
         }
     }
 }

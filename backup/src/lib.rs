@@ -27,11 +27,12 @@ mod verify;
 pub use create::{CreateOptions, Created};
 pub use error::{Cause, Error};
 pub use interfaces::{Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
-pub use manifest::{Keyspace, Manifest, SavedKeyspace};
+pub use manifest::{Keyspace, Manifest, Origin, SavedKeyspace};
 pub use mutant::Mutant;
 pub use prune::{PrunePlan, Retention};
 pub use repository::{Progress, Repository, Sizes, uploader};
 pub use restore::{Restore, Restored};
+pub use run::{Loss, Salvage};
 
 #[cfg(test)]
 mod repository_test;

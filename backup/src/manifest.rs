@@ -1,5 +1,6 @@
 //! The manifest, which lists all that one backup consists of. Field names are part of the stored format.
 
+use merganser_primitives::ring::RingToken;
 use serde::{Deserialize, Serialize};
 
 /// One backup.
@@ -18,6 +19,9 @@ pub struct Manifest {
     pub datacenter: Option<String>,
     /// Its keyspaces.
     pub keyspaces: Vec<SavedKeyspace>,
+    /// The keyspaces that it could not read. `keyspaces` has an earlier copy of each, if there was one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<String>,
 }
 
 /// A keyspace's identity and settings.
@@ -46,8 +50,20 @@ pub struct SavedKeyspace {
     pub keyspace: Keyspace,
     /// The lowest number of replicas that a read required. N stands for all that there were.
     pub replicas_read: u32,
+    /// Set if this backup did not read the keyspace, but took it unchanged from an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_from: Option<Origin>,
     pub(crate) module: Option<Object>,
     pub(crate) segments: Vec<Segment>,
+}
+
+/// The backup that read a keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Origin {
+    /// Its number. It may have been pruned.
+    pub id: u64,
+    /// When it began, in Unix milliseconds.
+    pub began_ms: u64,
 }
 
 /// One of several equal parts of the ring.
@@ -88,10 +104,13 @@ impl Manifest {
         self.objects().filter(|object| object.backup == self.id).map(|object| object.stored_bytes).sum()
     }
 
+    /// Returns the keyspace of this name.
+    pub fn keyspace(&self, name: &str) -> Option<&SavedKeyspace> {
+        self.keyspaces.iter().find(|saved| saved.keyspace.name == name)
+    }
+
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
-        let keyspaces = self.keyspaces.iter();
-        keyspaces
-            .flat_map(|saved| saved.segments.iter().flat_map(|it| objects(&it.runs)).chain(&saved.module))
+        self.keyspaces.iter().flat_map(SavedKeyspace::objects)
     }
 }
 
@@ -104,6 +123,16 @@ impl SavedKeyspace {
     /// Returns the uncompressed size of those keys and their states.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.segments.iter().flat_map(|segment| objects(&segment.runs)).chain(&self.module)
+    }
+
+    /// Returns the index of the segment that holds the keys with this token.
+    pub(crate) fn segment_of(&self, token: u64) -> usize {
+        let slot = usize::from(RingToken(token).slot().0);
+        ((slot + 1) * self.segments.len()).saturating_sub(1) >> u16::BITS
     }
 }
 

@@ -21,6 +21,9 @@ struct Fake {
     /// Every listing of the source truncates it, this many times.
     truncations_left: Cell<u32>,
     ignores_conditions: bool,
+    /// The names of further keyspaces, which are empty.
+    others: RefCell<Vec<&'static str>>,
+    is_unreadable: Cell<bool>,
 }
 
 fn check(state: &Bytes) -> Option<Summary> {
@@ -67,11 +70,29 @@ impl Fake {
         Ok(keys.take())
     }
 
+    fn flip(&self, path: &str) {
+        let mut objects = self.objects.borrow_mut();
+        let mut bytes = objects[path].to_vec();
+        bytes[0] ^= 1;
+        objects.insert(path.into(), bytes.into());
+    }
+
     fn restore(&self, manifest: &Manifest) -> Result<Option<Restored>, Error> {
+        self.restore_with(manifest, None)
+    }
+
+    fn restore_with(&self, manifest: &Manifest, salvage: Salvage) -> Result<Option<Restored>, Error> {
         let saved = &manifest.keyspaces[0];
-        let restore =
-            Restore { manifest, saved, name: "restored", n: 3, extend_ttl_ms: 0, replicas: Replicas::All };
-        now(self.repository().restore(self, &restore))
+        let restore = Restore {
+            manifest,
+            saved,
+            name: "restored",
+            n: 3,
+            copies: None,
+            extend_ttl_ms: 0,
+            replicas: Replicas::All,
+        };
+        now(self.repository().restore(self, &restore, salvage))
     }
 }
 
@@ -105,8 +126,13 @@ impl Cluster for Fake {
         0
     }
 
-    async fn describe(&self, _: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
-        Ok(vec![self.keyspace()])
+    async fn describe(&self, name: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
+        let mut all = vec![self.keyspace()];
+        for other in self.others.borrow().iter() {
+            all.push(Keyspace { name: other.to_string(), id: 1_000, ..self.keyspace() });
+        }
+        all.retain(|keyspace| name.is_none_or(|name| keyspace.name == name));
+        Ok(all)
     }
 
     async fn module(&self, _: &str) -> Result<Bytes, Cause> {
@@ -114,6 +140,9 @@ impl Cluster for Fake {
     }
 
     async fn list(&self, listing: &Listing<'_>, _: Replicas) -> Result<Page, Cause> {
+        if listing.keyspace == "source" && self.is_unreadable.get() {
+            return Err("too few replicas".into());
+        }
         let position = |key: &Bytes| Position::of(&self.keyspace(), key.clone());
         let mut keys = Vec::from_iter(
             if listing.keyspace == "source" { &self.source } else { &self.restored }.borrow().clone(),
@@ -210,6 +239,90 @@ fn every_flipped_byte_and_every_missing_object_is_named() {
         let next = fake.back_up(0..0, 0).unwrap().manifest.id;
         assert_eq!(fake.contents(next).unwrap(), *fake.source.borrow());
     }
+}
+
+#[test]
+fn damaged_states_are_not_inherited() {
+    for (rereads_all, backups) in [(true, 1), (false, 2)] {
+        for segment in 0..2 {
+            let fake = Fake::default();
+            let first = fake.back_up(0..40, 1).unwrap().manifest;
+            fake.flip(&first.keyspaces[0].segments[segment].runs[0][1].states.path());
+            let options = CreateOptions { rereads_all, ..Default::default() };
+            let back_up = |_| now(fake.repository().create(&fake, &options)).unwrap().earlier_damage.len();
+            assert_eq!((0..backups).map(back_up).sum::<usize>(), 1);
+            assert_eq!(fake.contents(1 + backups).unwrap(), *fake.source.borrow());
+        }
+    }
+}
+
+#[test]
+fn a_salvage_reports_every_key_that_may_be_wrong() {
+    let fake = Fake::default();
+    fake.back_up(0..60, 1).unwrap();
+    fake.source.borrow_mut().retain(|key, _| !key.ends_with(b"7"));
+    let manifest = fake.back_up(40..80, 2).unwrap().manifest;
+    let (intact, source) = (fake.objects.take(), fake.source.take());
+    for object in manifest.objects() {
+        fake.objects.replace(intact.clone());
+        fake.flip(&object.path());
+        fake.is_open.set(false);
+        fake.restored.take();
+        let losses = RefCell::new(Vec::new());
+        let salvage = |loss| losses.borrow_mut().push(loss);
+        // The salvage resumes the restore that the damage stopped.
+        if fake.restore(&manifest).is_err() {
+            let keys = fake.restore_with(&manifest, Some(&salvage)).unwrap().unwrap().keys;
+            assert_eq!(keys as usize, fake.restored.borrow().len());
+        }
+        let (restored, losses) = (fake.restored.take(), losses.take());
+        let lacks_list = matches!(losses.first(), Some(Loss::KeyList(_)));
+        assert!(fake.is_open.get() && restored.len() + 10 >= source.len());
+        for key in source.keys().chain(restored.keys()) {
+            let is_missing = losses.iter().any(|loss| matches!(loss, Loss::Missing(it) if it == key));
+            let is_doubted = losses.iter().any(|loss| matches!(loss, Loss::MaybeOutdated(it) if it == key));
+            match restored.get(key) {
+                None => assert!(is_missing || lacks_list, "{key:?}"),
+                state => assert!(!is_missing && (is_doubted || state == source.get(key)), "{key:?}"),
+            }
+            assert!(lacks_list || !is_doubted, "{key:?}");
+        }
+    }
+}
+
+#[test]
+fn an_unreadable_keyspace_keeps_its_earlier_copy() {
+    let fake = Fake::default();
+    fake.back_up(0..20, 1).unwrap();
+    let first = fake.source.borrow().clone();
+    fake.is_unreadable.set(true);
+    assert!(matches!(fake.back_up(0..20, 2), Err(Error::Unreadable(..))), "nothing is left to save");
+    fake.others.replace(vec!["other"]);
+    for id in [2, 3] {
+        let Created { manifest, failures, .. } = fake.back_up(0..20, 2).unwrap();
+        assert!(manifest.failed == ["source"] && failures.len() == 1);
+        assert_eq!(manifest.keyspace("other").unwrap().kept_from, None);
+        assert_eq!(manifest.keyspace("source").unwrap().kept_from.unwrap().id, 1);
+        fake.prune().unwrap();
+        assert_eq!(fake.contents(id).unwrap(), first);
+    }
+    fake.is_unreadable.set(false);
+    assert_eq!(fake.back_up(0..0, 0).unwrap().manifest.keyspaces[0].kept_from, None);
+    assert_eq!(fake.contents(4).unwrap(), *fake.source.borrow());
+}
+
+#[test]
+fn a_backup_during_a_restore_keeps_all_keyspaces() {
+    let fake = Fake { others: vec!["begun", "waiting"].into(), ..Fake::default() };
+    fake.back_up(0..4, 1).unwrap();
+    fake.others.take();
+    let back_up = |restoring: &str| {
+        let options = CreateOptions { restoring: vec![restoring.into()], ..Default::default() };
+        let created = now(fake.repository().create(&fake, &options)).unwrap();
+        (created.manifest.keyspaces.len(), created.gone.len())
+    };
+    assert_eq!(back_up("begun"), (3, 0));
+    assert_eq!(back_up("a-copy"), (1, 2));
 }
 
 #[test]

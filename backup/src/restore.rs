@@ -7,10 +7,9 @@ use crate::error::{Error, failed};
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Replicas, Store};
 use crate::manifest::{Keyspace, Manifest, SavedKeyspace, Segment};
 use crate::repository::{CONCURRENCY, Repository};
-use crate::run::{Merge, Parts, Position};
+use crate::run::{Loss, Merge, Position, Salvage, salvaged};
 use crate::tally::Tally;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use merganser_primitives::ring::RingToken;
 use std::cell::{Cell, RefCell};
 
 /// Most bytes of the states in one import, unless it has only one.
@@ -27,6 +26,9 @@ pub struct Restore<'a> {
     pub name: &'a str,
     /// Its number of replicas.
     pub n: u32,
+    /// Its replicas in each datacenter, if the operator chose them. This only tells restores apart; the
+    /// [`Cluster`] places the keyspace.
+    pub copies: Option<&'a str>,
     /// By how much to postpone every expiry.
     pub extend_ttl_ms: u64,
     /// How many replicas must store each key.
@@ -36,6 +38,8 @@ pub struct Restore<'a> {
 /// A finished restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
+    /// The keys that were read from the backup. Only a salvage reads others than [`SavedKeyspace::keys`] counts.
+    pub keys: u64,
     /// The keys that were imported now, and not by an interrupted restore.
     pub imported_keys: u64,
     /// The keys that had expired when the restore began.
@@ -46,16 +50,11 @@ impl Restore<'_> {
     /// Describes all that determines the result. Only a restore with the same source may resume this one.
     pub fn source(&self) -> String {
         let Restore { manifest: Manifest { id, began_ms, .. }, saved, n, extend_ttl_ms, .. } = self;
+        let copies = self.copies.map(|copies| format!(" {copies}")).unwrap_or_default();
         format!(
-            "backup {id} of {} (began_ms={began_ms} n={n} extend_ttl_ms={extend_ttl_ms})",
+            "backup {id} of {} (began_ms={began_ms} n={n}{copies} extend_ttl_ms={extend_ttl_ms})",
             saved.keyspace.name
         )
-    }
-
-    /// Returns the index of the saved segment that holds a key.
-    fn segment_of(&self, position: &Position) -> usize {
-        let slot = usize::from(RingToken(position.token).slot().0);
-        ((slot + 1) * self.saved.segments.len()).saturating_sub(1) >> u16::BITS
     }
 }
 
@@ -65,11 +64,13 @@ impl<S: Store> Repository<S> {
         &self,
         cluster: &impl Cluster,
         restore: &Restore<'_>,
+        salvage: Salvage<'_>,
     ) -> Result<Option<Restored>, Error> {
         let Restore { saved, name, n, .. } = *restore;
         self.progress.begin("creating", name, None);
         let module = match &saved.module {
-            Some(object) => Some(self.download(object).await?),
+            // The cluster may have the plugin already.
+            Some(object) => salvaged(self.download(object).await, salvage, Loss::Object)?,
             None => None,
         };
         let (keyspace, source) =
@@ -81,14 +82,16 @@ impl<S: Store> Repository<S> {
         let mut reached = nowhere.clone();
         let note = |listed: Listed| {
             let position = Position::of(&saved.keyspace, listed.key);
-            if let Some(last) = reached.get_mut(restore.segment_of(&position)) {
+            if let Some(last) = reached.get_mut(saved.segment_of(position.token)) {
                 *last = last.take().max(Some(position));
             }
         };
         self.list_restored(cluster, restore, note).await?;
-        let restored = match self.import(cluster, restore, &reached).await {
+        let restored = match self.import(cluster, restore, &reached, salvage).await {
             // The cluster may have lost keys since the interruption.
-            Err(Error::Differs(_)) if reached != nowhere => self.import(cluster, restore, &nowhere).await?,
+            Err(Error::Differs(_)) if reached != nowhere => {
+                self.import(cluster, restore, &nowhere, salvage).await?
+            }
             other => other?,
         };
         cluster.finish_restore(name, &source).await.map_err(failed("open keyspace", name))?;
@@ -101,13 +104,14 @@ impl<S: Store> Repository<S> {
         cluster: &impl Cluster,
         restore: &Restore<'_>,
         reached: &[Option<Position>],
+        salvage: Salvage<'_>,
     ) -> Result<Restored, Error> {
         let Restore { saved, name, extend_ttl_ms, replicas, .. } = *restore;
         self.progress.begin("restoring", name, Some(saved.keys()));
         let began_ms = cluster.now_ms();
         let (expected, imported, expired) = (RefCell::new(Tally::new(began_ms)), Cell::new(0), Cell::new(0));
         let import = async |(segment, reached): (&Segment, &Option<Position>)| {
-            let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, Parts::KeysAndStates).await?;
+            let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, salvage).await?;
             let mut next = merge.next_state(extend_ttl_ms).await?;
             let (mut batch, mut bytes) = (Vec::new(), 0);
             while let Some((position, state, summary)) = next {
@@ -141,13 +145,14 @@ impl<S: Store> Repository<S> {
             .try_for_each_concurrent(CONCURRENCY, &import)
             .await?;
 
-        self.progress.begin("comparing", name, Some(saved.keys()));
+        let keys = self.progress.keys.get();
+        self.progress.begin("comparing", name, Some(keys));
         let mut found = Tally::new(began_ms);
         self.list_restored(cluster, restore, |listed| found.add(&listed.key, listed.summary)).await?;
         if !found.equals(&expected.borrow(), cluster.now_ms()) {
             return Err(Error::Differs(name.into()));
         }
-        Ok(Restored { imported_keys: imported.get(), expired_keys: expired.get() })
+        Ok(Restored { keys, imported_keys: imported.get(), expired_keys: expired.get() })
     }
 
     /// Visits every live key of the new keyspace.

@@ -76,15 +76,48 @@ impl<'a, S: Store> RunWriter<'a, S> {
     }
 }
 
+/// What damage has cost a reader that goes on despite it.
+#[derive(Debug)]
+pub enum Loss {
+    /// An object of states or a module is unusable. Each key that needed it is reported too.
+    Object(Error),
+    /// A list of keys is unusable. Keys that only this list had are lost, and their names with them.
+    KeyList(Error),
+    /// This key is left out, because its state is unusable.
+    Missing(Bytes),
+    /// This key is read, but an unusable list may have changed or deleted it later.
+    MaybeOutdated(Bytes),
+}
+
+/// The function that is told of each loss. Without one, damage is an error.
+pub type Salvage<'a> = Option<&'a dyn Fn(Loss)>;
+
+/// Turns damage into `None` and a report, if the reader salvages.
+pub(crate) fn salvaged<T>(
+    result: Result<T, Error>,
+    salvage: Salvage<'_>,
+    loss: fn(Error) -> Loss,
+) -> Result<Option<T>, Error> {
+    match (result, salvage) {
+        (Err(error), Some(report)) if error.is_damage() => {
+            report(loss(error));
+            Ok(None)
+        }
+        (result, _) => result.map(Some),
+    }
+}
+
 /// What a run says about a key.
 pub(crate) struct Entry<'a> {
     pub(crate) position: Position,
     /// 0 if the key is gone.
     pub(crate) state_bytes: usize,
     pub(crate) digest: [u8; 16],
-    /// Empty if only keys are read.
-    state: Bytes,
+    /// Where the state begins in the block's states.
+    offset: usize,
     block: &'a Block,
+    run: usize,
+    may_be_outdated: bool,
 }
 
 /// A place in one run.
@@ -92,38 +125,37 @@ struct Cursor<'a> {
     /// The current block and those after it.
     blocks: &'a [Block],
     keys: Reader,
-    states: Option<Reader>,
+    /// Where the next state begins in the current block.
+    offset: usize,
     entry: Option<Entry<'a>>,
+    /// Whether a damaged list of keys was skipped directly before `entry`, or before the end of the run.
+    follows_gap: bool,
+    /// The states that were last downloaded, and their block. They are empty if the object is damaged.
+    states: Option<(&'a Block, Bytes)>,
 }
 
 impl<'a> Cursor<'a> {
-    fn read(&mut self, keyspace: &Keyspace, block: &'a Block) -> Result<Entry<'a>, Malformed> {
+    fn read(&mut self, keyspace: &Keyspace, run: usize, block: &'a Block) -> Result<Entry<'a>, Malformed> {
         let position = Position::of(keyspace, self.keys.bytes("key")?);
         let state_bytes = self.keys.varint_u32("length")? as usize;
         let digest = if state_bytes == 0 { [0; 16] } else { self.keys.array("digest")? };
-        let state = self.states.as_mut().map(|states| states.take(state_bytes, "state")).transpose()?;
         if self.entry.as_ref().is_some_and(|before| before.position >= position) {
             return Err(Malformed("order"));
         }
         if self.keys.remaining() == 0 {
             self.blocks = &self.blocks[1..];
         }
-        Ok(Entry { position, state_bytes, digest, state: state.unwrap_or_default(), block })
+        let offset = self.offset;
+        self.offset += state_bytes;
+        Ok(Entry { position, state_bytes, digest, offset, block, run, may_be_outdated: false })
     }
 }
 
-/// Which objects of a block to read.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Parts {
-    Keys,
-    KeysAndStates,
-}
-
-/// The live keys of some runs, in order.
+/// The live keys of some runs, in order. States are downloaded only when they are asked for.
 pub(crate) struct Merge<'a, S> {
     repository: &'a Repository<S>,
     keyspace: &'a Keyspace,
-    parts: Parts,
+    salvage: Salvage<'a>,
     cursors: Vec<Cursor<'a>>,
 }
 
@@ -132,11 +164,19 @@ impl<'a, S: Store> Merge<'a, S> {
         repository: &'a Repository<S>,
         keyspace: &'a Keyspace,
         runs: &'a [Run],
-        parts: Parts,
+        salvage: Salvage<'a>,
     ) -> Result<Self, Error> {
-        let mut merge = Merge { repository, keyspace, parts, cursors: Vec::new() };
+        let mut merge = Merge { repository, keyspace, salvage, cursors: Vec::new() };
         for (run, blocks) in runs.iter().enumerate() {
-            merge.cursors.push(Cursor { blocks, keys: Reader::new(Bytes::new()), states: None, entry: None });
+            let keys = Reader::new(Bytes::new());
+            merge.cursors.push(Cursor {
+                blocks,
+                keys,
+                offset: 0,
+                entry: None,
+                follows_gap: false,
+                states: None,
+            });
             merge.advance(run).await?;
         }
         Ok(merge)
@@ -145,16 +185,22 @@ impl<'a, S: Store> Merge<'a, S> {
     /// Moves on in one run, and returns the entry that it was at.
     async fn advance(&mut self, run: usize) -> Result<Option<Entry<'a>>, Error> {
         let cursor = &mut self.cursors[run];
-        let Some(block) = cursor.blocks.first() else { return Ok(cursor.entry.take()) };
-        if cursor.keys.remaining() == 0 {
-            cursor.keys = Reader::new(self.repository.download(&block.keys).await?);
-            if self.parts == Parts::KeysAndStates {
-                cursor.states = Some(Reader::new(self.repository.download(&block.states).await?));
+        cursor.follows_gap = false;
+        while let Some(block) = cursor.blocks.first() {
+            if cursor.keys.remaining() == 0 {
+                let keys = self.repository.download(&block.keys).await;
+                let Some(keys) = salvaged(keys, self.salvage, Loss::KeyList)? else {
+                    (cursor.blocks, cursor.follows_gap) = (&cursor.blocks[1..], true);
+                    continue;
+                };
+                (cursor.keys, cursor.offset) = (Reader::new(keys), 0);
             }
+            let next = cursor.read(self.keyspace, run, block);
+            return Ok(cursor
+                .entry
+                .replace(next.map_err(|_| block.keys.damaged("it is not a list of keys"))?));
         }
-        let next =
-            cursor.read(self.keyspace, block).map_err(|_| block.keys.damaged("it is not a list of keys"))?;
-        Ok(cursor.entry.replace(next))
+        Ok(cursor.entry.take())
     }
 
     /// Returns the next live key.
@@ -166,6 +212,9 @@ impl<'a, S: Store> Merge<'a, S> {
             for run in 0..self.cursors.len() {
                 if self.cursors[run].entry.as_ref().is_some_and(|entry| entry.position == first) {
                     newest = self.advance(run).await?;
+                } else if let Some(entry) = &mut newest {
+                    // The key lies in the gap of this later run.
+                    entry.may_be_outdated |= self.cursors[run].follows_gap;
                 }
             }
             if let Some(entry) = newest.filter(|entry| entry.state_bytes > 0) {
@@ -174,19 +223,49 @@ impl<'a, S: Store> Merge<'a, S> {
         }
     }
 
+    /// Returns the checked state of the entry that [`Merge::next`] returned last, or `None` if it is lost.
+    pub(crate) async fn state(&mut self, entry: &Entry<'a>) -> Result<Option<(Bytes, Summary)>, Error> {
+        let Entry { block, offset, state_bytes, digest, .. } = *entry;
+        let cursor = &mut self.cursors[entry.run];
+        let states = match &cursor.states {
+            Some((loaded, states)) if std::ptr::eq(*loaded, block) => states,
+            _ => {
+                let states = self.repository.download(&block.states).await;
+                let states = salvaged(states, self.salvage, Loss::Object)?.unwrap_or_default();
+                &cursor.states.insert((block, states)).1
+            }
+        };
+        let state = states.get(offset..offset + state_bytes).map(|state| states.slice_ref(state));
+        let summary = state.as_ref().and_then(self.repository.codec.check).filter(|it| it.digest == digest);
+        let checked = state.zip(summary);
+        match (&checked, self.salvage) {
+            (None, None) => return Err(invalid_state(block)),
+            (None, Some(report)) => report(Loss::Missing(entry.position.key.clone())),
+            (Some(_), Some(report)) if entry.may_be_outdated => {
+                report(Loss::MaybeOutdated(entry.position.key.clone()));
+            }
+            (Some(_), _) => {}
+        }
+        Ok(checked)
+    }
+
     /// Returns the next live key with its checked state, in which every expiry is `extend_ttl_ms` later.
     pub(crate) async fn next_state(
         &mut self,
         extend_ttl_ms: u64,
     ) -> Result<Option<(Position, Bytes, Summary)>, Error> {
-        let Some(Entry { position, digest, state, block, .. }) = self.next().await? else { return Ok(None) };
-        let codec = self.repository.codec;
-        let invalid = || block.states.damaged("it has a state that is invalid, or of a later release");
-        let summary = (codec.check)(&state).filter(|summary| summary.digest == digest).ok_or_else(invalid)?;
-        let (state, summary) = match extend_ttl_ms {
-            0 => (state, summary),
-            _ => (codec.extend_ttl)(&state, extend_ttl_ms).ok_or_else(invalid)?,
-        };
-        Ok(Some((position, state, summary)))
+        while let Some(entry) = self.next().await? {
+            let Some((mut state, mut summary)) = self.state(&entry).await? else { continue };
+            if extend_ttl_ms > 0 {
+                let extended = (self.repository.codec.extend_ttl)(&state, extend_ttl_ms);
+                (state, summary) = extended.ok_or_else(|| invalid_state(entry.block))?;
+            }
+            return Ok(Some((entry.position, state, summary)));
+        }
+        Ok(None)
     }
+}
+
+fn invalid_state(block: &Block) -> Error {
+    block.states.damaged("it has a state that is invalid, or of a later release")
 }

@@ -4,12 +4,12 @@ use crate::error::Error;
 use crate::interfaces::Store;
 use crate::manifest::{Keyspace, Manifest, Segment};
 use crate::repository::{CONCURRENCY, Repository};
-use crate::run::{Merge, Parts};
+use crate::run::Merge;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 impl<S: Store> Repository<S> {
-    /// Checks every object of a backup against its checksum, and decodes every live state. `visit` is given
+    /// Checks every object that a restore needs against its checksum, and decodes every live state. `visit` is given
     /// each key and its state.
     pub async fn verify(&self, id: u64, visit: impl Fn(&Keyspace, Bytes, Bytes)) -> Result<Manifest, Error> {
         let (object, manifest) = self.open(id).await?;
@@ -19,8 +19,7 @@ impl<S: Store> Repository<S> {
                 self.download(module).await?;
             }
             let verify = async |segment: &Segment| {
-                let mut merge =
-                    Merge::open(self, &saved.keyspace, &segment.runs, Parts::KeysAndStates).await?;
+                let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, None).await?;
                 let mut keys = 0;
                 while let Some((position, state, _)) = merge.next_state(0).await? {
                     visit(&saved.keyspace, position.key, state);

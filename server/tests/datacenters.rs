@@ -112,24 +112,28 @@ async fn a_backup_needs_a_majority_of_each_datacenter() {
 }
 
 #[tokio::test]
-async fn a_restore_keeps_the_saved_copies_only_if_they_fit() {
+async fn a_restore_never_spreads_the_saved_copies() {
     let cluster = start(&[("default", 1)]).await;
     let mut backups = BackupsClient::new(cluster.channel(0).await);
     let described = backups.describe(v1::DescribeBackupRequest::default()).await.unwrap().into_inner();
     let settings = |keyspace: Option<v1::Keyspace>| keyspace.unwrap().settings.unwrap();
     assert_eq!(settings(described.keyspaces[0].keyspace.clone()).copies, copies(&[("default", 1)]));
 
-    let everywhere = [("default", 2), ("us", 2)];
     for (name, saved, expected) in [
-        ("kept", &[("us", 2)][..], &[("us", 2)][..]),
-        ("other-datacenter", &[("eu", 2), ("us", 1)], &everywhere),
-        ("fewer-nodes", &[("default", 2)], &everywhere),
-        ("other-n", &[("us", 3)], &everywhere),
-        ("no-copies", &[], &everywhere),
+        ("kept", &[("us", 2)][..], Some(&[("us", 2)][..])),
+        ("fewer-nodes", &[("default", 2)], None),
+        ("no-copies", &[], Some(&[("default", 2), ("us", 2)])),
+        ("other-datacenter", &[("eu", 2), ("us", 1)], None),
+        ("other-n", &[("us", 3)], None),
     ] {
         let keyspace = Some(creation(name, 2, saved));
         let request = v1::BeginRestoreRequest { keyspace, source: "test".into(), policy_epoch: 1 };
-        backups.begin_restore(request).await.unwrap();
+        let begun = backups.begin_restore(request).await;
+        let Some(expected) = expected else {
+            assert_eq!(begun.unwrap_err().code(), tonic::Code::InvalidArgument, "{name}");
+            continue;
+        };
+        begun.unwrap();
         let mut keyspaces = KeyspacesClient::new(cluster.channel(0).await);
         let found = keyspaces.get(v1::GetKeyspaceRequest { name: name.into() }).await.unwrap();
         assert_eq!(settings(found.into_inner().keyspace).copies, copies(expected), "{name}");

@@ -262,6 +262,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
 
     assert!(release.objects["backup"]["kind"].is_null());
     release.render(&format!("{values}nodes: 3\nbackup: {{claim: backups, tlsSecret: operator}}"));
+    assert_eq!(release.objects["backup"]["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"], 82_800);
     let log = release.run_backup_job();
     assert!(log.contains("created backup 1: 8 keys") && log.contains("removed 0 backups"), "{log}");
 

@@ -3,20 +3,21 @@
 //! The decisions are in the `backup` crate. `store` and `nodes` do its I/O.
 
 mod codec;
+mod create;
 mod nodes;
+mod placement;
 mod report;
 mod restore;
+mod salvage;
 mod store;
 
 use crate::args::{self, Global};
-use crate::failure::{Exit, Failure, describe};
+use crate::failure::{Exit, describe};
 use crate::output::{Output, size, table};
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
-use merganser_backup::{CreateOptions, Created, Error, Manifest, Repository, Retention};
-use merganser_client::proto::RecordBackupRequest;
-use nodes::Nodes;
-use report::{backup_json, contents, counted, names, origin, totals, with_progress};
+use merganser_backup::{Error, Manifest, Repository, Retention};
+use report::{backup_json, contents, counted, labels, origin, totals, with_progress};
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 use store::{LocationArgs, Objects};
@@ -32,7 +33,7 @@ pub(crate) struct BackupArgs {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Back up a running cluster. Uploads the keys that changed since the last backup at the location.
-    Create(CreateArgs),
+    Create(create::CreateArgs),
     /// List the backups at a location.
     List(LocationArgs),
     /// Read a backup completely and check it, without a cluster.
@@ -48,27 +49,6 @@ struct Rate {
     /// Exchange at most this many MiB per second with the cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     mb_per_s: Option<u32>,
-}
-
-#[derive(Debug, Args)]
-struct CreateArgs {
-    #[command(flatten)]
-    at: LocationArgs,
-    /// Back up only these keyspaces, separated by commas. Use one location for each selection.
-    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
-    keyspace: Vec<String>,
-    /// Upload every key, so that this backup shares no object with earlier ones.
-    #[arg(long)]
-    full: bool,
-    /// Read only the copies in one datacenter (see --datacenter), at LOCAL_QUORUM. This works while others are
-    /// unreachable, and lacks their writes that have not arrived.
-    #[arg(long)]
-    local: bool,
-    /// Accept a store without conditional writes. Two backups must then never run at once.
-    #[arg(long)]
-    single_writer: bool,
-    #[command(flatten)]
-    rate: Rate,
 }
 
 #[derive(Debug, Args)]
@@ -101,7 +81,7 @@ struct PruneArgs {
 
 pub(crate) async fn run(args: BackupArgs, global: &Global, output: Output) -> Result<Exit> {
     let done = match args.action {
-        Action::Create(args) => create(args, global, output).await,
+        Action::Create(args) => create::run(args, global, output).await,
         Action::List(at) => list(at, output).await,
         Action::Verify(args) => verify(args, output).await,
         Action::Prune(args) => prune(args, output).await,
@@ -118,76 +98,6 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
-/// Warns of the keyspaces that have no copies in the datacenter. Fails if one of them is `wanted` by name.
-async fn check_left_out(datacenter: &str, nodes: &Nodes, wanted: &[String], output: Output) -> Result<()> {
-    for name in nodes.left_out().await? {
-        let what = format!("keyspace {name} has no copies in {datacenter}");
-        if wanted.contains(&name) {
-            return Err(Failure::usage(what, "name another --datacenter, or leave out --local").into());
-        }
-        if wanted.is_empty() {
-            output.warn(format_args!("warning: {what}, and is not saved"));
-        }
-    }
-    Ok(())
-}
-
-async fn create(args: CreateArgs, global: &Global, output: Output) -> Result<Exit> {
-    let client = global.connect().await?;
-    let (mut nodes, topology) = (Nodes::new(&client, args.rate.mb_per_s), client.topology());
-    if args.local {
-        nodes.local = Some(topology.clone());
-        check_left_out(topology.datacenter(), &nodes, &args.keyspace, output).await?;
-    }
-    args.at.create()?;
-    let repository = open(&args.at).await?;
-    let options = CreateOptions {
-        keyspaces: args.keyspace,
-        is_full: args.full,
-        is_single_writer: args.single_writer,
-        pending_hints: nodes.pending_hints().await,
-        datacenter: args.local.then(|| topology.datacenter().into()),
-    };
-    let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
-    let hint = match !args.local && topology.other_datacenters().next().is_some() {
-        true => "start the nodes that are down, or pass --local to read only one datacenter",
-        false => "start the nodes that are down, and run the command again",
-    };
-    let Created { manifest, dropped, earlier_damage } =
-        created.map_err(|error| report::if_nodes_are_down(error, hint))?;
-    for name in dropped {
-        output.warn(format_args!("warning: keyspace {name} was dropped meanwhile, and is not saved"));
-    }
-    for damage in earlier_damage {
-        output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
-    }
-    if !args.local && manifest.keyspaces.iter().any(|saved| saved.replicas_read < saved.keyspace.n) {
-        output.note(
-            "note: not all replicas answered, but enough to see every write that W primaries acknowledged",
-        );
-    }
-    if let Some(hints) = manifest.pending_hints.filter(|hints| *hints > 0) {
-        let hints = counted(hints, "hint");
-        output.note(format_args!(
-            "note: {hints} awaited replay; writes that only fallback replicas hold are not saved"
-        ));
-    }
-    if let Err(error) =
-        nodes.backups.record(RecordBackupRequest { id: manifest.id, keyspaces: names(&manifest) }).await
-    {
-        output
-            .warn(format_args!("warning: the cluster's metrics will not show this backup: {}", error.what()));
-    }
-    let uploaded_bytes = repository.progress.uploaded_bytes.get();
-    let mut json = backup_json(&manifest);
-    json["uploaded_bytes"] = uploaded_bytes.into();
-    let text = || {
-        format!("created backup {}: {}; uploaded {}", manifest.id, contents(&manifest), size(uploaded_bytes))
-    };
-    output.result(text, || json)?;
-    Ok(Exit::Ok)
-}
-
 /// Prints a table of the backups that `read` returns, and the errors of those that are damaged.
 async fn show_each(
     ids: Vec<u64>,
@@ -200,7 +110,7 @@ async fn show_each(
             Ok(manifest) => {
                 let ((keys, bytes), began) = (totals(&manifest), crate::output::time(manifest.began_ms));
                 let added = size(manifest.added_bytes());
-                let keyspaces = names(&manifest).join(", ") + &origin(&manifest);
+                let keyspaces = labels(&manifest).join(", ") + &origin(&manifest);
                 rows.push(vec![id.to_string(), began, keys.to_string(), size(bytes), added, keyspaces]);
                 backups.push(backup_json(&manifest));
             }

@@ -7,6 +7,7 @@ use merganser_client::proto::{self, quorum};
 use merganser_client::{Admin, Backups, Client, Topology};
 use prost::Message as _;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -16,6 +17,8 @@ pub(super) struct Nodes {
     admin: Admin,
     pub(super) backups: Backups,
     pub(super) allows_unlawful_plugin: bool,
+    /// The copies that each restored keyspace gets, by its new name.
+    pub(super) copies: BTreeMap<String, Vec<proto::Copies>>,
     /// The one datacenter to use, if any. Keyspaces without copies there are left out.
     pub(super) local: Option<Arc<Topology>>,
     mb_per_s: Option<u32>,
@@ -26,7 +29,15 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) fn new(client: &Client, mb_per_s: Option<u32>) -> Nodes {
         let (admin, due) = (client.admin(), Cell::new(Instant::now()));
-        Nodes { backups: admin.backups(), admin, allows_unlawful_plugin: false, local: None, mb_per_s, due }
+        Nodes {
+            backups: admin.backups(),
+            admin,
+            allows_unlawful_plugin: false,
+            copies: BTreeMap::new(),
+            local: None,
+            mb_per_s,
+            due,
+        }
     }
 
     /// Returns the number of hints on the nodes that are up, unless one does not tell. Nodes that are not used, and
@@ -99,7 +110,7 @@ fn unless_empty(bytes: Bytes) -> Option<Bytes> {
 }
 
 /// Decodes a keyspace's settings. Those of a later release are refused, and not silently left out.
-fn settings(keyspace: &Keyspace) -> Result<proto::KeyspaceSettings, Failure> {
+pub(super) fn settings(keyspace: &Keyspace) -> Result<proto::KeyspaceSettings, Failure> {
     let decode = |bytes: Vec<u8>| {
         proto::KeyspaceSettings::decode(&bytes[..]).ok().filter(|it| it.encoded_len() == bytes.len())
     };
@@ -181,12 +192,12 @@ impl Cluster for Nodes {
         if settings.n != keyspace.n {
             // Zero selects a majority.
             (settings.n, settings.r, settings.w) = (keyspace.n, 0, 0);
-            settings.copies.clear();
         }
-        if let (Some((kind, name)), Some(hash), Some(module)) =
-            (settings.policy.split_once(':'), &keyspace.plugin, module)
-        {
-            self.provide_plugin(name, hash, module).await?;
+        settings.copies = self.copies.get(&keyspace.name).ok_or("the keyspace has no placement")?.clone();
+        if let (Some((kind, name)), Some(hash)) = (settings.policy.split_once(':'), &keyspace.plugin) {
+            if let Some(module) = module {
+                self.provide_plugin(name, hash, module).await?;
+            }
             settings.policy = format!("{kind}:{hash}");
         }
         let create = proto::CreateKeyspaceRequest {

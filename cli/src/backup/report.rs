@@ -3,7 +3,7 @@
 use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, size};
 use indicatif::HumanCount;
-use merganser_backup::{Error, Manifest, Progress, SavedKeyspace};
+use merganser_backup::{Error, Manifest, Origin, Progress, SavedKeyspace};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -51,8 +51,61 @@ pub(super) fn totals(manifest: &Manifest) -> (u64, u64) {
         .fold((0, 0), |(keys, bytes), saved| (keys + saved.keys(), bytes + saved.bytes()))
 }
 
-pub(super) fn names(manifest: &Manifest) -> Vec<String> {
-    manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone()).collect()
+/// Returns the names of a backup's keyspaces, and marks those that it did not read.
+pub(super) fn labels(manifest: &Manifest) -> Vec<String> {
+    let mut labels = Vec::new();
+    for SavedKeyspace { keyspace, kept_from, .. } in &manifest.keyspaces {
+        labels.push(match kept_from {
+            Some(origin) => format!("{} (as in backup {})", keyspace.name, origin.id),
+            None => keyspace.name.clone(),
+        });
+    }
+    labels.extend(lacking(manifest).map(|name| format!("{name} (failed)")));
+    labels
+}
+
+/// Returns the keyspaces that a backup failed to read, and has no earlier copy of.
+pub(super) fn lacking(manifest: &Manifest) -> impl Iterator<Item = &String> {
+    manifest.failed.iter().filter(|name| manifest.keyspace(name).is_none())
+}
+
+/// Returns a keyspace of a backup, or an error that says where to look for it.
+pub(super) fn find_keyspace<'a>(manifest: &'a Manifest, name: &str) -> Result<&'a SavedKeyspace, Failure> {
+    manifest.keyspace(name).ok_or_else(|| {
+        let what = format!("backup {} has no keyspace {name:?}", manifest.id);
+        let hint = "`merganser backup list LOCATION` shows the keyspaces of each backup";
+        Failure::new("not_found", what, hint).with_exit(Exit::NotFound)
+    })
+}
+
+/// Warns if a keyspace is older than the backup that holds it.
+pub(super) fn warn_if_older(saved: &SavedKeyspace, output: Output) {
+    if let Some(Origin { id, began_ms }) = saved.kept_from {
+        let (name, time) = (&saved.keyspace.name, crate::output::time(began_ms));
+        output
+            .warn(format_args!("warning: this backup has keyspace {name} as backup {id} read it at {time}"));
+    }
+}
+
+/// Reports the keyspaces that failed while others succeeded, and returns the exit code. The result gets the
+/// first failure as `error`, which is where programs look after an exit code of 1.
+pub(super) fn add_failures(
+    failures: Vec<(String, anyhow::Error)>,
+    result: &mut Value,
+    output: Output,
+) -> Exit {
+    let mut listed = Vec::new();
+    for (keyspace, error) in failures {
+        let report = describe(&explain(error));
+        output.note(format_args!("failed: {keyspace}: {}\n  next: {}", report.message, report.hint));
+        listed.push(json!({ "keyspace": keyspace, "error": report.json()["error"] }));
+    }
+    let exit = if listed.is_empty() { Exit::Ok } else { Exit::Error };
+    if let Some(first) = listed.first() {
+        result["error"] = first["error"].clone();
+    }
+    result["failures"] = listed.into();
+    exit
 }
 
 /// Formats a number of things, such as `1 key` or `2,000 keys`.
@@ -85,6 +138,7 @@ pub(super) fn backup_json(manifest: &Manifest) -> Value {
             "bytes": saved.bytes(),
             "n": saved.keyspace.n,
             "replicas_read": saved.replicas_read,
+            "kept_from": saved.kept_from,
         })
     };
     let (keys, bytes) = totals(manifest);
@@ -97,16 +151,18 @@ pub(super) fn backup_json(manifest: &Manifest) -> Value {
         "added_bytes": manifest.added_bytes(),
         "pending_hints": manifest.pending_hints,
         "datacenter": manifest.datacenter,
+        "failed": manifest.failed,
         "keyspaces": Vec::from_iter(manifest.keyspaces.iter().map(keyspace)),
     })
 }
 
 /// Gives an error of the backup crate a code and a hint.
 pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
-    const DAMAGE: &str = "`merganser backup verify LOCATION --all` shows which backups are intact, and \
-        `merganser backup create LOCATION --full` makes one that depends on no other";
+    const DAMAGE: &str = "`merganser backup verify LOCATION --all` shows which backups are intact, \
+        `merganser backup restore LOCATION --salvage` restores the undamaged keys, and \
+        `merganser backup create LOCATION --verify` makes an intact backup";
     let (code, hint) = match error.downcast_ref() {
-        None | Some(Error::Failed(..)) => return error,
+        None | Some(Error::Failed(..) | Error::Unreadable(..)) => return error,
         Some(Error::Missing(_)) => ("backup_object_missing", DAMAGE),
         Some(Error::Damaged(..)) => ("backup_object_damaged", DAMAGE),
         Some(Error::UnknownFormat(_)) => ("backup_format", "use the release that wrote it, or a later one"),

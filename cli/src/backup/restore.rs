@@ -1,17 +1,24 @@
 //! `backup restore`: creates keyspaces from a backup.
 
-use super::nodes::Nodes;
-use super::report::{counted, if_nodes_are_down, names, with_progress};
+use super::nodes::{self, Nodes};
+use super::report::{self, counted, if_nodes_are_down, with_progress};
+use super::salvage::Losses;
 use super::store::LocationArgs;
-use super::{Rate, open};
-use crate::args::{self, Global};
-use crate::failure::{Exit, Failure};
-use crate::output::Output;
-use anyhow::Result;
+use super::{Rate, open, placement};
+use crate::args::{self, Global, PerDatacenter};
+use crate::failure::{Exit, Failure, describe};
+use crate::output::{Output, copies_json, copies_text};
+use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_backup::{Manifest, Replicas, Restore, Restored, SavedKeyspace};
-use serde_json::json;
+use merganser_backup::{Loss, Manifest, Replicas, Restore, Restored, Salvage, SavedKeyspace};
+use merganser_client::Topology;
+use merganser_client::proto::Copies;
+use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::time::Duration;
+
+/// The codes of errors that the remaining keyspaces would meet too, each after a long wait.
+const FATAL_CODES: [&str; 3] = ["unavailable", "backup_store", "backup_credentials"];
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -26,9 +33,15 @@ pub(super) struct RestoreArgs {
     /// Give the one restored keyspace this name.
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// Change the number of replicas in each datacenter. R and W then become a majority.
+    /// Change the number of replicas in each of a keyspace's datacenters. R and W then become a majority.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     n: Option<u32>,
+    /// Choose the datacenters and their numbers of replicas, such as eu=3,us=2 [default: as they were].
+    #[arg(long, value_name = "DC=N", conflicts_with = "n", value_parser = args::per_datacenter)]
+    copies: Option<PerDatacenter>,
+    /// Go on if the backup is damaged: restore the other keys, list what is lost, and exit with 1.
+    #[arg(long)]
+    salvage: bool,
     /// Postpone the expiry of every value that has one by this long, such as 7d.
     #[arg(long, value_name = "TIME", value_parser = args::duration)]
     extend_ttl: Option<Duration>,
@@ -43,28 +56,54 @@ pub(super) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    fn plan<'a>(&'a self, manifest: &'a Manifest) -> Result<Vec<Restore<'a>>, Failure> {
-        let names = names(manifest);
-        if let Some(name) = self.keyspace.iter().find(|name| !names.contains(name)) {
-            let what = format!("backup {} has no keyspace {name:?}", manifest.id);
-            let hint = "`merganser backup list LOCATION` shows the keyspaces of each backup";
-            return Err(Failure::new("not_found", what, hint).with_exit(Exit::NotFound));
+    fn select<'a>(&self, manifest: &'a Manifest) -> Result<Vec<&'a SavedKeyspace>, Failure> {
+        for name in &self.keyspace {
+            report::find_keyspace(manifest, name)?;
         }
-        let is_wanted =
-            |saved: &&SavedKeyspace| self.keyspace.is_empty() || self.keyspace.contains(&saved.keyspace.name);
-        let restore = |saved: &'a SavedKeyspace| Restore {
-            manifest,
-            saved,
-            name: self.name.as_ref().unwrap_or(&saved.keyspace.name),
-            n: self.n.unwrap_or(saved.keyspace.n),
-            extend_ttl_ms: self.extend_ttl.map_or(0, |time| time.as_millis() as u64),
-            replicas: if self.majority { Replicas::Majority } else { Replicas::All },
-        };
-        let plan: Vec<_> = manifest.keyspaces.iter().filter(is_wanted).map(restore).collect();
-        if self.name.is_some() && plan.len() != 1 {
+        let mut selected = Vec::from_iter(&manifest.keyspaces);
+        selected.retain(|saved| self.keyspace.is_empty() || self.keyspace.contains(&saved.keyspace.name));
+        if self.name.is_some() && selected.len() != 1 {
             return Err(Failure::usage("--as renames exactly one keyspace", "choose it with --keyspace"));
         }
-        Ok(plan)
+        Ok(selected)
+    }
+
+    /// Returns the copies that a keyspace gets, and warns if they are not the saved or requested ones.
+    fn place(
+        &self,
+        saved: &SavedKeyspace,
+        topology: &Topology,
+        output: Output,
+    ) -> Result<Vec<Copies>, Failure> {
+        let datacenters = placement::datacenters(topology);
+        if let Some(chosen) = self.copies.as_ref().map(PerDatacenter::to_proto) {
+            return placement::check(&chosen, &datacenters).map(|()| chosen);
+        }
+        let mut wanted = crate::keyspace::copies(&nodes::settings(&saved.keyspace)?);
+        for copies in &mut wanted {
+            copies.n = self.n.unwrap_or(copies.n);
+        }
+        let placed = placement::place(&wanted, &datacenters)?;
+        if placed != wanted {
+            let (name, wanted, placed) = (&saved.keyspace.name, copies_text(&wanted), copies_text(&placed));
+            output.warn(format_args!(
+                "warning: keyspace {name} gets the copies {placed}, because this cluster lacks the nodes for {wanted}"
+            ));
+        }
+        Ok(placed)
+    }
+
+    /// Returns the advice for a restore of backup `id` that lacks replicas.
+    fn hint(&self, id: u64, topology: &Topology) -> String {
+        let mut hint =
+            format!("start the nodes that are down, and resume with the same command and --id {id}");
+        if !self.majority {
+            hint += "; with --majority, a majority in each datacenter is enough";
+        }
+        if topology.other_datacenters().next().is_some() {
+            hint += "; to leave a datacenter out, drop the unfinished keyspace and restore it with --copies";
+        }
+        hint
     }
 }
 
@@ -96,37 +135,77 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
     let repository = open(&args.at).await?;
     let id = repository.find(args.id).await?;
     let manifest = repository.manifest(id).await?;
-    let plan = args.plan(&manifest)?;
-    let mut nodes = Nodes::new(&global.connect().await?, args.rate.mb_per_s);
+    let selected = args.select(&manifest)?;
+    let client = global.connect().await?;
+    let (mut nodes, topology) = (Nodes::new(&client, args.rate.mb_per_s), client.topology());
     nodes.allows_unlawful_plugin = args.allow_unlawful_plugin;
-    check_names(&nodes, &plan).await?;
-    let hint =
-        format!("start the nodes that are down, or add --majority; the same command with --id {id} resumes");
-    let mut keyspaces = Vec::new();
-    for restore in &plan {
-        let restored = with_progress(output, &repository.progress, repository.restore(&nodes, restore)).await;
-        let restored = restored.map_err(|error| if_nodes_are_down(error, &hint))?;
-        let (name, keys) = (restore.name, restore.saved.keys());
-        let Restored { imported_keys, expired_keys } = restored.unwrap_or_default();
-        output.note(match (restored, expired_keys) {
-            (None, _) => format!("{name}: restored earlier, and left as it is"),
-            (_, 0) => format!("{name}: {}", counted(keys, "key")),
-            _ => {
-                format!("{name}: {}, of which {expired_keys} expired; see --extend-ttl", counted(keys, "key"))
-            }
+    let (mut plan, chosen_copies) = (Vec::new(), args.copies.as_ref().map(ToString::to_string));
+    for saved in selected {
+        let name = args.name.as_ref().unwrap_or(&saved.keyspace.name);
+        let copies = args.place(saved, &topology, output).with_context(|| format!("keyspace {name}"))?;
+        plan.push(Restore {
+            manifest: &manifest,
+            saved,
+            name,
+            n: placement::most(&copies),
+            copies: chosen_copies.as_deref(),
+            extend_ttl_ms: args.extend_ttl.map_or(0, |time| time.as_millis() as u64),
+            replicas: if args.majority { Replicas::Majority } else { Replicas::All },
         });
-        keyspaces.push(json!({
-            "name": name,
-            "from": restore.saved.keyspace.name,
-            "keys": keys,
-            "imported_keys": imported_keys,
-            "expired_keys": expired_keys,
-            "restored_earlier": restored.is_none(),
-        }));
+        nodes.copies.insert(name.clone(), copies);
+        report::warn_if_older(saved, output);
     }
-    output.result(
-        || format!("restored {} from backup {id}", counted(plan.len() as u64, "keyspace")),
-        || json!({ "id": id, "keyspaces": keyspaces }),
-    )?;
-    Ok(Exit::Ok)
+    check_names(&nodes, &plan).await?;
+    for name in report::lacking(&manifest).filter(|_| args.keyspace.is_empty()) {
+        output.warn(format_args!("warning: backup {id} lacks keyspace {name}, which it failed to read"));
+    }
+
+    let (mut keyspaces, mut failures) = (Vec::new(), Vec::new());
+    for restore in &plan {
+        let (name, losses) = (restore.name, RefCell::new(Losses::default()));
+        let on_loss = |loss: Loss| losses.borrow_mut().add(name, loss, output);
+        let salvage: Salvage = if args.salvage { Some(&on_loss) } else { None };
+        match with_progress(output, &repository.progress, repository.restore(&nodes, restore, salvage)).await
+        {
+            Ok(restored) => {
+                let mut json = show(restore, restored, output);
+                json["copies"] = copies_json(&nodes.copies[name]);
+                json["lost"] = losses.borrow().json();
+                keyspaces.push(json);
+                failures.extend(losses.borrow().failure().map(|failure| (name.to_owned(), failure.into())));
+            }
+            Err(error) => {
+                let error = if_nodes_are_down(error, &args.hint(id, &topology));
+                if plan.len() == 1 || FATAL_CODES.contains(&describe(&error).code) {
+                    report::add_failures(failures, &mut json!({}), output);
+                    return Err(error);
+                }
+                failures.push((name.to_owned(), error));
+            }
+        }
+    }
+    let text = format!("restored {} from backup {id}", counted(keyspaces.len() as u64, "keyspace"));
+    let mut json = json!({ "id": id, "keyspaces": keyspaces });
+    let exit = report::add_failures(failures, &mut json, output);
+    output.result(|| text, || json)?;
+    Ok(exit)
+}
+
+/// Prints the outcome for one keyspace, and returns it as JSON.
+fn show(restore: &Restore<'_>, restored: Option<Restored>, output: Output) -> Value {
+    let (name, earlier) = (restore.name, Restored { keys: restore.saved.keys(), ..Restored::default() });
+    let Restored { keys, imported_keys, expired_keys } = restored.unwrap_or(earlier);
+    output.note(match (restored, expired_keys) {
+        (None, _) => format!("{name}: restored earlier, and left as it is"),
+        (_, 0) => format!("{name}: {}", counted(keys, "key")),
+        _ => format!("{name}: {}, of which {expired_keys} expired; see --extend-ttl", counted(keys, "key")),
+    });
+    json!({
+        "name": name,
+        "from": restore.saved.keyspace.name,
+        "keys": keys,
+        "imported_keys": imported_keys,
+        "expired_keys": expired_keys,
+        "restored_earlier": restored.is_none(),
+    })
 }

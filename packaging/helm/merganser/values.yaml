@@ -56,13 +56,16 @@ backup:
   # Instead of S3: the name of a PersistentVolumeClaim. `location` may then name a directory in it.
   claim: ""
   schedule: "0 3 * * *"
+  # A job is ended after this long, because one that is stuck blocks all later ones. Raise it if a backup takes longer.
+  activeDeadlineSeconds: 82800
   # The name of a Secret with a client certificate: ca.crt, tls.crt and tls.key.
   tlsSecret: ""
   # The name of a Secret with environment variables, such as AWS_ACCESS_KEY_ID and MERGANSER_TOKEN.
   envSecret: ""
   # To use this account's role for S3, add --instance-credentials to both lists of flags.
   serviceAccountName: ""
-  createFlags: []
+  # --verify downloads all that a backup reuses, to find damage at once. Without it, that takes up to eight backups.
+  createFlags: ["--verify"]
   pruneFlags: ["--keep=14"]
   resources: {}
 

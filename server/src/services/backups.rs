@@ -132,13 +132,28 @@ impl BackupsService {
     }
 }
 
-/// Returns whether a restored keyspace can keep its saved copies. Otherwise it gets N in every datacenter.
-fn can_keep_copies(saved: &v1::KeyspaceSettings, roster: &Roster) -> bool {
-    roster.has_several_datacenters()
-        && copies::from_proto(&saved.copies).is_ok_and(|factor| {
-            [0, factor.most()].contains(&saved.n)
-                && factor.iter().all(|(datacenter, n)| n as usize <= roster.holders_in(datacenter))
-        })
+/// Checks the copies of a keyspace to restore. Dropping copies that do not fit would put its data into every
+/// datacenter, so that is done only where there is no other place for it.
+fn place(settings: &mut v1::KeyspaceSettings, roster: &Roster) -> Result<(), Status> {
+    if !roster.has_several_datacenters() {
+        settings.copies.clear();
+    }
+    if settings.copies.is_empty() {
+        return Ok(());
+    }
+    let factor = copies::from_proto(&settings.copies)?;
+    if ![0, factor.most()].contains(&settings.n) {
+        return Err(problem::invalid(
+            "n",
+            format!("must be {}, the most copies in one datacenter", factor.most()),
+        ));
+    }
+    match factor.iter().find(|(datacenter, _)| roster.holders_in(*datacenter) == 0) {
+        Some((datacenter, _)) => {
+            Err(problem::invalid("copies", format!("no member of {datacenter} stores keys")))
+        }
+        None => Ok(()),
+    }
 }
 
 fn unexpected() -> Status {
@@ -268,14 +283,17 @@ impl Backups for BackupsService {
         call: Request<v1::RecordBackupRequest>,
     ) -> Result<Response<v1::RecordBackupReply>, Status> {
         let requester = Requester::of(&call)?;
-        let v1::RecordBackupRequest { id, keyspaces } = call.into_inner();
+        let v1::RecordBackupRequest { id, keyspaces, partial } = call.into_inner();
         if keyspaces.is_empty() {
             requester.must(Right::Read, "")?;
             return Err(problem::invalid("keyspaces", "must not be empty"));
         }
         keyspaces.iter().try_for_each(|keyspace| requester.must(Right::Read, keyspace))?;
         let record = async {
-            self.shared.metrics.last_backup_timestamp_ms.raise_to(self.shared.access.now_ms());
+            let all = self.keyspaces.views(&requester, AdminRequest::ListKeyspaces).await?;
+            if !partial && all.iter().all(|view| requester.has(Right::Read, &view.entry.name)) {
+                self.shared.metrics.last_backup_timestamp_ms.raise_to(self.shared.access.now_ms());
+            }
             Ok(Response::new(v1::RecordBackupReply {}))
         };
         requester.change(json!({ "backup": id, "keyspaces": keyspaces.len() }), record).await
@@ -294,10 +312,8 @@ impl Backups for BackupsService {
         if settings.merge == i32::from(v1::Merge::Unspecified) {
             settings.set_merge(v1::Merge::Read);
         }
-        if !can_keep_copies(&settings, &self.shared.directory.roster()) {
-            settings.copies.clear();
-        }
         may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
+        place(&mut settings, &self.shared.directory.roster())?;
         // The later steps need these, and a restore that cannot finish should not take the name.
         [Right::Read, Right::Write].into_iter().try_for_each(|right| requester.must(right, &name))?;
         if source.is_empty() {

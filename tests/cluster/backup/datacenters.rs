@@ -61,4 +61,12 @@ async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_
             [("eu", 2), ("us", 1)]
         );
     }
+
+    site.fails("backup restore saved --copies asia=1", "usage", "no datacenter asia").await;
+    for (name, flag, copies) in
+        [("thin", "--n 2", json!({ "us": 1 })), ("moved", "--copies eu=1", json!({ "eu": 1 }))]
+    {
+        site.run(&format!("backup restore saved --keyspace taxes --as {name} {flag}")).await;
+        assert_eq!(site.run(&format!("keyspace show {name}")).await["copies"], copies);
+    }
 }

@@ -1,5 +1,6 @@
 //! Tests `merganser backup` with real nodes. `load` does so under load and failures, and against S3.
 
+mod damage;
 mod datacenters;
 mod load;
 mod seaweed;
@@ -53,14 +54,28 @@ impl Site {
     }
 
     /// Asserts that a command fails with this code, and with a message that contains `cause`.
-    async fn fails(&self, words: &str, code: &str, cause: &str) {
+    /// Returns its JSON output and its standard error.
+    async fn fails(&self, words: &str, code: &str, cause: &str) -> (Value, String) {
         let output = self.spawn(words).wait_with_output().await.unwrap();
         assert!(!output.status.success(), "{words}: {output:?}");
-        let error = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["error"];
+        let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let error = &result["error"];
         assert!(
             error["code"] == code && error["message"].as_str().unwrap().contains(cause),
             "{words}: {error}"
         );
+        (result, String::from_utf8(output.stderr).unwrap())
+    }
+
+    /// Returns the newest time of a backup that any node reports.
+    async fn last_backup_ms(&self) -> f64 {
+        let mut last_ms = 0.0;
+        for address in self.cluster.addresses() {
+            let metrics = self.client.admin().status_of(&address).await.unwrap().metrics;
+            last_ms =
+                metrics.iter().find(|it| it.name == "last_backup_timestamp_ms").unwrap().value.max(last_ms);
+        }
+        last_ms
     }
 
     /// Creates the keyspace `bulk` with 48 random values of 64 KiB, which take 3 s at `--mb-per-s 1`.
@@ -195,8 +210,6 @@ async fn damage_and_missing_rights_are_named() {
     site.fails("backup create saved --keyspace cards", "not_found", "cards").await;
     site.run("backup create saved").await;
     site.fails("backup restore saved", "already_exists", "carts").await;
-    let metrics = site.client.admin().status().await.unwrap().metrics;
-    assert!(metrics.iter().any(|metric| metric.name == "last_backup_timestamp_ms" && metric.value > 1e12));
 
     let object =
         files(&site.path("saved")).into_iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();

@@ -19,6 +19,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      {{- /* `helm upgrade --reuse-values` does not add new defaults. */}}
+      activeDeadlineSeconds: {{ .activeDeadlineSeconds | default 82800 | int }}
       template:
         metadata:
           # With the nodes' labels, this pod would join their service and their disruption budget.

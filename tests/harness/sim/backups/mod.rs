@@ -221,6 +221,7 @@ impl<'w> Stage<'w> {
                 CreateOptions { is_full: self.below(8) == 0, datacenter, ..CreateOptions::default() };
             let cluster = self.connect(local);
             let outcome = match self.unless_killed(self.repository().create(&cluster, &options)).await {
+                Some(Ok(it)) if !it.failures.is_empty() => "backup without some keyspaces",
                 Some(Ok(_)) if local.is_some() => "backup of one datacenter",
                 Some(Ok(_)) if has_datacenters => "backup of all datacenters",
                 Some(Ok(it)) if it.manifest.keyspaces.iter().any(|it| it.replicas_read < it.keyspace.n) => {

@@ -96,7 +96,9 @@ impl Stage<'_> {
         let change = Change { plugin_config: Some("another epoch".into()), ..Change::default() };
         self.insist("an update", async || self.update(source, change.clone()).await).await?;
         self.insist("a backup", async || {
-            Ok(self.repository().create(&self.connect(None), &CreateOptions::default()).await?)
+            let mut created =
+                self.repository().create(&self.connect(None), &CreateOptions::default()).await?;
+            created.failures.pop().map_or(Ok(()), |error| Err(error.into()))
         })
         .await?;
         let bucket = &self.world().backups.bucket;
@@ -129,6 +131,7 @@ impl Stage<'_> {
             saved,
             name: RESTORED,
             n: saved.keyspace.n,
+            copies: None,
             extend_ttl_ms: EXTEND_TTL_MS,
             replicas,
         })
@@ -157,7 +160,7 @@ impl Stage<'_> {
 
     async fn restore(&self, restore: &Restore<'_>) -> Check {
         let attempt = async || match self
-            .unless_killed(self.repository().restore(&self.connect(None), restore))
+            .unless_killed(self.repository().restore(&self.connect(None), restore, None))
             .await
             .ok_or("killed")?
         {

@@ -31,7 +31,7 @@ pub(super) struct Contents {
 
 impl Contents {
     pub(super) fn keyspace(&self, name: &str) -> Option<&SavedKeyspace> {
-        self.manifest.keyspaces.iter().find(|it| it.keyspace.name == name)
+        self.manifest.keyspace(name)
     }
 }
 
@@ -117,6 +117,23 @@ impl Store for &Stage<'_> {
     }
 }
 
+/// Checks that a backup has its predecessor's copy of each keyspace that it failed to read.
+fn check_kept(contents: &Contents, previous: Option<&Contents>) -> Check {
+    let Some(previous) = previous else { return Ok(()) };
+    let of_failed = |backup: &Contents| {
+        let mut states = backup.states.clone();
+        states.retain(|(keyspace, _), _| contents.manifest.failed.contains(keyspace));
+        states
+    };
+    if of_failed(contents) != of_failed(previous) {
+        return violated(
+            "C40",
+            format!("backup {} lost the copy of a failed keyspace", contents.manifest.id),
+        );
+    }
+    Ok(())
+}
+
 impl World {
     fn check_bucket(&mut self) -> Check {
         let unreadable =
@@ -141,6 +158,7 @@ impl World {
                 Some(_) => return violated("C40", format!("backup {id} was committed twice")),
                 None => {
                     self.check_saved(&contents)?;
+                    check_kept(&contents, bucket.committed.get(&(id - 1)))?;
                     new.push((id, contents));
                 }
             }
@@ -154,7 +172,9 @@ impl World {
         let local = contents.manifest.datacenter.as_ref().map(|name| name.parse().expect("a valid name"));
         let read = local.map_or(Quorum::Backup, Quorum::LocalMajority);
         // A local backup leaves out the keyspaces that have no copies in its datacenter.
-        let is_due = |key: &Key| local.is_none() || contents.keyspace(&key.keyspace).is_some();
+        let is_covered = |key: &Key| local.is_none() || contents.keyspace(&key.keyspace).is_some();
+        // A backup promises nothing new about a keyspace that it reports as failed.
+        let is_due = |key: &Key| is_covered(key) && !contents.manifest.failed.contains(&key.keyspace);
         self.history.keys.iter().enumerate().filter(|(_, key)| is_due(key)).try_for_each(|(index, key)| {
             let saved = contents.states.get(&(key.keyspace.clone(), key.key.clone())).map(decoded);
             c38_backups::on_saved(&self.history, index, read, begun_us, saved.as_ref())

@@ -1,0 +1,85 @@
+//! Tests backups that are damaged, or that lack some keyspaces.
+
+use super::{Site, files, random, values};
+use merganser_client::{Token, proto};
+use serde_json::json;
+
+#[tokio::test]
+async fn damage_is_healed_and_salvaged() {
+    let site = Site::start(1).await;
+    for name in ["carts", "orders"] {
+        site.run(&format!("keyspace create {name}")).await;
+        for key in 0..40 {
+            site.client.keyspace(name).put_blind(key.to_string(), "tea").await.unwrap();
+        }
+    }
+    site.client.keyspace("carts").put_blind("large", random(64 << 10)).await.unwrap();
+    site.run("backup create saved").await;
+    let object =
+        files(&site.path("saved")).into_iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&object).unwrap();
+    bytes[1_000] ^= 1;
+    std::fs::write(&object, bytes).unwrap();
+
+    let healed = site.run("backup create saved --verify").await;
+    assert_eq!(healed["earlier_damage"].as_array().unwrap().len(), 1);
+    site.run("backup verify saved").await;
+
+    for name in ["carts", "orders"] {
+        site.run(&format!("keyspace drop {name} --yes {name} --keep 0")).await;
+    }
+    let (stopped, _) = site.fails("backup restore saved --id 1", "backup_object_damaged", "checksum").await;
+    assert_eq!(stopped["keyspaces"][0]["name"], "orders");
+    let meanwhile = site.run("backup create saved").await;
+    assert_eq!((&meanwhile["keys"], &meanwhile["keyspaces"][1]["kept_from"]["id"]), (&json!(81), &json!(2)));
+
+    let (salvaged, listed) =
+        site.fails("backup restore saved --id 1 --salvage", "restore_incomplete", "lacks").await;
+    let missing = Vec::from_iter(listed.lines().filter_map(|line| line.strip_prefix("missing: carts ")));
+    assert!(missing.contains(&"large") && missing.len() < 40, "{listed}");
+    assert_eq!(salvaged["keyspaces"][0]["keys"], 41 - missing.len());
+    for key in (0..40).map(|key| key.to_string()) {
+        let is_absent = values(&site.client.keyspace("carts"), &key).await.is_empty();
+        assert_eq!(is_absent, missing.contains(&key.as_str()), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_whole_backup_updates_the_metric() {
+    let mut site = Site::start(1).await;
+    site.run("keyspace create carts").await;
+    site.run("keyspace create orders").await;
+    site.run("backup create some --keyspace carts").await;
+    assert_eq!(site.last_backup_ms().await, 0.0);
+    site.run("backup create some --keyspace carts --update-metric").await;
+    let selected_ms = site.last_backup_ms().await;
+    site.run("backup create all").await;
+    let whole_ms = site.last_backup_ms().await;
+    assert!(0.0 < selected_ms && selected_ms < whole_ms);
+
+    let added = site.run("user add reader read:carts").await;
+    let operator = std::fs::read_to_string(added["operator_token_file"].as_str().unwrap()).unwrap();
+    let operator = site.cluster.client().unwrap().token(Token::new(operator.trim()).unwrap());
+    site.client = operator.connect(site.cluster.addresses()).await.unwrap();
+    site.environment.push(("MERGANSER_TOKEN", added["token"].as_str().unwrap().into()));
+    site.run("backup create some --keyspace carts --update-metric").await;
+    assert_eq!(site.last_backup_ms().await, whole_ms);
+}
+
+#[tokio::test]
+async fn one_keyspace_does_not_stop_the_others() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let mut site = Site::start(3).await;
+    site.run("keyspace create orders").await;
+    // At W = 1, a backup needs every replica.
+    let settings = proto::KeyspaceSettings { w: 1, ..Default::default() };
+    site.client.admin().create_keyspace("carts", settings).await.unwrap();
+    site.client.keyspace("orders").put_blind("ada", "tea").await.unwrap();
+    site.cluster.console("kill c").await.unwrap();
+    let (created, _) = site.fails("backup create saved", "not_enough_replicas", "carts").await;
+    assert_eq!((&created["keys"], &created["failed"]), (&json!(1), &json!(["carts"])));
+    site.run("backup restore saved --as copy --majority").await;
+    assert_eq!(values(&site.client.keyspace("copy"), "ada").await, [b"tea"]);
+}
