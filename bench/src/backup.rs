@@ -1,5 +1,6 @@
 //! Measures `merganser backup` with a directory as its location: a full backup, an increment and a restore, a
-//! full backup of ten times the data, and the latency of steady clients beside a backup.
+//! full backup of ten times the data, and the latency of steady clients beside a backup and beside a
+//! scan, which is what an export does.
 //!
 //! Values are random, so compression gains nothing. The command runs at the lowest priority, as its systemd unit
 //! does.
@@ -24,7 +25,7 @@ use std::{
 use tokio::process::Command;
 
 const VALUE_BYTES: usize = 1 << 10;
-/// How often the latency is measured without a backup, and with one.
+/// How often the latency is measured without a backup or scan, and with one.
 const WINDOWS: u32 = 3;
 
 /// Options of the backup benchmark.
@@ -86,21 +87,14 @@ pub(crate) async fn run(backup: &Backup, binary: &Path, dir: &Path, window: Dura
     write(&keys, 0..changed, true).await?;
     let increment = command("create").await?;
 
-    let clients = Clients::start(client.keyspace(Policy::Lww.keyspace()), backup.rate);
-    let (mut alone, mut beside, mut bytes, mut seconds) = (PhaseStats::new(), PhaseStats::new(), 0.0, 0.0);
-    tokio::time::sleep(window / 3).await;
-    drop(clients.phase());
-    for _ in 0..WINDOWS {
-        tokio::time::sleep(window).await;
-        alone.add(clients.phase());
-        let began = Instant::now();
-        while began.elapsed() < window {
-            bytes += command("create --full").await?.number("bytes")?;
-        }
-        seconds += began.elapsed().as_secs_f64();
-        beside.add(clients.phase());
-    }
-    clients.stop();
+    let full_backup = async || command("create --full").await?.number("bytes");
+    let scan = async || {
+        let count = keys.scan().entries().try_fold(0, async |count, _| Ok(count + 1)).await?;
+        Ok(f64::from(count) * VALUE_BYTES as f64)
+    };
+    let steady = client.keyspace(Policy::Lww.keyspace());
+    let beside_backup = beside_clients(&steady, backup.rate, window, "backup", full_backup).await?;
+    let beside_scan = beside_clients(&steady, backup.rate, window, "scan", scan).await?;
 
     let restore = command("restore --as restored").await?;
     write(&keys, backup.keys..10 * backup.keys, false).await?;
@@ -112,10 +106,48 @@ pub(crate) async fn run(backup: &Backup, binary: &Path, dir: &Path, window: Dura
             "uploaded_per_changed_byte": increment.number("uploaded_bytes")? / (changed as f64 * VALUE_BYTES as f64),
         },
         "restore": { "keys_per_s": (backup.keys as f64 / restore.seconds).round(), "peak_mib": restore.peak_mib },
-        "clients": { "alone": alone.json(), "beside": beside.json(), "backup_mb_per_s": bytes / seconds / 1e6 },
+        "clients": beside_backup,
+        "clients_and_scan": beside_scan,
     });
     println!("{results:#}");
     Ok(())
+}
+
+/// Measures the rate of `work` without clients and beside them, and their latency without it and beside it.
+/// `work` returns the bytes that it has read.
+async fn beside_clients(
+    steady: &Keyspace,
+    rate: u32,
+    window: Duration,
+    name: &str,
+    work: impl AsyncFn() -> Result<f64>,
+) -> Result<Value> {
+    let mb_per_s = async || {
+        let (began, mut bytes) = (Instant::now(), 0.0);
+        while began.elapsed() < window {
+            bytes += work().await?;
+        }
+        anyhow::Ok(bytes / began.elapsed().as_secs_f64() / 1e6)
+    };
+    let idle = mb_per_s().await?;
+    let clients = Clients::start(steady.clone(), rate);
+    let (mut alone, mut beside, mut loaded) = (PhaseStats::new(), PhaseStats::new(), 0.0);
+    tokio::time::sleep(window / 3).await;
+    drop(clients.phase());
+    for _ in 0..WINDOWS {
+        tokio::time::sleep(window).await;
+        alone.add(clients.phase());
+        loaded += mb_per_s().await? / f64::from(WINDOWS);
+        beside.add(clients.phase());
+    }
+    clients.stop();
+    Ok(json!({
+        "alone": alone.json(),
+        "beside": beside.json(),
+        format!("{name}_mb_per_s"): loaded,
+        "idle_mb_per_s": idle,
+        "share_of_idle_rate": loaded / idle,
+    }))
 }
 
 /// Stores random values, then waits until the nodes no longer slow backups down for these requests.

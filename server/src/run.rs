@@ -37,6 +37,7 @@ use crate::observability::traces::{self, Traces};
 use crate::services::all::Services;
 use crate::services::monitoring::Monitoring;
 use crate::services::shared::Shared;
+use crate::services::throttle::Throttle;
 use crate::services::timing::RequestClock;
 use crate::transports::{admin, grpc, http};
 use merganser_core::base::id::Ticket;
@@ -454,7 +455,7 @@ impl<N: Network> Parts<N> {
             driver: handle.clone(),
             clock: RequestClock::start(&config, boot_id, self.driver.clock.began()),
             wall_clock: self.driver.clock.clone(),
-            throttle: Arc::default(),
+            throttle: Arc::new(Throttle::new(Arc::clone(&metrics))),
             directory: Arc::clone(&directory),
             access: Arc::clone(&access),
             topology: self.topology,

@@ -46,7 +46,8 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Rate {
-    /// Exchange at most this many MiB per second with the cluster.
+    /// Exchange at most this many MiB per second with the cluster. This replaces the nodes' own throttling, so a
+    /// high rate can delay clients.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     mb_per_s: Option<u32>,
 }

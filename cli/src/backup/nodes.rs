@@ -158,7 +158,9 @@ impl Cluster for Nodes {
     async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
         let Listing { keyspace, segments, segment, page, digests_only } = listing.clone();
         let (keyspace, page, read) = (keyspace.into(), page.unwrap_or_default(), quorum(replicas));
-        let request = proto::ListStatesRequest { keyspace, segments, segment, page, read, digests_only };
+        let unthrottled = self.mb_per_s.is_some();
+        let request =
+            proto::ListStatesRequest { keyspace, segments, segment, page, read, digests_only, unthrottled };
         let reply = self.backups.list_states(request).await?;
         self.pace(&reply).await;
         let convert = |proto::ListedState { key, digest, expires_at_ms, state }| {
@@ -175,8 +177,12 @@ impl Cluster for Nodes {
         keys: &[Bytes],
         replicas: Replicas,
     ) -> Result<Vec<Option<Bytes>>, Cause> {
-        let request =
-            proto::GetStatesRequest { keyspace: keyspace.into(), keys: keys.into(), read: quorum(replicas) };
+        let request = proto::GetStatesRequest {
+            keyspace: keyspace.into(),
+            keys: keys.into(),
+            read: quorum(replicas),
+            unthrottled: self.mb_per_s.is_some(),
+        };
         let reply = self.backups.get_states(request).await?;
         self.pace(&reply).await;
         Ok(reply.states.into_iter().map(unless_empty).collect())

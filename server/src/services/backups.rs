@@ -8,7 +8,7 @@ use crate::services::messages::problem::node_stopping;
 use crate::services::messages::{convert, copies, problem};
 use crate::services::shared::Shared;
 use crate::services::sizes::BATCH_ITEMS_MAX;
-use crate::services::throttle::{PAGE_BYTES_MAX, PAGE_KEYS_MAX};
+use crate::services::throttle::PageLimits;
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
 use merganser_core::base::wire::{Malformed, Reader};
@@ -28,6 +28,8 @@ use tonic::{Code, Request, Response, Status};
 pub(crate) const IMPORT_BYTES_MAX: usize = RECORD_BYTES_MAX + (1 << 20);
 /// How long a page, a get or an import waits for replicas.
 const TIMEOUT_MS: u32 = 10_000;
+/// Most gets that one call has in flight.
+const GETS_MAX: usize = 128;
 
 /// Implements `merganser.v1.Backups`.
 pub(crate) struct BackupsService {
@@ -94,6 +96,11 @@ impl BackupsService {
         Ok(outcomes)
     }
 
+    /// Returns the limits for the next page, unless the caller limits its own rate.
+    fn page_limits(&self, is_unthrottled: bool) -> Option<PageLimits> {
+        self.shared.throttle.page_limits().filter(|_| !is_unthrottled)
+    }
+
     /// Returns the keyspace's N if a key may have another number of replicas.
     async fn varying_n(&self, scope: &Scope) -> Result<Option<u32>, Status> {
         if !self.shared.directory.roster().copies_may_differ_from_n {
@@ -118,7 +125,7 @@ impl BackupsService {
                 }
                 states.push(state);
             }
-            window = (bytes_max.saturating_sub(bytes) / largest).min(4 * window).min(PAGE_KEYS_MAX as usize);
+            window = (bytes_max.saturating_sub(bytes) / largest).min(4 * window).min(GETS_MAX);
         }
         Ok(states)
     }
@@ -153,6 +160,13 @@ fn place(settings: &mut v1::KeyspaceSettings, roster: &Roster) -> Result<(), Sta
             Err(problem::invalid("copies", format!("no member of {datacenter} stores keys")))
         }
         None => Ok(()),
+    }
+}
+
+async fn throttled<T>(limits: Option<PageLimits>, work: impl Future<Output = T>) -> T {
+    match limits {
+        Some(limits) => limits.page(work).await,
+        None => work.await,
     }
 }
 
@@ -236,26 +250,21 @@ impl Backups for BackupsService {
         call: Request<v1::ListStatesRequest>,
     ) -> Result<Response<v1::ListStatesReply>, Status> {
         let requester = Requester::of(&call)?;
-        let v1::ListStatesRequest { keyspace, segments, segment, page, read, digests_only } =
+        let v1::ListStatesRequest { keyspace, segments, segment, page, read, digests_only, unthrottled } =
             call.into_inner();
         requester.must(Right::Read, &keyspace)?;
         let scope = Scope { requester, keyspace, quorum: (read, "read") };
-        let list = |is_throttled| {
-            let (limit, bytes_max) = if is_throttled {
-                (PAGE_KEYS_MAX, PAGE_BYTES_MAX)
-            } else {
-                (SCAN_KEYS_MAX, SCAN_BYTES_MAX / 2)
-            };
-            let scan = Scan {
-                segment: Segment { index: segment, count: segments.max(1) },
-                limit,
-                show: if digests_only { Show::Digests } else { Show::States { bytes_max } },
-                page: (!page.is_empty()).then_some(page),
-                ..Scan::default()
-            };
-            self.execute(&scope, vec![(Bytes::new(), Operation::Scan(scan))])
+        let limits = self.page_limits(unthrottled);
+        let bytes_max = limits.map_or(SCAN_BYTES_MAX / 2, PageLimits::bytes);
+        let scan = Scan {
+            segment: Segment { index: segment, count: segments.max(1) },
+            limit: limits.map_or(SCAN_KEYS_MAX, PageLimits::keys),
+            show: if digests_only { Show::Digests } else { Show::States { bytes_max } },
+            page: (!page.is_empty()).then_some(page),
+            ..Scan::default()
         };
-        let Some(Outcome::Scanned(reply)) = self.shared.throttle.backup(list).await?.pop() else {
+        let list = self.execute(&scope, vec![(Bytes::new(), Operation::Scan(scan))]);
+        let Some(Outcome::Scanned(reply)) = throttled(limits, list).await?.pop() else {
             return Err(unexpected());
         };
         let items = reply.states.into_iter().map(listed).collect();
@@ -267,14 +276,13 @@ impl Backups for BackupsService {
         call: Request<v1::GetStatesRequest>,
     ) -> Result<Response<v1::GetStatesReply>, Status> {
         let requester = Requester::of(&call)?;
-        let v1::GetStatesRequest { keyspace, keys, read } = call.into_inner();
+        let v1::GetStatesRequest { keyspace, keys, read, unthrottled } = call.into_inner();
         requester.must(Right::Read, &keyspace)?;
         check_count("keys", keys.len())?;
         let scope = Scope { requester, keyspace, quorum: (read, "read") };
-        let bytes_max =
-            |is_throttled| if is_throttled { PAGE_BYTES_MAX as usize } else { SCAN_PAGE_BYTES_MAX };
-        let states =
-            self.shared.throttle.backup(|is_throttled| self.states(&scope, &keys, bytes_max(is_throttled)));
+        let limits = self.page_limits(unthrottled);
+        let bytes_max = limits.map_or(SCAN_PAGE_BYTES_MAX, |limits| limits.bytes() as usize);
+        let states = throttled(limits, self.states(&scope, &keys, bytes_max));
         Ok(Response::new(v1::GetStatesReply { states: states.await? }))
     }
 

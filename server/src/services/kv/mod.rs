@@ -14,7 +14,6 @@ use crate::services::messages::{convert, problem, shorten};
 use crate::services::request_ids::{self, RANDOM_ID_WARNING, RequestIds};
 use crate::services::shared::Shared;
 use crate::services::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, REPLY_BYTES_MAX};
-use crate::services::throttle::Throttle;
 use crate::services::timing::{Arrival, Deadline};
 use frames::Frames;
 use merganser_core::base::uptime::Uptime;
@@ -121,10 +120,13 @@ impl KvService {
             Err(problem) => return Ok(Outcome::Failed(problem)),
         };
         self.prepare(&mut request, headers, self.shared.clock.now());
-        let is_throttled = self.shared.throttle.applies_to(&mut request);
+        let limits = self.shared.throttle.limit(&mut request);
         let asked =
             self.shared.driver.request(request, headers.at, headers.requester.trace, headers.fails_over);
-        let outcome = if is_throttled { Box::pin(Throttle::page(asked)).await } else { asked.await };
+        let outcome = match limits {
+            Some(limits) => Box::pin(limits.page(asked)).await,
+            None => asked.await,
+        };
         outcome.ok_or_else(node_stopping)
     }
 

@@ -15,7 +15,6 @@ use crate::node::inbox::ReplyTo;
 use crate::observability::traces::TraceParent;
 use crate::services::messages::problem;
 use crate::services::sizes;
-use crate::services::throttle::Throttle;
 use crate::services::timing::Backlog;
 use merganser_core::model::request::{Outcome, Problem, Request};
 use merganser_proto::v1::{PipelineReply, PipelineRequest, pipeline_reply, pipeline_request};
@@ -91,11 +90,11 @@ async fn read(
         match decode(&kv, &headers.requester, request) {
             Ok(mut request) => {
                 kv.prepare(&mut request, &headers, arrival);
-                if kv.shared.throttle.applies_to(&mut request) {
+                if let Some(limits) = kv.shared.throttle.limit(&mut request) {
                     let (driver, outcomes) = (kv.shared.driver.clone(), outcomes.clone());
                     tokio::spawn(async move {
                         if let Some(outcome) =
-                            Throttle::page(driver.request(request, at, trace, fails_over)).await
+                            limits.page(driver.request(request, at, trace, fails_over)).await
                         {
                             let _ = outcomes.send((id, outcome));
                         }
