@@ -242,3 +242,33 @@ async fn damage_and_missing_rights_are_named() {
     site.run("backup create saved --keyspace carts").await;
     site.fails("backup restore saved --as third", "missing_right", "admin:third").await;
 }
+
+#[tokio::test]
+async fn a_query_resumes_validation_after_a_restore() {
+    use merganser_core::model::version::{Fragments, KeyState, ValidationStatus, codec};
+    let site = Site::start(1).await;
+    site.run("keyspace create likes --policy pn-counter").await;
+    let likes = site.client.keyspace("likes");
+    likes.apply("post", "+7").await.unwrap();
+    let value = likes.get("post").await.unwrap().value().unwrap().unwrap().clone();
+    // This is what a backup holds if it was taken before the plugin had validated a put.
+    let (mut fragments, mut state) = (Fragments::default(), bytes::BytesMut::new());
+    let dot = merganser_core::base::id::Dot { actor: merganser_core::base::id::ActorId(1), counter: 1 };
+    fragments.put(dot, 0, Default::default(), value, ValidationStatus::UNVALIDATED);
+    codec::put_record(&mut state, &codec::record(&KeyState::Lattice(fragments)));
+
+    let (backups, name, source) = (site.client.admin().backups(), "copy".to_owned(), "a test".to_owned());
+    let settings = site.client.admin().keyspace("likes").await.unwrap().settings;
+    let keyspace = Some(proto::CreateKeyspaceRequest { name: name.clone(), settings, ..Default::default() });
+    backups
+        .begin_restore(proto::BeginRestoreRequest { keyspace, source: source.clone(), policy_epoch: 1 })
+        .await
+        .unwrap();
+    let items = vec![proto::ImportedState { key: "post".into(), state: state.freeze() }];
+    backups
+        .import_states(proto::ImportStatesRequest { keyspace: name.clone(), items, write: None })
+        .await
+        .unwrap();
+    backups.finish_restore(proto::FinishRestoreRequest { keyspace: name, source }).await.unwrap();
+    assert_eq!(count(&site.client.keyspace("copy"), "post").await, 7);
+}

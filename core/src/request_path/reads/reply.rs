@@ -57,7 +57,14 @@ impl Reads {
                 );
             }
             Goal::Get(want) => want,
-            Goal::Query { .. } | Goal::WriteBack => Want::Resolved,
+            Goal::Query { .. } => {
+                // Nothing else may be about to validate them, as after a restore from a backup.
+                if has_unvalidated_operand(read) {
+                    self.actions.push(Action::ProcessOperands(read.target.clone()));
+                }
+                Want::Resolved
+            }
+            Goal::WriteBack => Want::Resolved,
         };
         let shown = view::view(&read.target, &read.live(), want);
         let mut call = match shown {
@@ -250,10 +257,7 @@ impl Reads {
             sibling.context =
                 cluster_view.context_token(&read.target, &Context::of(&fragment.claim, &read.merged));
         }
-        let epoch = read.target.entry.epoch;
-        let waits =
-            |fragment: &Fragment| fragment.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated;
-        if fragments.valid().count() > 1 || fragments.unjoined().any(waits) {
+        if fragments.valid().count() > 1 || has_unvalidated_operand(read) {
             self.actions.push(Action::ProcessOperands(read.target.clone()));
         }
     }
@@ -286,6 +290,13 @@ impl Reads {
         let reply = QueryReply { presence, result, context, resolution, acks };
         self.answer(&read.waiters, Outcome::Queried(reply));
     }
+}
+
+fn has_unvalidated_operand(read: &Read) -> bool {
+    let epoch = read.target.entry.epoch;
+    let waits =
+        |fragment: &Fragment| fragment.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated;
+    matches!(&read.merged, KeyState::Lattice(fragments) if fragments.unjoined().any(waits))
 }
 
 fn has_no_valid_operand(state: &KeyState) -> bool {
