@@ -8,6 +8,7 @@ mod nodes;
 mod placement;
 mod report;
 mod restore;
+mod s3;
 mod salvage;
 mod store;
 

@@ -1,20 +1,23 @@
 //! Opens a backup location, which is a directory or a prefix in an S3-compatible store.
 
-use crate::failure::{Exit, Failure};
+use super::s3;
+use crate::failure::{Exit, Failure, format_chain};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use futures::TryStreamExt as _;
 use merganser_backup::{Cause, Store};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
-use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, Error, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig};
+use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode};
 use reqwest::Url;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The first pause before a request is repeated, and the longest.
+const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
 
 #[derive(Debug, Args)]
 pub(super) struct LocationArgs {
@@ -61,7 +64,6 @@ fn location(text: &str) -> Result<Location, String> {
     }
 }
 
-/// Retries repeat the request's signature, which S3 accepts for 15 minutes.
 fn retry_for(text: &str) -> Result<Duration, String> {
     Some(crate::args::duration(text)?)
         .filter(|time| time.as_secs() <= 600)
@@ -72,8 +74,7 @@ impl LocationArgs {
     /// Creates the location if it is a directory, readable only by its owner.
     pub(super) fn create(&self) -> Result<()> {
         let Location::Directory(dir) = &self.location else { return Ok(()) };
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        created.with_context(|| format!("failed to create the directory {}", dir.display()))
+        create_durably(dir).with_context(|| format!("failed to create the directory {}", dir.display()))
     }
 
     pub(super) async fn open(&self) -> Result<Objects> {
@@ -90,24 +91,15 @@ impl LocationArgs {
                         .with_exit(exit)
                         .into());
                 }
-                Ok(Objects(Box::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true))))
+                let store = Arc::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true));
+                Ok(Objects { store: store.clone(), uploads: store, retry_for: None })
             }
             Location::S3 { bucket, prefix } => {
-                // This fails only if a provider is installed already.
-                #[allow(deprecated, reason = "deprecated only because it lacks post-quantum algorithms")]
-                let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-                let builder =
-                    checked(AmazonS3Builder::from_env(), self.instance_credentials)?.with_bucket_name(bucket);
-                let open = |max_retries| {
-                    let backoff =
-                        BackoffConfig { max_backoff: Duration::from_secs(3), ..BackoffConfig::default() };
-                    let retry = RetryConfig { backoff, max_retries, retry_timeout: self.retry_for };
-                    let store = builder.clone().with_retry(retry).build().map_err(|error| explain(&error))?;
-                    anyhow::Ok(Objects(Box::new(PrefixStore::new(store, prefix.clone()))))
-                };
+                let s3::Bucket { store, uploads } = s3::open(bucket, prefix, self.instance_credentials)?;
                 // A wrong address is reported at once. Only a store that has responded is waited for.
-                open(3)?.0.list(Some(&"commits".into())).try_next().await.map_err(|error| explain(&error))?;
-                open(10_000)
+                let probe = Objects { store, uploads, retry_for: Some(Duration::ZERO) };
+                probe.request(async || probe.store.list(Some(&"commits".into())).try_next().await).await?;
+                Ok(Objects { retry_for: Some(self.retry_for), ..probe })
             }
         }
     }
@@ -136,56 +128,20 @@ impl LocationArgs {
     }
 }
 
-/// Validates the settings that become parts of requests. Without an access key, `object_store` would ask
-/// the instance metadata service, so that is refused unless it is allowed.
-fn checked(
-    mut builder: AmazonS3Builder,
-    allows_instance_credentials: bool,
-) -> Result<AmazonS3Builder, Failure> {
-    use AmazonS3ConfigKey::{AccessKeyId, Endpoint, Region, S3Endpoint, SecretAccessKey, Token};
-    for (key, variable) in [
-        (AccessKeyId, "AWS_ACCESS_KEY_ID"),
-        (SecretAccessKey, "AWS_SECRET_ACCESS_KEY"),
-        (Token, "AWS_SESSION_TOKEN"),
-        (Region, "AWS_REGION"),
-        (Endpoint, "AWS_ENDPOINT_URL"),
-        (S3Endpoint, "AWS_ENDPOINT_URL_S3"),
-    ] {
-        let Some(value) = builder.get_config_value(&key) else {
-            if matches!(key, AccessKeyId | SecretAccessKey) && !allows_instance_credentials {
-                let hint = "set it, or pass --instance-credentials to use the role of this pod or machine";
-                return Err(Failure::new("backup_credentials", format!("{variable} is not set"), hint));
-            }
-            continue;
-        };
-        // Secrets that were made from files often end in a newline.
-        let mut value = value.trim().to_owned();
-        let is_allowed = |c: char| {
-            if key == Region { c.is_ascii_alphanumeric() || "-_".contains(c) } else { !c.is_control() }
-        };
-        if !value.chars().all(is_allowed) {
-            return Err(Failure::usage(format!("{variable} has an invalid character"), "correct it"));
-        }
-        if matches!(key, Endpoint | S3Endpoint) {
-            let url = Url::parse(&value).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-            let url = url.ok_or_else(|| {
-                Failure::usage(format!("{variable} is not a URL"), "write it as https://HOST:PORT")
-            })?;
-            if url.authority().contains('@') {
-                let hint = "remove it, because error messages show the URL";
-                return Err(Failure::usage(format!("{variable} contains a user or password"), hint));
-            }
-            builder = builder.with_allow_http(url.scheme() == "http");
-            value = url.as_str().trim_end_matches('/').into();
-        }
-        builder = builder.with_config(key, value);
+/// Creates a directory and its missing ancestors so that they survive a power loss.
+fn create_durably(dir: &Path) -> std::io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let missing = Vec::from_iter(dir.ancestors().take_while(|path| !path.exists()));
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    for parent in missing.into_iter().filter_map(Path::parent) {
+        fs::File::open(parent)?.sync_all()?;
     }
-    Ok(builder)
+    Ok(())
 }
 
 /// Names the cause of a failure. `object_store` has no types for most of them, so this goes by the text.
-fn explain(error: &Error) -> Failure {
-    let text = crate::failure::format_chain(error);
+pub(super) fn explain(error: &Error) -> Failure {
+    let text = format_chain(error);
     let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let (code, cause, hint) =
         if mentions(&["No space left", "uota exceeded", "QuotaExceeded", "507 Insufficient"]) {
@@ -196,7 +152,18 @@ fn explain(error: &Error) -> Failure {
             ("backup_credentials", "the store refused the credentials", hint)
         } else if mentions(&["NoSuchBucket"]) {
             ("backup_store", "the bucket does not exist", "create it, or correct the location")
-        } else if mentions(&["501 Not Implemented", "not supported"]) {
+        } else if mentions(&["UnknownIssuer"]) {
+            ("backup_store", "the store's certificate is not trusted", "name its authority in AWS_CA_BUNDLE")
+        } else if mentions(&["400 Bad Request", "501 Not Implemented"]) && mentions(&["x-amz-checksum"]) {
+            (
+                "backup_store",
+                "the store refused a checksum",
+                "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required",
+            )
+        } else if mentions(&["501 Not Implemented", "not supported"])
+            // In a directory, a conditional write is a hard link.
+            || (mentions(&["Unable to rename"]) && mentions(&["not permitted"]))
+        {
             ("backup_store", "the store lacks a feature", super::SINGLE_WRITER_HINT)
         } else {
             ("backup_store", "the store failed", "check the location, then run the command again")
@@ -205,49 +172,85 @@ fn explain(error: &Error) -> Failure {
 }
 
 /// The objects at a location.
-pub(super) struct Objects(Box<dyn ObjectStore>);
+pub(super) struct Objects {
+    store: Arc<dyn ObjectStore>,
+    /// The same objects, with the time limits for uploads.
+    uploads: Arc<dyn ObjectStore>,
+    /// How long a request is repeated after its first failure. `None` for a directory, whose errors do not pass.
+    retry_for: Option<Duration>,
+}
+
+impl Objects {
+    /// Makes a request, and repeats it at least once if its failure may pass. All requests of a backup are safe
+    /// to repeat.
+    async fn request<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Failure> {
+        let (mut pause, mut deadline) = (RETRY_PAUSE.0, None);
+        loop {
+            let error = match attempt().await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            let Some(retry_for) = self.retry_for.filter(|_| !is_late && s3::may_pass(&error)) else {
+                return Err(explain(&error));
+            };
+            deadline.get_or_insert(Instant::now() + retry_for);
+            tokio::time::sleep(pause).await;
+            pause = RETRY_PAUSE.1.min(2 * pause);
+        }
+    }
+
+    async fn upload(&self, path: &str, bytes: &Bytes, mode: PutMode) -> Result<(), Error> {
+        let path = path.into();
+        let put = self.uploads.put_opts(&path, bytes.clone().into(), mode.into());
+        match self.retry_for {
+            Some(_) => s3::limit_upload(bytes.len(), put).await.map(drop),
+            None => put.await.map(drop),
+        }
+    }
+}
 
 impl Store for Objects {
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Cause> {
-        match async { self.0.get(&path.into()).await?.bytes().await }.await {
-            Ok(bytes) => Ok(Some(bytes)),
+        let get = async || match self.store.get(&path.into()).await {
+            Ok(reply) => reply.bytes().await.map(Some),
             Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(explain(&error).into()),
-        }
+            Err(error) => Err(error),
+        };
+        Ok(self.request(get).await?)
     }
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Cause> {
-        self.0.put(&path.into(), bytes.into()).await.map(drop).map_err(|error| explain(&error).into())
+        Ok(self.request(async || self.upload(path, &bytes, PutMode::Overwrite).await).await?)
     }
 
     async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Cause> {
-        let put = async || match self
-            .0
-            .put_opts(&path.into(), bytes.clone().into(), PutMode::Create.into())
-            .await
-        {
-            Ok(_) => Ok(true),
+        let put = async || match self.upload(path, &bytes, PutMode::Create).await {
+            Ok(()) => Ok(true),
+            // S3 answers 409 while another write to the path is under way, which may yet fail.
+            Err(error) if s3::status(&error) == Some(409) => {
+                self.store.head(&path.into()).await.map(|_| false).map_err(|_| error)
+            }
             Err(Error::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(explain(&error).into()),
+            Err(error) => Err(error),
         };
-        // `object_store` does not repeat a conditional write whose connection broke.
-        match put().await {
-            Err(_) => put().await,
-            done => done,
-        }
+        Ok(self.request(put).await?)
     }
 
     async fn list(&self, directory: &str) -> Result<Vec<(String, u64)>, Cause> {
-        let listed =
-            self.0.list(Some(&directory.into())).map_ok(|object| (object.location.into(), object.size));
-        listed.try_collect().await.map_err(|error| explain(&error).into())
+        let list = async || {
+            let listed = self.store.list(Some(&directory.into()));
+            listed.map_ok(|object| (object.location.into(), object.size)).try_collect().await
+        };
+        Ok(self.request(list).await?)
     }
 
     async fn delete(&self, path: &str) -> Result<(), Cause> {
-        match self.0.delete(&path.into()).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(explain(&error).into()),
-        }
+        let delete = async || match self.store.delete(&path.into()).await {
+            Err(Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        };
+        Ok(self.request(delete).await?)
     }
 }
 
@@ -268,17 +271,12 @@ mod tests {
         }
     }
 
-    /// No store is built here, so nothing is contacted whatever the outcome.
     #[test]
-    fn credentials_come_from_the_instance_only_on_request() {
-        let refusal = |builder| checked(builder, false).unwrap_err().to_string();
-        assert_eq!(refusal(AmazonS3Builder::new()), "AWS_ACCESS_KEY_ID is not set");
-        assert!(checked(AmazonS3Builder::new(), true).is_ok());
-        let keyed = AmazonS3Builder::new().with_access_key_id("id\r\n").with_secret_access_key("secret");
-        assert_eq!(refusal(keyed.clone().with_endpoint("localhost:9000")), "AWS_ENDPOINT_URL is not a URL");
-        assert!(refusal(keyed.clone().with_endpoint("http://a:b@localhost")).contains("password"));
-        let id = checked(keyed, false).unwrap().get_config_value(&AmazonS3ConfigKey::AccessKeyId);
-        assert_eq!(id.as_deref(), Some("id"));
+    fn a_directory_without_links_needs_a_single_writer() {
+        let source =
+            format!("Unable to rename file: {}", std::io::Error::from(rustix::io::Errno::PERM)).into();
+        let failure = explain(&Error::Generic { store: "directory", source });
+        assert!(crate::failure::describe(&failure.into()).hint.contains("--single-writer"));
     }
 
     #[test]

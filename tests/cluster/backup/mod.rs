@@ -3,6 +3,7 @@
 mod damage;
 mod datacenters;
 mod load;
+mod s3;
 mod seaweed;
 
 use crate::{direct, eventually, executable, text};
