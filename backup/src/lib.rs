@@ -3,7 +3,7 @@
 //! ```text
 //!   Cluster ── create, increment ──▶ run ──▶ repository ──▶ Store ◀── prune
 //!   Cluster ◀─ restore, tally ────── run ◀── repository ◀── Store
-//!                         verify ◀────┘
+//!                 verify, select ◀────┘
 //! ```
 //!
 //! This crate has no clock, thread, file or socket, and treats states as opaque bytes. The command line and the
@@ -21,6 +21,7 @@ mod prune;
 mod repository;
 mod restore;
 mod run;
+mod select;
 mod tally;
 mod verify;
 
@@ -33,6 +34,7 @@ pub use prune::{PrunePlan, Retention};
 pub use repository::{Progress, Repository, Sizes, uploader};
 pub use restore::{Restore, Restored};
 pub use run::{Loss, Salvage};
+pub use select::Selection;
 
 #[cfg(test)]
 mod repository_test;

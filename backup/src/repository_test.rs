@@ -326,6 +326,28 @@ fn a_backup_during_a_restore_keeps_all_keyspaces() {
 }
 
 #[test]
+fn a_selection_reads_exactly_its_keys() {
+    let fake = Fake::default();
+    fake.back_up(0..60, 1).unwrap();
+    let manifest = fake.back_up(30..40, 2).unwrap().manifest;
+    let read = |selection| {
+        let mut keys = Keys::new();
+        let visit = async |key, state| {
+            keys.insert(key, state);
+            Ok::<(), Error>(())
+        };
+        now(fake.repository().read_keys(&manifest.keyspaces[0], &selection, visit)).unwrap();
+        keys
+    };
+    let mut source = fake.source.take();
+    for (key, state) in source.clone() {
+        assert_eq!(read(Selection::Key(key.clone())), Keys::from([(key, state)]));
+    }
+    source.retain(|key, _| key.starts_with(b"3"));
+    assert_eq!(read(Selection::Prefix("3".into())), source);
+}
+
+#[test]
 fn a_later_format_is_refused_and_left_as_it_is() {
     let fake = Fake::default();
     fake.back_up(0..4, 1).unwrap();

@@ -8,6 +8,7 @@ mod nodes;
 mod placement;
 mod report;
 mod restore;
+mod restore_keys;
 mod s3;
 mod salvage;
 mod store;
@@ -43,6 +44,8 @@ enum Action {
     Prune(PruneArgs),
     /// Create keyspaces from a backup. Repeat the command to resume after an interruption.
     Restore(restore::RestoreArgs),
+    /// Bring one key, a partition or a prefix back into a live keyspace. Without --yes, only show what would change.
+    RestoreKeys(restore_keys::RestoreKeysArgs),
 }
 
 #[derive(Debug, Args)]
@@ -88,6 +91,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global, output: Output) -> Re
         Action::Verify(args) => verify(args, output).await,
         Action::Prune(args) => prune(args, output).await,
         Action::Restore(args) => restore::run(args, global, output).await,
+        Action::RestoreKeys(args) => restore_keys::run(args, global, output).await,
     };
     done.map_err(report::explain)
 }

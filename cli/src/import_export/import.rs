@@ -6,6 +6,7 @@
 
 use super::{
     ImportArgs, index,
+    lattice::LatticeKey,
     manifest::{self, Entries, HEADER, Stored},
     paths::{self, Found, Skipped},
 };
@@ -167,7 +168,10 @@ async fn try_store(keys: &Keyspace, file: &Found, how: WriteMode, by_directory: 
     let stored = Stored::of(&value);
     let written = match how {
         WriteMode::Blind => keys.put_blind(&key, value).await,
-        WriteMode::Join => keys.join(&key, value).await,
+        WriteMode::Join => {
+            let has_changed = LatticeKey::read(keys, &key).await?.merge(&[value]).await?;
+            return Ok(if has_changed { Outcome::Stored(stored) } else { Outcome::Unchanged(stored) });
+        }
         WriteMode::ReadFirst => {
             let mut entry = keys.get(&key).await?;
             if matches!(entry.value(), Ok(Some(there)) if *there == value) {

@@ -16,7 +16,8 @@ mod claims;
 mod export;
 mod import;
 mod index;
-mod jsonl;
+pub(crate) mod jsonl;
+mod lattice;
 mod manifest;
 mod paths;
 
@@ -67,8 +68,8 @@ pub(crate) struct ImportArgs {
     /// keyspace that keeps them.
     #[arg(long)]
     blind: bool,
-    /// JSON Lines: replace keys that hold a different value [default: keep them, and fail]. An import of a
-    /// directory always replaces them.
+    /// JSON Lines: replace keys that hold a different value [default: keep them, and fail; merge into a
+    /// replicated type]. An import of a directory always replaces them, or merges.
     #[arg(long, conflicts_with = "blind")]
     overwrite: bool,
     /// Number of keys to import concurrently.
@@ -90,7 +91,7 @@ pub(crate) struct ExportArgs {
     /// The keyspace to export.
     #[arg(long)]
     keyspace: String,
-    /// Export only keys with this prefix, and strip it from their paths.
+    /// Export only keys with this prefix. In a directory, their paths lack it.
     #[arg(long, default_value = "")]
     prefix: String,
     /// Treat keys as `import --by-directory` creates them: a directory, with a file name as the sort key.
@@ -149,7 +150,6 @@ pub(crate) async fn export(args: ExportArgs, global: &Global, output: Output) ->
         return export::run(args, global, output).await;
     }
     refuse_tree_flags(&[
-        ("--prefix", !args.prefix.is_empty()),
         ("--by-directory", args.by_directory),
         ("--manifest", args.manifest.is_some()),
         ("--name", args.name.is_some()),
@@ -184,7 +184,7 @@ async fn confirmed(written: Result<Written, Error>) -> Result<Written, Error> {
 }
 
 /// Connects a client that keeps retrying each request until its timeout.
-async fn connect_with_retries(global: &Global) -> Result<merganser_client::Client> {
+pub(crate) async fn connect_with_retries(global: &Global) -> Result<merganser_client::Client> {
     let timeout = global.timeout.unwrap_or(FILE_TIMEOUT);
     let builder = global.builder()?.timeout(timeout).attempts_max(u32::MAX).pipelined(true);
     Ok(global.traced(builder.connect(global.addresses.iter()).await?))

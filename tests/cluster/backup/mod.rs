@@ -2,6 +2,7 @@
 
 mod damage;
 mod datacenters;
+mod keys;
 mod load;
 mod s3;
 mod seaweed;

@@ -43,8 +43,10 @@ pub(in crate::import_export) async fn run(args: ExportArgs, global: &Global, out
 
     let (mut written, mut failures, mut from) = (0, Failures::default(), None);
     loop {
-        let page =
+        let mut page =
             keys.scan().page(from).await.context("the export is incomplete: failed to list the keys")?;
+        let prefix = args.prefix.as_bytes();
+        page.items.retain(|item| item.as_ref().map_or(true, |entry| entry.key().starts_with(prefix)));
         // No request is in flight while lines are written, so a slow reader causes no timeouts.
         for items in page.items.chunks(args.concurrency.into()) {
             let records = join_all(items.iter().map(|item| record(&keys, &settings, item))).await;

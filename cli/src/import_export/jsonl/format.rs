@@ -32,20 +32,20 @@ pub(super) struct End {
 
 /// A key and all its versions.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Record {
-    pub(super) key: Bytes,
+pub(crate) struct Record {
+    pub(crate) key: Bytes,
     /// Siblings, the oldest first; or the states of a replicated type.
-    pub(super) versions: Vec<Version>,
+    pub(crate) versions: Vec<Version>,
     /// The result of the keyspace's resolver for these siblings.
-    pub(super) resolved: Option<Version>,
+    pub(crate) resolved: Option<Version>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Version {
+pub(crate) struct Version {
     /// `None` for a concurrent delete.
-    pub(super) value: Option<Bytes>,
-    pub(super) content_type: String,
-    pub(super) expires_at_ms: Option<u64>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) content_type: String,
+    pub(crate) expires_at_ms: Option<u64>,
 }
 
 /// Any line but the first.

@@ -22,6 +22,10 @@ use futures::{StreamExt as _, stream};
 use merganser_client::Error;
 use serde_json::json;
 use std::time::Instant;
+use tokio::sync::Mutex;
+
+/// The number of locks among which keys are spread. It is far above the concurrency, so few lines wait.
+const TURNS: usize = 1 << 14;
 
 /// The outcome of importing one line.
 enum Done {
@@ -46,23 +50,32 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
         }
         keyspace => keyspace?.settings.unwrap_or_default(),
     };
-    check_policies(&header.policy, &settings.policy, args.overwrite)?;
-    let store =
-        Store { keys: writer(&client, &args.keyspace, &args.write), settings, overwrite: args.overwrite };
+    check_policies(&header.policy, &settings.policy)?;
+    let store = Store {
+        keys: writer(&client, &args.keyspace, &args.write),
+        settings,
+        overwrite: args.overwrite,
+        merges: true,
+        is_preview: false,
+    };
+    let turns = Vec::from_iter((0..TURNS).map(|_| Mutex::new(())));
     let began = Instant::now();
     let bar = output.bar(0, "{human_pos} keys {per_sec}");
 
     let lines = stream::poll_fn(|context| input.poll_recv(context));
     let done = lines.map(async |line| match line {
-        Ok(line) => (line.line.number, import_line(&store, &line).await),
+        Ok(line) => (line.line.number, import_line(&store, &turns, &line).await),
         Err(error) => (0, Done::Unread(error)),
     });
     let mut done = std::pin::pin!(done.buffer_unordered(args.concurrency.into()));
     let (mut stored, mut unchanged, mut expired, mut failures) = (0, 0, 0, Failures::default());
-    let (mut end, mut unread) = (None, None);
+    let (mut superseded, mut end, mut unread) = (0, None, None);
     while let Some((number, done)) = done.next().await {
         match done {
-            Done::Key(_, Ok(Outcome::Stored)) => stored += 1,
+            Done::Key(_, Ok(Outcome::Stored | Outcome::Replaced)) => stored += 1,
+            Done::Key(_, Ok(Outcome::Superseded)) => {
+                (unchanged, superseded) = (unchanged + 1, superseded + 1)
+            }
             Done::Key(_, Ok(Outcome::Unchanged)) => unchanged += 1,
             Done::Key(_, Ok(Outcome::Expired)) => expired += 1,
             Done::Key(key, Err(error)) => {
@@ -82,6 +95,12 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
     if let Some(why) = &incomplete {
         output.note(format!("merganser: {why}"));
     }
+    if superseded > 0 {
+        output.note(format!(
+            "warning: {superseded} of the unchanged keys have later changes, which a merge does not undo; \
+             to take them back to the exported state, add --overwrite"
+        ));
+    }
     output.result(
         || {
             format!(
@@ -92,6 +111,7 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
             json!({
                 "stored": stored,
                 "unchanged": unchanged,
+                "superseded": superseded,
                 "expired": expired,
                 "seconds": seconds,
                 "failed": failures.listed,
@@ -103,9 +123,13 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
     Ok(if failed == 0 && incomplete.is_none() { Exit::Ok } else { Exit::Error })
 }
 
-async fn import_line(store: &Store, InputLine { line, .. }: &InputLine) -> Done {
+async fn import_line(store: &Store, turns: &[Mutex<()>], InputLine { line, .. }: &InputLine) -> Done {
     match line.text.as_deref().map_err(|why| invalid("line", why)).and_then(Line::parse) {
-        Ok(Line::Record(record)) => Done::Key(Some(record.key.clone()), store.store(record).await),
+        Ok(Line::Record(record)) => {
+            // The lock is fair, so several lines for one key are stored in their order.
+            let _turn = turns[crc32fast::hash(&record.key) as usize % turns.len()].lock().await;
+            Done::Key(Some(record.key.clone()), store.store(record).await)
+        }
         Ok(Line::End(end)) => Done::End(end),
         Err(error) => Done::Key(None, Err(Failure::new(error.code(), error.what(), "").into())),
     }
@@ -133,14 +157,10 @@ fn header(first: Option<merganser_text::Line>) -> Result<Header, Failure> {
     Ok(header)
 }
 
-fn check_policies(exported: &str, target: &str, overwrite: bool) -> Result<(), Failure> {
+fn check_policies(exported: &str, target: &str) -> Result<(), Failure> {
     if is_lattice(exported) && !is_lattice(target) {
         let what = format!("the export holds states of {exported}, which a {target} keyspace cannot use");
         return Err(Failure::new("wrong_policy", what, "import it into a keyspace with the same policy"));
-    }
-    if is_lattice(target) && overwrite {
-        let what = "the states of a replicated type are joined, so --overwrite cannot replace them";
-        return Err(Failure::usage(what, "leave --overwrite out, or truncate the keyspace first"));
     }
     Ok(())
 }

@@ -14,6 +14,9 @@ mod format;
 pub(super) mod import;
 mod store;
 
+pub(crate) use format::{Record, Version};
+pub(crate) use store::{Outcome, Store, visible};
+
 use crate::{failure, output::Output};
 use merganser_client::proto::{DeleteSemantics, KeyspaceSettings};
 use serde_json::Value;
@@ -23,16 +26,16 @@ const LISTED_MAX: usize = 1_000;
 
 /// The keys or lines that failed.
 #[derive(Default)]
-struct Failures {
-    count: u64,
-    listed: Vec<Value>,
+pub(crate) struct Failures {
+    pub(crate) count: u64,
+    pub(crate) listed: Vec<Value>,
     last_hint: String,
 }
 
 impl Failures {
     /// Reports and counts a failure. `subject` identifies the key or line in text output, and the object `json`
     /// does so in JSON output.
-    fn add(&mut self, subject: &str, mut json: Value, error: &anyhow::Error, output: Output) {
+    pub(crate) fn add(&mut self, subject: &str, mut json: Value, error: &anyhow::Error, output: Output) {
         let report = failure::describe(error);
         output.note(format!("failed: {subject}: {}", report.message));
         if report.hint != self.last_hint && !report.hint.is_empty() {
@@ -48,7 +51,7 @@ impl Failures {
     }
 }
 
-fn is_lattice(policy: &str) -> bool {
+pub(crate) fn is_lattice(policy: &str) -> bool {
     policy.starts_with("lattice:")
 }
 

@@ -1,13 +1,16 @@
 //! Stores one record of an export idempotently.
 //!
-//! A key that holds a different value is replaced only with `--overwrite`. The states of a replicated type
-//! are joined, which is idempotent by nature.
+//! A key that holds a different value is replaced only with `--overwrite`. Without it, an import merges the
+//! states of a replicated type, which is idempotent by nature.
 
 use super::{
     format::{Record, Version},
     is_lattice, keeps_deletes,
 };
-use crate::{failure::Failure, import_export::confirmed};
+use crate::{
+    failure::Failure,
+    import_export::{confirmed, lattice::LatticeKey},
+};
 use anyhow::Result;
 use bytes::Bytes;
 use merganser_client::{
@@ -19,11 +22,17 @@ use std::time::{Duration, SystemTime};
 /// How far two expiry times may differ and still count as equal. A put takes a time to live, so the stored
 /// expiry is off by the put's latency and the clock skew.
 const EXPIRY_TOLERANCE_MS: u64 = 300_000;
+const DIFFERS: &str = "the key holds a different value, which was kept";
 
 /// The outcome of storing one record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
+    /// The key had no value, or the record was merged into it.
     Stored,
+    /// The key had another value.
+    Replaced,
+    /// The key of a replicated type already contains the record and later changes, which a merge does not undo.
+    Superseded,
     /// The key already holds the record.
     Unchanged,
     /// All of its values have expired.
@@ -31,14 +40,18 @@ pub(super) enum Outcome {
 }
 
 /// Writes records to a keyspace.
-pub(super) struct Store {
-    pub(super) keys: Keyspace,
-    pub(super) settings: KeyspaceSettings,
-    pub(super) overwrite: bool,
+pub(crate) struct Store {
+    pub(crate) keys: Keyspace,
+    pub(crate) settings: KeyspaceSettings,
+    pub(crate) overwrite: bool,
+    /// Whether to merge into a differing key of a replicated type, instead of failing, if `overwrite` is off.
+    pub(crate) merges: bool,
+    /// Whether to write nothing, and return what the outcome would be.
+    pub(crate) is_preview: bool,
 }
 
 impl Store {
-    pub(super) async fn store(&self, mut record: Record) -> Result<Outcome> {
+    pub(crate) async fn store(&self, mut record: Record) -> Result<Outcome> {
         let now_ms = now_ms();
         record.versions.retain(|version| !version.has_expired(now_ms));
         record.resolved.take_if(|version| version.has_expired(now_ms));
@@ -47,11 +60,11 @@ impl Store {
         };
         let key = &record.key;
         if is_lattice(&self.settings.policy) {
-            return self.join(&record).await;
+            return self.store_lattice(&record).await;
         }
         let wanted = wanted(&record, &self.settings)?;
         let is_lww = self.settings.policy == "lww";
-        if is_lww && !self.overwrite {
+        if is_lww && !self.overwrite && !self.is_preview {
             // An `lww` keyspace keeps no siblings, so a plain put would replace a write that arrives between
             // the read and the put.
             let (keys, value) = self.prepare(&wanted[0]);
@@ -74,13 +87,17 @@ impl Store {
         };
         if !is_absent && !self.overwrite {
             let what = match held {
-                Some(_) => "the key holds a different value, which was kept",
+                Some(_) => DIFFERS,
                 None => {
                     "the key holds a value, and a node that runs an earlier release cannot report \
                      whether it is the same"
                 }
             };
-            return Err(Failure::new("key_exists", what, "replace such keys with --overwrite").into());
+            return Err(key_exists(what));
+        }
+        let outcome = if is_absent { Outcome::Stored } else { Outcome::Replaced };
+        if self.is_preview {
+            return Ok(outcome);
         }
         // Each write replaces what was read and none of the others, so they become siblings, in this order.
         for version in wanted {
@@ -92,20 +109,24 @@ impl Store {
                 confirmed(self.keys.delete(key, &covered.context).await).await?;
             }
         }
-        Ok(Outcome::Stored)
+        Ok(outcome)
     }
 
-    async fn join(&self, record: &Record) -> Result<Outcome> {
-        let entry = self.keys.get_siblings(&record.key).await?;
-        let mut outcome = Outcome::Unchanged;
-        for version in record.versions.iter().filter(|version| version.value.is_some()) {
-            if entry.siblings().iter().all(|sibling| sibling.value() != version.value.as_ref()) {
-                let (keys, value) = self.prepare(version);
-                confirmed(keys.join(&record.key, value).await).await?;
-                outcome = Outcome::Stored;
-            }
+    async fn store_lattice(&self, record: &Record) -> Result<Outcome> {
+        let states = Vec::from_iter(record.versions.iter().filter_map(|version| version.value.clone()));
+        let mut key = LatticeKey::read(&self.keys, &record.key).await?;
+        if key.holds(&states) {
+            return Ok(Outcome::Unchanged);
         }
-        Ok(outcome)
+        if self.overwrite && !key.is_absent() {
+            let has_changed = self.is_preview || key.replace(&states).await?;
+            return Ok(if has_changed { Outcome::Replaced } else { Outcome::Unchanged });
+        }
+        if !key.is_absent() && !self.merges {
+            return Err(key_exists(DIFFERS));
+        }
+        let has_changed = self.is_preview || key.merge(&states).await?;
+        Ok(if has_changed { Outcome::Stored } else { Outcome::Superseded })
     }
 
     async fn put(&self, key: &[u8], version: &Version, context: &Context) -> Result<Written, Error> {
@@ -140,6 +161,10 @@ impl Version {
     }
 }
 
+fn key_exists(what: &str) -> anyhow::Error {
+    Failure::new("key_exists", what, "replace such keys with --overwrite").into()
+}
+
 /// Returns the versions to write: all of them, or their resolution if the keyspace cannot hold them as
 /// siblings.
 fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Version], Failure> {
@@ -168,7 +193,7 @@ fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Ve
 }
 
 /// Returns those versions of a key that an export would include: none if the key reads as deleted.
-fn visible(mut versions: Vec<Version>, settings: &KeyspaceSettings) -> Vec<Version> {
+pub(crate) fn visible(mut versions: Vec<Version>, settings: &KeyspaceSettings) -> Vec<Version> {
     let deletes = versions.iter().filter(|version| version.value.is_none()).count();
     if deletes == versions.len()
         || (deletes > 0 && settings.delete_semantics() == DeleteSemantics::DeleteWins)
