@@ -8,7 +8,7 @@
 use crate::error::{Error, failed, unreadable};
 use crate::increment::{Increment, reusable};
 use crate::interfaces::{Cluster, Store};
-use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, objects};
+use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Users, objects};
 use crate::repository::{CONCURRENCY, Inventory, Repository};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::cell::{Cell, RefCell};
@@ -33,6 +33,8 @@ pub struct CreateOptions {
     pub pending_hints: Option<u64>,
     /// The caller's datacenter, to read only the replicas there.
     pub datacenter: Option<String>,
+    /// The users to save.
+    pub users: Users,
 }
 
 /// A committed backup.
@@ -125,6 +127,7 @@ impl<S: Store> Repository<S> {
             datacenter: options.datacenter.clone(),
             keyspaces,
             failed: unreadable,
+            users: options.users.clone(),
         };
         self.commit(&manifest, options.is_single_writer).await?;
         Ok(Created { manifest, dropped, gone, failures, earlier_damage: backup.earlier_damage.take() })

@@ -28,7 +28,7 @@ mod verify;
 pub use create::{CreateOptions, Created};
 pub use error::{Cause, Error};
 pub use interfaces::{Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
-pub use manifest::{Keyspace, Manifest, Origin, SavedKeyspace};
+pub use manifest::{Keyspace, Manifest, Origin, SavedKeyspace, User, Users};
 pub use mutant::Mutant;
 pub use prune::{PrunePlan, Retention};
 pub use repository::{Progress, Repository, Sizes, uploader};

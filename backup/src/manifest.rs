@@ -22,6 +22,33 @@ pub struct Manifest {
     /// The keyspaces that it could not read. `keyspaces` has an earlier copy of each, if there was one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed: Vec<String>,
+    /// The cluster's users.
+    #[serde(default)]
+    pub users: Users,
+}
+
+/// What a backup knows of the cluster's users.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Users {
+    /// Nothing, as in backups of releases before 0.1.3.
+    #[default]
+    Unknown,
+    /// There are some, but the backup had no right to list them.
+    Hidden,
+    /// All of them. There are none in a cluster that is open to everyone.
+    Saved(Vec<User>),
+}
+
+/// A user. Access tokens are never saved.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct User {
+    /// The user's name.
+    pub name: String,
+    /// The rights, as they are granted, such as `read:carts`.
+    pub rights: Vec<String>,
+    /// Whether the user had an access token, and not only a certificate.
+    pub had_token: bool,
 }
 
 /// A keyspace's identity and settings.

@@ -3,7 +3,7 @@
 use super::nodes::Nodes;
 use super::report::{self, backup_json, contents, counted, with_progress};
 use super::store::LocationArgs;
-use super::{Rate, open};
+use super::{Rate, open, users};
 use crate::args::{self, Global};
 use crate::failure::{Exit, Failure};
 use crate::output::{Output, size};
@@ -72,6 +72,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         is_full: args.full,
         rereads_all: args.verify,
         restoring,
+        users: users::read(&client.admin(), output).await,
         is_single_writer: args.single_writer,
         pending_hints: nodes.pending_hints().await,
         datacenter: args.local.then(|| topology.datacenter().into()),

@@ -12,6 +12,7 @@ mod restore_keys;
 mod s3;
 mod salvage;
 mod store;
+mod users;
 
 use crate::args::{self, Global};
 use crate::failure::{Exit, describe};
@@ -46,6 +47,8 @@ enum Action {
     Restore(restore::RestoreArgs),
     /// Bring one key, a partition or a prefix back into a live keyspace. Without --yes, only show what would change.
     RestoreKeys(restore_keys::RestoreKeysArgs),
+    /// Add the users of a backup, with their rights but no access tokens. Without --yes, only show them.
+    RestoreUsers(users::RestoreUsersArgs),
 }
 
 #[derive(Debug, Args)]
@@ -92,6 +95,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global, output: Output) -> Re
         Action::Prune(args) => prune(args, output).await,
         Action::Restore(args) => restore::run(args, global, output).await,
         Action::RestoreKeys(args) => restore_keys::run(args, global, output).await,
+        Action::RestoreUsers(args) => users::restore(args, global, output).await,
     };
     done.map_err(report::explain)
 }

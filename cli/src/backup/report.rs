@@ -3,7 +3,7 @@
 use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, size};
 use indicatif::HumanCount;
-use merganser_backup::{Error, Manifest, Origin, Progress, SavedKeyspace};
+use merganser_backup::{Error, Manifest, Origin, Progress, SavedKeyspace, Users};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -152,6 +152,7 @@ pub(super) fn backup_json(manifest: &Manifest) -> Value {
         "pending_hints": manifest.pending_hints,
         "datacenter": manifest.datacenter,
         "failed": manifest.failed,
+        "users": if let Users::Saved(users) = &manifest.users { Some(users.len()) } else { None },
         "keyspaces": Vec::from_iter(manifest.keyspaces.iter().map(keyspace)),
     })
 }

@@ -4,7 +4,7 @@ use super::nodes::{self, Nodes};
 use super::report::{self, counted, if_nodes_are_down, with_progress};
 use super::salvage::Losses;
 use super::store::LocationArgs;
-use super::{Rate, open, placement};
+use super::{Rate, open, placement, users};
 use crate::args::{self, Global, PerDatacenter};
 use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, copies_json, copies_text};
@@ -156,6 +156,7 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         report::warn_if_older(saved, output);
     }
     check_names(&nodes, &plan).await?;
+    users::warn_if_open(&manifest, &client.admin(), output).await;
     for name in report::lacking(&manifest).filter(|_| args.keyspace.is_empty()) {
         output.warn(format_args!("warning: backup {id} lacks keyspace {name}, which it failed to read"));
     }

@@ -6,6 +6,7 @@ mod keys;
 mod load;
 mod s3;
 mod seaweed;
+mod users;
 
 use crate::{direct, eventually, executable, text};
 use anyhow::ensure;

@@ -1,0 +1,142 @@
+//! Saves users and their rights, and restores them with `backup restore-users`.
+//!
+//! Access tokens are left out. Restoring them would revive those that were revoked since the backup.
+
+use super::open;
+use super::report::counted;
+use super::store::LocationArgs;
+use crate::args::Global;
+use crate::failure::{Exit, Failure};
+use crate::output::{Output, table};
+use anyhow::{Context as _, Result};
+use clap::Args;
+use merganser_backup::{Manifest, User, Users};
+use merganser_client::proto::{AddPrincipalRequest, Principal};
+use merganser_client::{Admin, Error, Token};
+use serde_json::json;
+
+/// The user that a cluster creates, with all rights, together with its first one.
+const FIRST_OPERATOR: &str = "operator";
+
+#[derive(Debug, Args)]
+pub(super) struct RestoreUsersArgs {
+    #[command(flatten)]
+    at: LocationArgs,
+    /// The number of the backup [default: the newest].
+    #[arg(long)]
+    id: Option<u64>,
+    /// Add the users. In a cluster without users, this turns on access control, and prints an access token for
+    /// `operator`.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Returns the users to save. Failing to list them does not fail a backup.
+pub(super) async fn read(admin: &Admin, output: Output) -> Users {
+    match try_read(admin).await {
+        Ok(Users::Hidden) => {
+            output.note("note: users are not saved, because that needs the right operator");
+            Users::Hidden
+        }
+        Ok(users) => users,
+        Err(error) => {
+            output.warn(format_args!("warning: users are not saved: {}", error.what()));
+            Users::Unknown
+        }
+    }
+}
+
+async fn try_read(admin: &Admin) -> Result<Users, Error> {
+    // Asking first keeps a daily denial out of the audit log.
+    let caller = admin.who_am_i().await?;
+    let is_operator =
+        caller.principal.is_some_and(|user| user.rights.iter().any(|right| right == "operator"));
+    if !caller.open && !is_operator && caller.certificate_of.is_empty() {
+        return Ok(Users::Hidden);
+    }
+    let convert = |Principal { name, rights, tokens }| User { name, rights, had_token: !tokens.is_empty() };
+    Ok(Users::Saved(admin.principals().await?.into_iter().map(convert).collect()))
+}
+
+/// Warns if data that only some users could read is restored into a cluster that is open to everyone.
+pub(super) async fn warn_if_open(manifest: &Manifest, admin: &Admin, output: Output) {
+    let advice = match &manifest.users {
+        Users::Saved(users) if !users.is_empty() => "`merganser backup restore-users` adds them",
+        Users::Hidden => "the backup lacks them, so add them with `merganser user add`",
+        Users::Saved(_) | Users::Unknown => return,
+    };
+    if admin.who_am_i().await.is_ok_and(|caller| caller.open) {
+        output.warn(format_args!(
+            "warning: the saved cluster had users, but this one has none, so every client may read and change \
+             the restored keys; {advice}"
+        ));
+    }
+}
+
+pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Output) -> Result<Exit> {
+    let repository = open(&args.at).await?;
+    let id = repository.find(args.id).await?;
+    let users = match repository.manifest(id).await?.users {
+        Users::Saved(users) if !users.is_empty() => users,
+        _ => {
+            let hint = "a backup holds users only if it was created with the right operator";
+            let failure = Failure::new("not_found", format!("backup {id} has no users"), hint);
+            return Err(failure.with_exit(Exit::NotFound).into());
+        }
+    };
+    let mut admin = global.admin().await?;
+    let (mut existing, mut operator_token) = (admin.principals().await?, None);
+    if existing.is_empty() && args.yes {
+        // The first user ends this caller's access, unless it goes on as that user.
+        let request = AddPrincipalRequest { name: FIRST_OPERATOR.into(), ..Default::default() };
+        let reply = admin.add_principal(request).await?;
+        let (file, node) = (&reply.operator_token_file, &reply.node);
+        output.warn(format_args!(
+            "Access control is now on. `operator` may do everything; if this command fails, repeat it on the \
+             machine of node {node} with --token-file {file}"
+        ));
+        let builder = global.builder()?.token(Token::new(&reply.token)?);
+        admin = builder.connect(global.addresses.iter()).await?.admin();
+        existing.extend(reply.principal);
+        operator_token = Some(reply.token);
+    } else if existing.is_empty() {
+        output.note("This cluster has no users. Adding them turns on access control permanently.");
+    }
+
+    let (mut rows, mut listed, mut added) = (Vec::new(), Vec::new(), 0);
+    for User { name, rights, had_token } in users {
+        let status = match existing.iter().find(|user| user.name == name) {
+            Some(user) if user.rights == rights => "exists",
+            Some(_) => "exists with other rights, which stay",
+            None if args.yes => "added",
+            None => "would be added",
+        };
+        if status == "added" {
+            let (name, rights) = (name.clone(), rights.clone());
+            let context = format!("failed to add the user {name}");
+            let request = AddPrincipalRequest { name, rights, without_token: true, expires_in_ms: 0 };
+            admin.add_principal(request).await.context(context)?;
+            added += 1;
+        }
+        let has_token = existing.iter().any(|user| user.name == name && !user.tokens.is_empty());
+        let needs_token = had_token && !has_token;
+        let next = if needs_token { format!("merganser user renew {name}") } else { String::new() };
+        listed.push(json!({ "name": name, "rights": rights, "status": status, "needs_token": needs_token }));
+        rows.push(vec![name, rights.join(" "), status.to_owned(), next]);
+    }
+    output.note(table(&["user", "rights", "status", "to get an access token"], rows));
+    let summary = match args.yes {
+        true => format!("added {} from backup {id}", counted(added, "user")),
+        false => "This is a preview, and nothing was changed. Add --yes to restore.".to_owned(),
+    };
+    let json =
+        || json!({ "id": id, "preview": !args.yes, "users": listed, "operator_token": operator_token });
+    match &operator_token {
+        None => output.result(|| summary, json)?,
+        Some(token) => {
+            output.note(format_args!("{summary}\nThe access token of `operator` below is shown only once."));
+            output.only_copy(|| token.clone(), json, "use the token file that is named above")?;
+        }
+    }
+    Ok(Exit::Ok)
+}

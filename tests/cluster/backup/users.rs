@@ -1,0 +1,41 @@
+//! Tests that users and their rights reach a new cluster, and that their access tokens do not.
+
+use super::Site;
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn users_are_restored_on_request() {
+    let (mut site, mut target) = tokio::join!(Site::start(1), Site::start(1));
+    site.run("keyspace create carts").await;
+    site.client.keyspace("carts").put_blind("ada", "tea").await.unwrap();
+    let ada = site.run("user add ada read:*").await;
+    let (ada_token, operator_file) =
+        (ada["token"].as_str().unwrap(), ada["operator_token_file"].as_str().unwrap());
+    site.run(&format!("--token-file {operator_file} user add ben write:carts --without-token")).await;
+    assert_eq!(site.run(&format!("--token-file {operator_file} backup create saved")).await["users"], 3);
+    site.environment.push(("MERGANSER_TOKEN", ada_token.into()));
+    assert_eq!(site.run("backup create saved").await["users"], Value::Null);
+    std::fs::rename(site.path("saved"), target.path("saved")).unwrap();
+
+    let restore = target.spawn("backup restore saved").wait_with_output().await.unwrap();
+    assert!(restore.status.success() && String::from_utf8_lossy(&restore.stderr).contains("had users"));
+    target.fails("backup restore-users saved", "not_found", "no users").await;
+    assert_eq!(target.run("backup restore-users saved --id 1").await["users"][0]["status"], "would be added");
+    assert_eq!(target.run("user whoami").await["open"], true);
+
+    let restored = target.run("backup restore-users saved --id 1 --yes").await;
+    let column = |result: &Value, field| {
+        Value::from_iter(result.as_array().unwrap().iter().map(|it| it[field].clone()))
+    };
+    assert_eq!(column(&restored["users"], "needs_token"), json!([true, false, false]));
+    target.environment.push(("MERGANSER_TOKEN", restored["operator_token"].as_str().unwrap().into()));
+    assert_eq!(column(&target.run("user list").await, "rights"), column(&restored["users"], "rights"));
+    let again = target.run("backup restore-users saved --id 1 --yes").await;
+    assert_eq!(column(&again["users"], "status"), json!(["exists", "exists", "exists"]));
+
+    let renewed = target.run("user renew ada").await;
+    target.environment.push(("MERGANSER_TOKEN", ada_token.into()));
+    target.fails("get carts ada", "missing_right", "invalid access token").await;
+    target.environment.push(("MERGANSER_TOKEN", renewed["token"].as_str().unwrap().into()));
+    target.run("get carts ada").await;
+}
