@@ -409,11 +409,21 @@ impl<N: Network> Parts<N> {
                 Err(Error::NameInUse(why))
             }
             Stopped::Left => {
-                tracing::info!(
-                    advice = "this node is no longer a member; its directory can be deleted",
-                    "left"
-                );
-                if let Err(error) = owner::mark_left(db.dir()) {
+                // A member that was declared lost leaves without handing anything over.
+                let has_keys = store::has_keys(&db);
+                if has_keys {
+                    tracing::warn!(
+                        advice = "this node was removed before it could hand over its keys; keep its directory, \
+                                  which may hold the only copy of acknowledged writes",
+                        "left"
+                    );
+                } else {
+                    tracing::info!(
+                        advice = "this node is no longer a member; its directory can be deleted",
+                        "left"
+                    );
+                }
+                if let Err(error) = owner::mark_left(db.dir(), has_keys) {
                     tracing::warn!(%error, "leave_not_noted");
                 }
                 Ok(db.close()?)

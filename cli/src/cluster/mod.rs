@@ -8,6 +8,7 @@ mod disks;
 mod drain;
 pub(crate) mod foreign;
 mod invite;
+mod losses;
 mod metadata;
 mod moves;
 pub(crate) mod progress;

@@ -4,7 +4,7 @@
 //! The flags describe the edits. `preview` prints their effect and the command that commits
 //! them. The cluster validates the change, and `progress` reports how far it is.
 
-use super::{age, progress};
+use super::{age, losses, progress};
 use crate::args::Global;
 use crate::failure::Exit;
 use crate::output::{Output, copies_json, copies_text, size, table};
@@ -92,7 +92,7 @@ impl Edits {
 }
 
 /// Formats an edit as a flag, quoted for a Unix shell where necessary. A zone may contain any character.
-fn flag(edit: &str) -> String {
+pub(super) fn flag(edit: &str) -> String {
     let (name, value) = edit.split_once(' ').unwrap_or((edit, ""));
     if value.starts_with('-') || value.contains(|c: char| !c.is_ascii_alphanumeric() && !"=._-:,".contains(c))
     {
@@ -220,12 +220,7 @@ impl Estimate {
                 reply.away.join(", ")
             ));
         }
-        if reply.lost_share > 0.0 {
-            lines.push(format!(
-                "DATA LOSS: for {} of the keys, every replica is on a lost disk",
-                percent(reply.lost_share)
-            ));
-        }
+        lines.extend(losses::preview_lines(reply));
         lines.push(format!("\nnext: {}", self.command()));
         lines.join("\n")
     }
@@ -256,6 +251,9 @@ impl Estimate {
             "thin": reply.thin,
             "copies_in_one_zone": reply.copies_in_one_zone,
             "lost_share": reply.lost_share,
+            "lost": reply.lost,
+            "risks": reply.risks.iter().map(losses::risk_json).collect::<Vec<_>>(),
+            "running_change": losses::effect_name(reply.running_change()),
             "command": self.command(),
         })
     }
@@ -268,7 +266,9 @@ pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> R
         false => admin.preview(edits.to_proto()).await?,
     };
     reply.shares.sort_by(|a, b| a.node.cmp(&b.node));
-    [&mut reply.voters, &mut reply.awaited, &mut reply.away].into_iter().for_each(|names| names.sort());
+    [&mut reply.voters, &mut reply.awaited, &mut reply.away, &mut reply.lost]
+        .into_iter()
+        .for_each(|names| names.sort());
     let mut sources = crate::members::all(&admin).await?;
     sources.retain(|member| {
         reply.flows.iter().any(|flow| flow.from == member.name) && !reply.away.contains(&member.name)

@@ -3,7 +3,7 @@
 //! This module combines the status replies of all nodes into text and JSON for `cluster status`. It also
 //! waits for a change to finish, for `cluster commit --wait` and `dev`.
 
-use super::age;
+use super::{age, losses};
 use crate::failure::Failure;
 use crate::output::{size, table};
 use anyhow::Result;
@@ -81,10 +81,11 @@ pub(super) fn queue_lines(members: &Members) -> String {
 /// Returns a line for each kind of member that needs an operator's action. Each line starts with a newline.
 pub(super) fn member_lines(members: &Members) -> String {
     let candidates: &[String] = if members.moving.is_some() { &[] } else { &members.candidates };
+    let about_lost = losses::advice(members);
     let kinds = [
         ("invited", members.invited.as_slice(), "start with `merganser serve --join TOKEN`"),
         ("joined, without keys", candidates, "next: `merganser cluster preview`"),
-        ("lost", &members.lost, "start with an empty directory, or `merganser cluster preview --leave NAME`"),
+        ("lost", &members.lost, &about_lost),
     ];
     let kinds = kinds.into_iter().filter(|(_, names, _)| !names.is_empty());
     kinds.map(|(kind, names, next)| format!("\n{kind}: {}; {next}", names.join(", "))).collect()
@@ -184,11 +185,18 @@ impl<'a> Progress<'a> {
             text.extend(error.map(|error| format!("\nlast error of {node}, {error}")));
         }
         if let stalled @ [_, ..] = self.stalled().as_slice() {
-            text += &format!(
-                "\nSTALLED at {}: start the nodes that are down, or run `merganser cluster abort`; \
-                 if a disk is permanently lost, run `merganser cluster preview --lose NAME`",
-                stalled.join(", ")
-            );
+            let advice = if self.members.blocked_by_lost {
+                format!(
+                    "{} must return or be removed; {}",
+                    self.members.lost.join(", "),
+                    losses::advice(self.members)
+                )
+            } else {
+                "start the nodes that are down; if their disks are permanently lost, switch them off and run \
+                 `merganser cluster preview --lose NAMES`"
+                    .to_owned()
+            };
+            text += &format!("\nSTALLED at {}: {advice}", stalled.join(", "));
         }
         text + &self.refusals(0) + &queue_lines(self.members)
     }
@@ -209,6 +217,7 @@ impl<'a> Progress<'a> {
 
     pub(super) fn json(&self) -> Value {
         let mut value = members_json(self.members);
+        value["remedy"] = json!(losses::remedy(self.members));
         (value["awaited"], value["stalled"]) = (json!(self.awaited()), json!(self.stalled()));
         value
     }

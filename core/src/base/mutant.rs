@@ -284,6 +284,8 @@ pub enum Mutant {
     MergeNotLogged,
     /// A put is merged although it overlaps with another and asked to be refused then.
     OverlapAccepted,
+    /// A membership change goes on after a loss, even if its new replicas are all lost.
+    ChangeIgnoresLoss,
 }
 
 impl Mutant {

@@ -8,7 +8,7 @@ use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::model::catalog::{
     AccessToken, Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings,
 };
-use crate::model::layout::{ChangeId, Edit, Forecast, Head, Layout, PlanDigest};
+use crate::model::layout::{ChangeId, Edit, Forecast, Head, Layout, LostShares, PlanDigest};
 use crate::model::plugin::LawCheck;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -181,11 +181,36 @@ pub struct Preview {
     /// The keyspaces whose replication factor would exceed the number of members that store data, each with
     /// that factor.
     pub under_replicated: Vec<(String, u32)>,
-    /// The fraction of keys whose copies are all on lost disks, for the keyspaces with the lowest replication
-    /// factor.
-    pub lost_share: f64,
+    /// The members that the edits declare lost.
+    pub lost: Vec<NodeId>,
+    /// The keyspaces that lost disks put at risk.
+    pub risks: Vec<KeyspaceRisk>,
+    /// What the edits do to the change in progress, unless it simply goes on.
+    pub running_change: Option<ChangeEffect>,
     /// Unreachable members that the change would wait for.
     pub away: Vec<NodeId>,
+}
+
+/// How lost disks affect one keyspace.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyspaceRisk {
+    /// The keyspace's name.
+    pub keyspace: String,
+    /// The shares of its keys that have, or will have, no replica.
+    pub shares: LostShares,
+    /// Whether the members that are declared lost could have acknowledged writes without any other.
+    pub has_unsent_writes: bool,
+}
+
+/// What edits do to the change in progress, because members are lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeEffect {
+    /// It is aborted, because the old replicas serve more keys.
+    Aborted,
+    /// Its abort is undone, because the new replicas serve more keys.
+    Resumed,
+    /// It ends, and the new change does what is left of it.
+    Replaced,
 }
 
 /// How a change affects the replication of one keyspace.

@@ -84,6 +84,16 @@ pub enum Error {
         /// `storage.dir`.
         dir: PathBuf,
     },
+    /// The directory belongs to a member that was declared lost and removed, and still holds keys. Nothing was
+    /// changed.
+    #[error(
+        "the node in {} was removed from its cluster before it could hand over its keys, so it may hold the only \
+         copy of acknowledged writes", dir.display()
+    )]
+    Removed {
+        /// `storage.dir`.
+        dir: PathBuf,
+    },
     /// The cluster was finalized for a protocol version that this node does not support. Nothing was changed.
     #[error(
         "this cluster was finalized for protocol {finalized}, but this node supports at most \
@@ -153,6 +163,10 @@ impl Error {
             Error::Left { .. } => {
                 "delete the directory; use `merganser cluster invite` to add the machine again as a \
                  new member"
+            }
+            Error::Removed { .. } => {
+                "keep the directory unless you can do without those writes; move it away, and use `merganser \
+                 cluster invite` to add the machine again as a new member"
             }
             Error::Storage(error) => match error {
                 Storage::Locked { .. } => "stop that process, or give this node its own `storage.dir`",

@@ -7,7 +7,7 @@
 //!
 //! Opening storage runs recovery, which writes. So that another node's or cluster's directory can be refused
 //! without changing a byte, the two lines of `OWNER` duplicate the names in the identity record. The record
-//! is authoritative, and decides if the file is missing. The empty file `LEFT` marks the directory of a node
+//! is authoritative, and decides if the file is missing. The file `LEFT` marks the directory of a node
 //! that has left the cluster.
 
 use crate::base::config::Config;
@@ -42,7 +42,9 @@ pub(crate) fn refused(config: &Config, reason: &UnusableDisk) -> Error {
 /// Refuses a directory whose file names another node or cluster, or whose node has left.
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
     if has_left(&config.storage.dir) {
-        return Err(Error::Left { dir: config.storage.dir.clone() });
+        let dir = config.storage.dir.clone();
+        let is_handed_over = fs::read(dir.join(LEFT)).is_ok_and(|note| note.is_empty());
+        return Err(if is_handed_over { Error::Left { dir } } else { Error::Removed { dir } });
     }
     let path = config.storage.dir.join(OWNER);
     let text = match fs::read_to_string(&path) {
@@ -82,9 +84,15 @@ pub fn has_left(dir: &Path) -> bool {
 }
 
 /// Marks the directory as that of a node that has left. If this fails, the members notify the node again at
-/// its next start.
-pub(crate) fn mark_left(dir: &Path) -> io::Result<()> {
-    File::create(dir.join(LEFT))?;
+/// its next start. The mark is an empty file, unless the directory still `has_keys`.
+pub(crate) fn mark_left(dir: &Path, has_keys: bool) -> io::Result<()> {
+    // The rename keeps a crash from leaving an empty mark on a directory with keys.
+    let mut file = File::create(dir.join(OWNER_TEMPORARY))?;
+    if has_keys {
+        file.write_all(b"This node was removed before it could hand over its keys.\n")?;
+    }
+    file.sync_all()?;
+    fs::rename(dir.join(OWNER_TEMPORARY), dir.join(LEFT))?;
     sync_dir(dir)
 }
 
@@ -129,12 +137,14 @@ mod tests {
     #[test]
     fn the_directory_of_a_node_that_has_left_is_refused_with_the_way_back() {
         let dir = tempfile::tempdir().expect("a directory");
-        mark_left(dir.path()).expect("noted");
-        let error = check(&config(dir.path(), "shop", "a")).expect_err("it has left");
-        assert!(
-            error.to_string().contains("has left") && error.advice().contains("cluster invite"),
-            "{error}"
-        );
+        for (has_keys, advice) in [(false, "delete the directory"), (true, "keep the directory")] {
+            mark_left(dir.path(), has_keys).expect("noted");
+            let error = check(&config(dir.path(), "shop", "a")).expect_err("it has left");
+            assert!(
+                error.advice().starts_with(advice) && error.advice().contains("cluster invite"),
+                "{error}"
+            );
+        }
     }
 
     /// A bare "Permission denied" would not say which path is meant.

@@ -18,7 +18,7 @@ use merganser_core::cluster::membership::MemberView;
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkSent, Survey};
 use merganser_core::model::hot_keys::HotKeyView;
-use merganser_core::model::layout::Layout;
+use merganser_core::model::layout::{Layout, Remedy};
 use merganser_core::model::plugin::{PluginAnswer, PluginFacts};
 use merganser_core::model::request::{Outcome, Request};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, MetadataLogView};
@@ -147,6 +147,8 @@ pub(crate) struct Snapshot {
     pub(crate) metadata_log: MetadataLogView,
     /// The members, and any membership change in progress.
     pub(crate) layout: Layout,
+    /// What an operator must do about lost members.
+    pub(crate) remedy: Option<Remedy>,
     /// Whether the next change is the cluster's first, and finalizes it for the newest protocol.
     pub(crate) is_new_cluster: bool,
     /// This node's progress in the membership change.

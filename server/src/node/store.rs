@@ -25,6 +25,7 @@ use merganser_storage::{
 };
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
+use std::ops::Bound;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -37,6 +38,13 @@ const SCANS_WAITING_MAX: usize = 64;
 /// Interval, in the runtime's time, at which an engine without threads processes its work. This is the
 /// latency of a simulated disk.
 const WORK_PERIOD: Duration = Duration::from_millis(1);
+
+/// Returns whether the database holds a key or a hint. Unreadable data counts as one.
+pub(crate) fn has_keys(db: &Db) -> bool {
+    [storage_key::objects_all(), storage_key::hints_all()].into_iter().any(|(from, to)| {
+        db.scan_heads((Bound::Included(from.into()), Bound::Excluded(to.into()))).next().is_some()
+    })
+}
 
 /// Returns the background mode of an engine with threads.
 pub(crate) fn threads(config: &config::Storage) -> Background {

@@ -2,6 +2,7 @@
 
 mod copies;
 mod errors;
+mod losses;
 mod partition;
 
 use merganser_client::Admin;

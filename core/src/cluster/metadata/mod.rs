@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 mod catalog_edits;
 mod consensus;
+mod isolated_writes;
 mod plugin_distribution;
 mod rebalancing;
 mod replica_maps;

@@ -41,7 +41,7 @@ impl Layout {
     }
 
     /// Returns the change in progress, while it has two placements.
-    fn unsettled(&self) -> Option<&Move> {
+    pub(super) fn unsettled(&self) -> Option<&Move> {
         self.moving.as_ref().filter(|moving| moving.phase != Phase::Settled)
     }
 

@@ -168,6 +168,12 @@ impl Layout {
             return Ok(next);
         }
         if let Some(MoveRecord { summary, .. }) = self.pending().next() {
+            if edits.iter().any(Edit::is_loss) {
+                return Err(format!(
+                    "another change is under way ({summary}); commit the loss alone first, and then run \
+                     `merganser cluster status` for the next step"
+                ));
+            }
             return Err(format!(
                 "another change is under way ({summary}); wait for it to end, pass --queue, or run \
                  `merganser cluster abort`"

@@ -8,14 +8,15 @@
 //! ```
 //!
 //! This file defines members and voters. Read it first, then [`Metadata`] and [`Decree`], [`Proposer`] (how
-//! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving`, `queue` and
-//! `datacenters` cover membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
+//! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving`, `queue`,
+//! `losses` and `datacenters` cover membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
 
 mod codec;
 mod datacenters;
 mod document;
 mod edits;
 mod ledger;
+mod losses;
 mod members;
 mod moving;
 mod moving_codec;
@@ -27,6 +28,7 @@ pub(crate) use datacenters::Holders;
 pub use document::{ChangeId, Decree, HISTORY_MAX, Head, InvalidChangeId, Metadata, Relation};
 pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;
+pub use losses::{LostShares, Remedy};
 pub use members::{Admission, Departed, MEMBERS_MAX, Newcomer};
 pub use moving::{Move, MoveRecord, Phase};
 pub use paxos::{Away, Ballot, Electorate, Offer, Progress, Proposer, Vote, VoteConditions, VoteRequest};

@@ -52,7 +52,7 @@ pub struct Move {
     /// Until Settled: the arcs that have been through Switch, and not through Back since.
     pub moved: Arcs,
     /// For each member that changes, the role that is not in [`Layout::members`]: the future one or, from
-    /// Settled on, the former one.
+    /// Settled on, the former one. A member whose role stays the same is listed if it may hold former copies.
     pub roles: BTreeMap<NodeId, RingNode>,
     /// The replication factors that keyspaces get, by name. From Settled on, the catalog has them.
     pub copies: BTreeMap<String, ReplicationFactor>,
@@ -151,7 +151,7 @@ impl Layout {
         let Some(moving) = &self.moving else { return Vec::new() };
         let is_involved = |role: &&RingNode| {
             role.weight > 0.0
-                || moving.roles.get(&role.id).is_some_and(|other| other.weight > 0.0)
+                || moving.roles.get(&role.id).is_some_and(|other| other.weight > 0.0 || other == *role)
                 || moving.leavers.contains(&role.id)
         };
         let involved = self.members.iter().map(|member| &member.ring).filter(is_involved).map(|role| role.id);
@@ -208,6 +208,23 @@ impl Layout {
         moving.leavers.clear();
         self.enter(next, at);
         true
+    }
+
+    /// Turns an aborted change forward again, as the mirror image of [`Layout::abort`]. Members that were to leave
+    /// hand over their keys but stay, because the abort has forgotten them.
+    pub(super) fn undo_abort(&mut self, at: Millis) {
+        let candidates: BTreeSet<NodeId> =
+            self.nodes().filter(|node| self.admission(*node) == Admission::Candidate).collect();
+        let Some(moving) = &mut self.moving else { return };
+        let next = match moving.phase {
+            Phase::Copy | Phase::Join => Phase::Copy,
+            Phase::Back => Phase::Switch,
+            Phase::Switch | Phase::Settled => return,
+        };
+        (moving.record.is_aborted, moving.is_paused) = (false, false);
+        let gains_keys = |node: &NodeId| moving.roles.get(node).is_some_and(|role| role.weight > 0.0);
+        moving.joiners = candidates.into_iter().filter(gains_keys).collect();
+        self.enter(next, at);
     }
 
     pub(crate) fn enter(&mut self, phase: Phase, at: Millis) {

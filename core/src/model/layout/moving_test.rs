@@ -124,7 +124,7 @@ fn a_layout_in_any_phase_is_read_as_it_was_written_and_never_in_part() {
             .unwrap();
     let edits = [Edit::Add("f".into()), Edit::Leave("a".into()), Edit::Weight("c".into(), 2.0)];
     layout = layout.with_queued(&edits, AT).unwrap();
-    layout.clear_queue(AT);
+    layout.clear_queue(AT, "aborted");
     layout = layout.with_queued(&edits, AT).unwrap();
     layout = layout
         .with_queued(&[Edit::Zone("a".into(), "z".into()), Edit::Replace("a".into(), "b".into())], AT)

@@ -17,8 +17,6 @@ pub struct Forecast {
     pub shares: BTreeMap<NodeId, (f64, f64)>,
     /// The share that each member sends to each member that gains it.
     pub flows: BTreeMap<(NodeId, NodeId), f64>,
-    /// The share of keys that have every copy on a lost disk.
-    pub lost_share: f64,
     /// If there are zones, the most copies of any key that one zone holds afterwards, and that its failure
     /// would take.
     pub copies_in_one_zone: Option<usize>,
@@ -58,8 +56,8 @@ impl Layout {
         let is_newcomer = |node: &NodeId| self.moving.as_ref().is_some_and(|it| it.joiners.contains(node));
         if joiners.iter().any(|node| self.is_absent(*node) && !is_newcomer(node)) {
             // A lost member that only gains some keys is rebuilt if it ever returns. Until then, the others
-            // get every write.
-            return only_in(&self.present_or_all(after), &[source]);
+            // get every write. If there are no others, the source keeps the keys: see `present_or_all`.
+            return after.iter().copied().filter(|node| *node != source && !self.is_absent(*node)).collect();
         }
         let lacks_partner = leavers.contains(&source) && partner.is_none();
         if lacks_partner || before.iter().any(|node| self.is_absent(*node)) {
@@ -107,9 +105,6 @@ impl Layout {
                 let neighbours = other.iter().filter(|other| zone_of(other) == zone_of(node)).count();
                 forecast.copies_in_one_zone =
                     forecast.copies_in_one_zone.max(has_zones.then_some(neighbours));
-            }
-            if read.iter().all(|node| self.is_absent(*node)) {
-                forecast.lost_share += share;
             }
         }
         forecast

@@ -97,12 +97,10 @@ impl Layout {
         self.queued = queued.collect();
     }
 
-    /// Aborts all queued changes.
-    pub(crate) fn clear_queue(&mut self, at: Millis) {
+    /// Aborts all queued changes for this reason.
+    pub(crate) fn clear_queue(&mut self, at: Millis, reason: &str) {
         for Queued { record, .. } in std::mem::take(&mut self.queued) {
-            self.remember(
-                MoveRecord { since: at, ..record }.refused("an operator has aborted it before it began"),
-            );
+            self.remember(MoveRecord { since: at, ..record }.refused(reason));
         }
     }
 }

@@ -22,6 +22,8 @@ mod batch;
 mod copy;
 #[cfg(test)]
 mod dropped_test;
+#[cfg(test)]
+mod losses_test;
 mod progress;
 mod receive;
 mod routes;

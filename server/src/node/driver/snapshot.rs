@@ -40,6 +40,7 @@ impl Driver {
         members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
         Snapshot {
             layout,
+            remedy: self.node.metadata().remedy(),
             is_new_cluster: *self.node.catalog() == Catalog::default()
                 && self.state.links.values().all(|link| link.protocol >= Protocol::NEWEST),
             transfer: self.node.transfer(now),

@@ -5,8 +5,8 @@ use crate::cluster::directory::Directory;
 use crate::node::inbox::Snapshot;
 use crate::services::messages::{copies, problem};
 use merganser_core::base::id::NodeId;
-use merganser_core::model::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
-use merganser_core::protocol::admin::{CopiesChange, Preview, When};
+use merganser_core::model::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase, Remedy};
+use merganser_core::protocol::admin::{ChangeEffect, CopiesChange, KeyspaceRisk, Preview, When};
 use merganser_proto::v1::{self, edit};
 use tonic::Status;
 
@@ -44,8 +44,19 @@ pub(super) fn when(queue: bool) -> When {
 }
 
 pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
-    let Preview { digest, edits, behind, layout, forecast, under_replicated, lost_share, away, keyspaces } =
-        preview;
+    let Preview {
+        digest,
+        edits,
+        behind,
+        layout,
+        forecast,
+        under_replicated,
+        lost,
+        risks,
+        running_change,
+        away,
+        keyspaces,
+    } = preview;
     let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
         node: directory.name(node),
         before,
@@ -59,6 +70,18 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         r,
         w,
     };
+    let risk = |KeyspaceRisk { keyspace, shares, has_unsent_writes }| v1::KeyspaceRisk {
+        keyspace,
+        lost_share: shares.lost,
+        stranded_share: shares.stranded,
+        unsent_writes: has_unsent_writes,
+    };
+    let running_change = match running_change {
+        None => v1::ChangeEffect::Unspecified,
+        Some(ChangeEffect::Aborted) => v1::ChangeEffect::Aborted,
+        Some(ChangeEffect::Resumed) => v1::ChangeEffect::Resumed,
+        Some(ChangeEffect::Replaced) => v1::ChangeEffect::Replaced,
+    };
     v1::PreviewReply {
         plan: digest.to_string(),
         edits: edits.iter().map(Edit::to_string).collect(),
@@ -70,13 +93,16 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         away: directory.names(&away),
         thin: under_replicated.into_iter().collect(),
         copies_in_one_zone: forecast.copies_in_one_zone.map(|copies| copies as u32),
-        lost_share,
+        lost_share: risks.iter().map(|risk| risk.shares.lost).fold(0.0, f64::max),
+        lost: directory.names(&lost),
+        risks: risks.into_iter().map(risk).collect(),
+        running_change: running_change.into(),
         behind,
         keyspaces: keyspaces.into_iter().map(keyspace).collect(),
     }
 }
 
-pub(super) fn members(layout: &Layout) -> v1::Members {
+pub(super) fn members(layout: &Layout, remedy: Option<&Remedy>) -> v1::Members {
     let names = |is_so: &dyn Fn(NodeId) -> bool| {
         let members = layout.members.iter().filter(|member| is_so(member.ring.id));
         members.map(|member| member.name.clone()).collect()
@@ -101,6 +127,11 @@ pub(super) fn members(layout: &Layout) -> v1::Members {
         candidates: names(&|node| layout.admission(node) == Admission::Candidate),
         lost: names(&|node| layout.is_absent(node)),
         involved: names(&|node| involved.contains(&node)),
+        removal_edits: match remedy {
+            Some(Remedy::Commit(edits)) => edits.iter().map(Edit::to_string).collect(),
+            Some(Remedy::Abort) | None => Vec::new(),
+        },
+        blocked_by_lost: moving.is_some() && remedy.is_some(),
         moving,
         ended: layout.ended.iter().map(ended).collect(),
         queued: layout

@@ -87,7 +87,7 @@ impl Cluster for ClusterService {
         let protocol = if is_new { 0 } else { directory.finalized.get().0 };
         let mb_per_s = self.0.config.lock().repair.transfer_mb_per_s;
         Ok(Response::new(StatusReply {
-            members: Some(members::members(&snapshot.layout)),
+            members: Some(members::members(&snapshot.layout, snapshot.remedy.as_ref())),
             transfer: Some(members::transfer(&snapshot, directory, mb_per_s)),
             cluster: directory.cluster.clone(),
             node: directory.name(directory.this),
@@ -186,7 +186,7 @@ impl Cluster for ClusterService {
                 AdminRequest::Commit { edits, digest, when: members::when(queue) },
             )
             .await?;
-        Ok(Response::new(CommitReply { members: Some(members::members(&layout)) }))
+        Ok(Response::new(CommitReply { members: Some(members::members(&layout, None)) }))
     }
 
     async fn steer(&self, call: Request<SteerRequest>) -> Result<Response<SteerReply>, Status> {
@@ -201,7 +201,7 @@ impl Cluster for ClusterService {
         };
         let what = json!({ "steer": call.get_ref().steer().as_str_name() });
         let layout = self.change_members(&Requester::of(&call)?, what, AdminRequest::Control(steer)).await?;
-        Ok(Response::new(SteerReply { members: Some(members::members(&layout)) }))
+        Ok(Response::new(SteerReply { members: Some(members::members(&layout, None)) }))
     }
 
     async fn hints(&self, _: Request<HintsRequest>) -> Result<Response<HintsReply>, Status> {

@@ -170,7 +170,7 @@ impl MetadataService {
                 self.plan_context_key(config, *forget_former, revision)
             }
             ChangeRequest::Decide(_) => Ok(Plan::new(Catalog::default())),
-            ChangeRequest::Recover { lost } => self.plan_recovery(config, membership, lost),
+            ChangeRequest::Recover { lost } => self.plan_recovery(config, membership, lost, now),
             ChangeRequest::Invite(invitation) => {
                 self.plan_invitation(config, membership, invitation, revision)
             }
@@ -181,7 +181,7 @@ impl MetadataService {
             ChangeRequest::Advance { plan, next } => self.plan_phase(membership, *plan, *next, now),
             ChangeRequest::FallBack { plan, away } => self.plan_fall_back(*plan, *away, now),
             ChangeRequest::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
-            ChangeRequest::Forget => self.plan_forgetting(config, membership),
+            ChangeRequest::Forget => self.plan_forgetting(config, membership, now),
             ChangeRequest::Inherit => Ok(self.plan_inheritance(membership)),
             ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),

@@ -6,7 +6,7 @@
 //!                                                          then a new generation with voters among themselves
 //! ```
 
-use crate::base::id::{DiskId, NodeId};
+use crate::base::id::{DiskId, Millis, NodeId};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::{ChangeRequest, Plan};
@@ -123,6 +123,7 @@ impl MetadataService {
         config: &Config,
         membership: &Membership,
         lost: &[String],
+        at: Millis,
     ) -> Result<Plan, AdminProblem> {
         if self.metadata().is_blank() {
             // Such a node has no users either, so the request may have come from anybody.
@@ -175,6 +176,9 @@ impl MetadataService {
                 "every node that is not lost must take part; start {silent} first, or declare it lost"
             );
             return Err(AdminProblem::Refused(reason));
+        }
+        if !lost.is_empty() {
+            self.check_change_after_loss(membership, &mut layout, at);
         }
         layout.disks.clear();
         let terms = VoteConditions { recovers: true, ..VoteConditions::default() };

@@ -4,7 +4,7 @@
 //! been replaced and rebuilt, because two disks together may hold the only copies of a key.
 //! `membership::own_disk` handles the member's side.
 
-use crate::base::id::{DiskId, NodeId};
+use crate::base::id::{DiskId, Millis, NodeId};
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
@@ -44,6 +44,7 @@ impl MetadataService {
         &self,
         config: &Config,
         membership: &Membership,
+        at: Millis,
     ) -> Result<Plan, AdminProblem> {
         let Some((node, disk)) = self.to_forget(config, membership) else {
             return Err(AdminProblem::Refused(
@@ -52,6 +53,7 @@ impl MetadataService {
         };
         let mut layout = self.next_layout(membership);
         layout.lose(node, disk);
+        self.check_change_after_loss(membership, &mut layout, at);
         Ok(Plan::of_layout(
             layout,
             VoteConditions { away: Some(Away::Down(node)), ..VoteConditions::default() },

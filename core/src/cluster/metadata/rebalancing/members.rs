@@ -6,6 +6,7 @@
 
 use super::copies::{PendingCopies, check_known, in_each};
 use crate::base::id::{Millis, NodeId};
+use crate::base::mutant::mutant;
 use crate::base::ring::{Arcs, DATACENTERS_MAX, Datacenter, Factors};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
@@ -15,10 +16,12 @@ use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::model::config::Config;
 use crate::model::layout::{
-    Admission, Away, Edit, Forecast, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions,
-    ZONE_BYTES_MAX,
+    Admission, Away, Edit, Forecast, Layout, LostShares, MEMBERS_MAX, Newcomer, Phase, PlanDigest,
+    VoteConditions, ZONE_BYTES_MAX,
 };
-use crate::protocol::admin::{AdminProblem, ChangeControl, CopiesChange, Invitation, Preview, When};
+use crate::protocol::admin::{
+    AdminProblem, ChangeControl, ChangeEffect, CopiesChange, Invitation, KeyspaceRisk, Preview, When,
+};
 use std::collections::BTreeSet;
 
 /// The copies in each datacenter that a preview assumes if the cluster has no keyspaces.
@@ -36,6 +39,17 @@ struct ValidatedEdits {
     /// The replication factors that keyspaces have before the change, where the catalog differs.
     pending: PendingCopies,
     keyspaces: Vec<CopiesChange>,
+}
+
+/// Returns what becomes of the change in progress when the layout `before` is edited to `after`.
+fn effect_on_change(before: &Layout, after: &Layout) -> Option<ChangeEffect> {
+    let (before, after) = (&before.moving.as_ref()?.record, &after.moving.as_ref()?.record);
+    match (before.is_aborted, after.is_aborted) {
+        _ if before.digest != after.digest => Some(ChangeEffect::Replaced),
+        (false, true) => Some(ChangeEffect::Aborted),
+        (true, false) => Some(ChangeEffect::Resumed),
+        _ => None,
+    }
 }
 
 impl MetadataService {
@@ -123,7 +137,21 @@ impl MetadataService {
     ) -> Result<(Layout, Vec<CopiesChange>), AdminProblem> {
         let disk_of = |node| membership.boot_info_of(node).map(|boot_info| boot_info.disk);
         self.check_losses(membership, edits)?;
-        let layout = base.edited(edits, at, disk_of).map_err(AdminProblem::Refused)?;
+        let (losses, others): (Vec<Edit>, Vec<Edit>) = edits.iter().cloned().partition(Edit::is_loss);
+        let after_losses = match losses.is_empty() {
+            true => base.clone(),
+            false => base.edited(&losses, at, disk_of).map_err(AdminProblem::Refused)?,
+        };
+        let begins_change = losses.is_empty() || !others.is_empty();
+        let layout = if !begins_change {
+            let mut layout = after_losses;
+            self.check_change_after_loss(membership, &mut layout, at);
+            layout
+        } else if after_losses.is_stranded(self.catalog()) {
+            base.replaced_by(edits, at, disk_of).map_err(AdminProblem::Refused)?
+        } else {
+            base.edited(edits, at, disk_of).map_err(AdminProblem::Refused)?
+        };
         let heard = self.names(self.losses(edits).filter(|node| !membership.is_down(*node)));
         if !heard.is_empty() {
             return Err(AdminProblem::Refused(format!(
@@ -131,9 +159,20 @@ impl MetadataService {
                  it hands over its keys"
             )));
         }
-        let has_begun = base.moving.is_none();
-        let keyspaces = if has_begun { self.check_copies(&layout, pending)? } else { Vec::new() };
+        let keyspaces = if begins_change { self.check_copies(&layout, pending)? } else { Vec::new() };
         Ok((layout, keyspaces))
+    }
+
+    /// Checks the change in progress again, after `layout` has lost disks.
+    pub(in crate::cluster::metadata) fn check_change_after_loss(
+        &self,
+        membership: &Membership,
+        layout: &mut Layout,
+        at: Millis,
+    ) {
+        if !mutant!(membership, ChangeIgnoresLoss) {
+            layout.check_change_after_loss(self.catalog(), at);
+        }
     }
 
     /// Refuses to declare a member lost while its whole datacenter is silent, unless that is declared lost too.
@@ -174,7 +213,10 @@ impl MetadataService {
         at: Millis,
     ) -> Result<ValidatedEdits, AdminProblem> {
         let present = self.next_layout(membership);
-        let waits = when == When::Queued && present.pending().next().is_some();
+        // A stranded change may never end, so the next one replaces it instead of waiting.
+        let waits = when == When::Queued
+            && present.pending().next().is_some()
+            && !present.is_stranded(self.catalog());
         let base = if waits { &present.projected() } else { &present };
         let pending = if waits { present.pending_copies() } else { PendingCopies::new() };
         let edits = if edits.is_empty() { base.default_edits() } else { edits.to_vec() };
@@ -208,9 +250,17 @@ impl MetadataService {
             is_short.then(|| (entry.name.clone(), factor.total()))
         });
         let distinct: BTreeSet<Factors> = self.editable_keyspaces().map(factors_of).collect();
+        let lost: BTreeSet<NodeId> = self.losses(&edits).collect();
+        let (shares, mut risks) = (layout.lost_shares(&distinct), Vec::new());
+        for entry in self.editable_keyspaces() {
+            let shares = shares.get(&factors_of(entry)).copied().unwrap_or_default();
+            let has_unsent_writes = self.could_acknowledge_alone(&lost, entry);
+            if has_unsent_writes || shares != LostShares::default() {
+                risks.push(KeyspaceRisk { keyspace: entry.name.clone(), shares, has_unsent_writes });
+            }
+        }
         let forecasts: Vec<_> =
             distinct.into_iter().map(|(factor, next)| layout.forecast(factor, next)).collect();
-        let lost_share = forecasts.iter().map(|forecast| forecast.lost_share).fold(0.0, f64::max);
         let changes_shares = |it: &Forecast| it.shares.values().any(|(before, after)| before != after);
         let forecast = match forecasts.into_iter().max_by_key(|it| (changes_shares(it), it.copies)) {
             Some(forecast) => forecast,
@@ -222,7 +272,9 @@ impl MetadataService {
             digest,
             behind: behind.map(|record| record.summary.clone()).collect(),
             under_replicated: under_replicated.collect(),
-            lost_share,
+            lost: lost.into_iter().collect(),
+            risks,
+            running_change: if queued.is_none() { effect_on_change(self.layout(), &layout) } else { None },
             away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
             edits,
             keyspaces,
@@ -292,10 +344,17 @@ impl MetadataService {
     ) -> Result<Plan, AdminProblem> {
         let refused = |reason: &str| Err(AdminProblem::Refused(reason.to_owned()));
         let mut layout = self.layout().clone();
+        if matches!(steer, ChangeControl::Abort) && layout.abort_takes_keys_offline(self.catalog()) {
+            return refused(
+                "an abort would return keys to replicas that are all lost; let the change end, and then commit \
+                 another; --queued aborts only queued changes",
+            );
+        }
+        let is_stranded = layout.is_stranded(self.catalog());
         let clears =
             matches!(steer, ChangeControl::Abort | ChangeControl::ClearQueue) && !layout.queued.is_empty();
         if clears {
-            layout.clear_queue(at);
+            layout.clear_queue(at, "an operator has aborted it before it began");
         }
         let Some(moving) = &mut layout.moving else {
             return if clears {
@@ -315,6 +374,12 @@ impl MetadataService {
             }
             (ChangeControl::Pause, _) if moving.waiting() != Arcs::NONE => moving.is_paused = true,
             (ChangeControl::Pause, _) => return refused("all keys are copied, and nothing is left to pause"),
+            (ChangeControl::Abort, _) if is_stranded => {
+                return refused(
+                    "some keys have only lost replicas, and it is too late to abort; `merganser cluster status` \
+                     shows a change that replaces this one",
+                );
+            }
             (ChangeControl::Abort, _) => {
                 if !layout.abort(at) {
                     return refused(

@@ -1,0 +1,99 @@
+//! Describes lost members: what a preview puts at risk, and how `cluster status` advises to go on without them.
+
+use super::moves::flag;
+use merganser_client::proto::{ChangeEffect, KeyspaceRisk, Members, PreviewReply};
+use serde_json::{Value, json};
+
+/// Returns the command that leads on without the lost members, unless a change must end first.
+pub(super) fn remedy(members: &Members) -> Option<String> {
+    if !members.removal_edits.is_empty() {
+        let flags: Vec<String> = members.removal_edits.iter().map(|edit| flag(edit)).collect();
+        return Some(format!("merganser cluster preview {}", flags.join(" ")));
+    }
+    members.blocked_by_lost.then(|| "merganser cluster abort".to_owned())
+}
+
+/// Says what to do about the lost members.
+pub(super) fn advice(members: &Members) -> String {
+    let otherwise = match remedy(members) {
+        Some(command) => format!("run `{command}`"),
+        None if members.moving.is_some() => "remove them when the change has ended".to_owned(),
+        None => "remove them with `merganser cluster preview --leave NAMES`".to_owned(),
+    };
+    format!("start them with empty directories, or {otherwise}")
+}
+
+/// Returns the warnings of a preview about lost disks.
+pub(super) fn preview_lines(reply: &PreviewReply) -> Vec<String> {
+    let mut lines = Vec::new();
+    let effect = match reply.running_change() {
+        ChangeEffect::Unspecified => None,
+        ChangeEffect::Aborted => {
+            Some("is ABORTED, because the old replicas serve more keys than the new ones")
+        }
+        ChangeEffect::Resumed => {
+            Some("is RESUMED, because the new replicas serve more keys than the old ones")
+        }
+        ChangeEffect::Replaced => Some("is REPLACED by this one, because some keys have only lost replicas"),
+    };
+    lines.extend(effect.map(|effect| format!("the running change {effect}")));
+    let percent = |share: f64| format!("{:.1} %", share * 100.0);
+    for KeyspaceRisk { keyspace, lost_share, stranded_share, .. } in &reply.risks {
+        if *lost_share > 0.0 {
+            let share = percent(*lost_share);
+            lines.push(format!(
+                "DATA LOSS in {keyspace}: for {share} of its keys, every replica is on a lost disk"
+            ));
+        }
+        if *stranded_share > 0.0 {
+            lines.push(format!(
+                "UNAVAILABLE in {keyspace}: the running change moves {} of its keys to lost members; the present \
+                 replicas keep them, and they are served again once the lost members are removed",
+                percent(*stranded_share)
+            ));
+        }
+    }
+    if reply.risks.is_empty() && reply.lost_share > 0.0 {
+        // Nodes of earlier releases do not name the keyspaces.
+        let share = percent(reply.lost_share);
+        lines.push(format!(
+            "DATA LOSS: for {share} of the keys of some keyspace, every replica is on a lost disk"
+        ));
+    }
+    if effect.is_some() && reply.lost_share > 0.0 {
+        lines.push(
+            "copies of those keys that other members still hold are used, but may lack recent writes".into(),
+        );
+    }
+    if !reply.lost.is_empty() {
+        let unsent = reply.risks.iter().filter(|risk| risk.unsent_writes).map(|risk| risk.keyspace.as_str());
+        let which = match unsent.collect::<Vec<_>>().join(", ") {
+            names if names.is_empty() => "that can be writes at a level below their keyspace's W".to_owned(),
+            names => format!("that can be any write to {names} that no other member has received yet"),
+        };
+        lines.push(format!(
+            "AT RISK: acknowledged writes that are only on {} are lost; {which}",
+            reply.lost.join(", ")
+        ));
+    }
+    lines
+}
+
+pub(super) fn risk_json(risk: &KeyspaceRisk) -> Value {
+    let KeyspaceRisk { keyspace, lost_share, stranded_share, unsent_writes } = risk;
+    json!({
+        "keyspace": keyspace,
+        "lost_share": lost_share,
+        "stranded_share": stranded_share,
+        "unsent_writes": unsent_writes,
+    })
+}
+
+pub(super) fn effect_name(effect: ChangeEffect) -> Option<&'static str> {
+    match effect {
+        ChangeEffect::Unspecified => None,
+        ChangeEffect::Aborted => Some("aborted"),
+        ChangeEffect::Resumed => Some("resumed"),
+        ChangeEffect::Replaced => Some("replaced"),
+    }
+}

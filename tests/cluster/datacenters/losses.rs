@@ -1,0 +1,78 @@
+//! Loses a datacenter during a change of copies, and goes on by following only the program's messages.
+
+use crate::eventually;
+use crate::members::{Operator, free_address};
+use anyhow::ensure;
+use merganser_client::{Client, Keyspace, Level, Strictness};
+use std::process::Stdio;
+
+const KEYS: usize = 20;
+
+async fn reads_all(keys: &Keyspace) {
+    for key in (0..KEYS).map(|key| key.to_string()) {
+        let entry = eventually("the key is served", async || Ok(keys.get(&key).await?)).await;
+        assert_eq!(entry.value().unwrap().map(|value| &value[..]), Some(key.as_bytes()));
+    }
+}
+
+/// Runs a command whether or not it succeeds, and returns all that it printed.
+async fn printed(operator: &Operator<'_>, words: &str) -> String {
+    let output = operator.command(words).stdin(Stdio::null()).output().await.unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Repeats a command until it prints `wanted`, and returns that output.
+async fn until_it_says(operator: &Operator<'_>, words: &str, wanted: &str) -> String {
+    let said = eventually(wanted, async || {
+        let said = printed(operator, words).await;
+        ensure!(said.contains(wanted), "{said}");
+        Ok(said)
+    });
+    let said = said.await;
+    println!("$ merganser {words}\n{said}");
+    said
+}
+
+#[tokio::test]
+async fn losing_the_destination_keeps_the_keys() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let operator = &Operator { dir: dir.path(), node: free_address() };
+    let _founder = operator.serve(&format!("--address {}", operator.node));
+    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let client = eventually("the founder serves", connect).await;
+    let _second = operator.join("b").await;
+    let mut us = operator.join_with("us1", "--datacenter us").await;
+    operator.run(&format!("{} --wait", operator.preview("").await)).await;
+    operator.run("keyspace create k --policy siblings --copies default=2,us=1").await;
+    operator.run("keyspace create far --policy siblings --copies us=1").await;
+    let keys = client.keyspace("k").with_strictness(Strictness::Strict).with_write_level(Level::All);
+    for key in (0..KEYS).map(|key| key.to_string()) {
+        eventually("the key is written", async || Ok(keys.put_blind(&key, key.clone()).await?)).await;
+    }
+
+    us.kill().await.unwrap();
+    operator.run(&operator.preview("--copies k:us=1").await).await;
+    let preview = until_it_says(operator, "cluster preview --lose-datacenter us", "next: ").await;
+    for wanted in ["change is ABORTED", "DATA LOSS in far: for 100.0 %", "any write to far, k that"] {
+        assert!(preview.contains(wanted), "{preview}");
+    }
+    assert!(!preview.contains("DATA LOSS in k"), "{preview}");
+    operator.run(&operator.preview("--lose-datacenter us").await).await;
+    reads_all(&keys).await;
+
+    let advice = "or run `merganser cluster preview ";
+    let status = until_it_says(operator, "cluster status", advice).await;
+    let flags = status.split_once(advice).unwrap().1.split_once('`').unwrap().0;
+    assert_eq!(flags, "--copies far:default=1 --copies k:default=2 --leave us1");
+    operator.run(&format!("{} --wait", operator.preview(flags).await)).await;
+    reads_all(&keys.clone().with_read_level(Level::All)).await;
+    client.keyspace("far").put_blind("again", "served").await.unwrap();
+
+    // The lost node returns, learns that it has left, and is refused from then on.
+    for wanted in ["keep its directory", "keep the directory"] {
+        until_it_says(operator, "serve --name us1", wanted).await;
+    }
+}
