@@ -164,9 +164,22 @@ impl Admin {
 
     /// Drops a keyspace, which immediately stops all reads and writes. It can be restored for the duration of
     /// `keep`; after that, every node deletes its keys.
+    ///
+    /// It is refused while unreachable members could acknowledge writes by themselves, because they would not
+    /// learn of the drop.
     pub async fn drop_keyspace(&self, name: &str, keep: Duration) -> Result<v1::Keyspace, Error> {
+        self.send_drop(name, keep, false).await
+    }
+
+    /// Like [`Admin::drop_keyspace`], even if unreachable members could still acknowledge writes. Those writes
+    /// are deleted with the other keys.
+    pub async fn force_drop_keyspace(&self, name: &str, keep: Duration) -> Result<v1::Keyspace, Error> {
+        self.send_drop(name, keep, true).await
+    }
+
+    async fn send_drop(&self, name: &str, keep: Duration, force: bool) -> Result<v1::Keyspace, Error> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let request = v1::DropKeyspaceRequest { name: name.into(), keep_ms };
+        let request = v1::DropKeyspaceRequest { name: name.into(), keep_ms, force };
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).drop(request).await
         });
@@ -184,8 +197,21 @@ impl Admin {
 
     /// Deletes all keys of a keyspace but keeps the keyspace. The keys cannot be restored, and contexts
     /// issued before the truncation are rejected.
+    ///
+    /// It is refused while unreachable members could acknowledge writes by themselves, because they would not
+    /// learn of the truncation.
     pub async fn truncate_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
-        let request = v1::TruncateKeyspaceRequest { name: name.into() };
+        self.send_truncation(name, false).await
+    }
+
+    /// Like [`Admin::truncate_keyspace`], even if unreachable members could still acknowledge writes. Those
+    /// writes are lost.
+    pub async fn force_truncate_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
+        self.send_truncation(name, true).await
+    }
+
+    async fn send_truncation(&self, name: &str, force: bool) -> Result<v1::Keyspace, Error> {
+        let request = v1::TruncateKeyspaceRequest { name: name.into(), force };
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).truncate(request).await
         });

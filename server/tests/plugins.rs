@@ -115,9 +115,12 @@ async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
     }
 
     // The keyspace can be restored, so its plugin stays loaded.
-    KeyspacesClient::drop(&mut keyspaces, DropKeyspaceRequest { name: "k".into(), keep_ms: 3_600_000 })
-        .await
-        .unwrap();
+    KeyspacesClient::drop(
+        &mut keyspaces,
+        DropKeyspaceRequest { name: "k".into(), keep_ms: 3_600_000, force: false },
+    )
+    .await
+    .unwrap();
     cluster.wait(0, |topology| topology.keyspaces.is_empty()).await;
     let all_gone = async { while !series().await.is_empty() {} };
     tokio::time::timeout(std::time::Duration::from_secs(60), all_gone).await.expect("the series are removed");

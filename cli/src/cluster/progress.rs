@@ -85,7 +85,7 @@ pub(super) fn member_lines(members: &Members) -> String {
     let kinds = [
         ("invited", members.invited.as_slice(), "start with `merganser serve --join TOKEN`"),
         ("joined, without keys", candidates, "next: `merganser cluster preview`"),
-        ("lost", &members.lost, &about_lost),
+        ("lost", &members.lost, about_lost.as_str()),
     ];
     let kinds = kinds.into_iter().filter(|(_, names, _)| !names.is_empty());
     kinds.map(|(kind, names, next)| format!("\n{kind}: {}; {next}", names.join(", "))).collect()

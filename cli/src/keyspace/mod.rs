@@ -90,6 +90,9 @@ enum Action {
         /// immediately.
         #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::args::keep)]
         keep: std::time::Duration,
+        /// Proceed although unreachable members could still acknowledge writes, which are then lost.
+        #[arg(long)]
+        force: bool,
     },
     /// Restore a dropped keyspace with its data.
     Restore { name: String },
@@ -99,6 +102,9 @@ enum Action {
         /// The keyspace's name again, to confirm.
         #[arg(long, value_name = "NAME")]
         yes: String,
+        /// Proceed although unreachable members could still acknowledge writes, which are then lost.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -383,9 +389,12 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             };
             return watch.show(output, view).await;
         }
-        Action::Drop { name, yes, keep } => {
+        Action::Drop { name, yes, keep, force } => {
             confirm(&name, &yes)?;
-            let keyspace = admin.drop_keyspace(&name, keep).await?;
+            let keyspace = match force {
+                true => admin.force_drop_keyspace(&name, keep).await?,
+                false => admin.drop_keyspace(&name, keep).await?,
+            };
             output.note(match keep.is_zero() {
                 true => format!("{name} is dropped, and its keys are being deleted"),
                 false => format!(
@@ -396,9 +405,12 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             keyspace
         }
         Action::Restore { name } => admin.restore_keyspace(&name).await?,
-        Action::Truncate { name, yes } => {
+        Action::Truncate { name, yes, force } => {
             confirm(&name, &yes)?;
-            admin.truncate_keyspace(&name).await?
+            match force {
+                true => admin.force_truncate_keyspace(&name).await?,
+                false => admin.truncate_keyspace(&name).await?,
+            }
         }
     };
     let policy = keyspace.settings.as_ref().map_or("", |settings| &settings.policy);

@@ -40,6 +40,8 @@ pub enum AdminRequest {
         name: String,
         /// How long the keyspace can be restored; at most one year.
         keep_ms: u64,
+        /// Whether to proceed although unreachable members could still acknowledge writes.
+        force: bool,
     },
     /// Restores a dropped keyspace with its data.
     RestoreKeyspace {
@@ -50,6 +52,8 @@ pub enum AdminRequest {
     TruncateKeyspace {
         /// The keyspace name.
         name: String,
+        /// Whether to proceed although unreachable members could still acknowledge writes.
+        force: bool,
     },
     /// Lists the dropped keyspaces that can still be restored.
     ListDropped,

@@ -54,6 +54,14 @@ async fn losing_the_destination_keeps_the_keys() {
     }
 
     us.kill().await.unwrap();
+    until_it_says(operator, "cluster preview --copies k:us=1", "UNREACHABLE: us1").await;
+    for command in ["truncate far --yes far", "drop far --yes far"] {
+        let refusal = printed(operator, &format!("keyspace {command}")).await;
+        assert!(refusal.contains("us1 cannot be reached") && refusal.contains("--force"), "{refusal}");
+    }
+    operator.run("keyspace truncate far --yes far --force").await;
+    operator.run("keyspace drop far --yes far --force").await;
+    operator.run("keyspace restore far").await;
     operator.run(&operator.preview("--copies k:us=1").await).await;
     let preview = until_it_says(operator, "cluster preview --lose-datacenter us", "next: ").await;
     for wanted in ["change is ABORTED", "DATA LOSS in far: for 100.0 %", "any write to far, k that"] {

@@ -87,7 +87,8 @@ impl World {
                 (settings.siblings_max, settings.key_rate_max) = (number, Some(number));
                 AdminRequest::CreateKeyspace { name: name.to_owned(), settings, allow_unlawful_plugin: false }
             }
-            ChangeKind::Drop => AdminRequest::DropKeyspace { name: name.to_owned(), keep_ms: 0 },
+            // No client writes to the operators' keyspaces, so a drop need not wait for a partition to heal.
+            ChangeKind::Drop => AdminRequest::DropKeyspace { name: name.to_owned(), keep_ms: 0, force: true },
             ChangeKind::Set(setting) => {
                 let change = match setting {
                     // Another configuration begins an epoch.

@@ -152,14 +152,15 @@ fn a_log_is_hidden_and_lasts_no_longer_than_the_keys_of_its_keyspace() {
     assert!(
         matches!(cluster.admin_request(0, AdminRequest::ListKeyspaces), AdminReply::Keyspaces(all) if all.len() == 1)
     );
-    let drop_log = AdminRequest::DropKeyspace { name: KeyspaceEntry::log_name("k"), keep_ms: 0 };
+    let drop_log =
+        AdminRequest::DropKeyspace { name: KeyspaceEntry::log_name("k"), keep_ms: 0, force: false };
     assert!(matches!(cluster.admin_request(0, drop_log), AdminReply::Failed(_)));
-    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 60_000 });
+    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 60_000, force: false });
     cluster.admin_request(0, AdminRequest::RestoreKeyspace { name: name() });
     assert_eq!(log(&mut cluster).len(), 1);
-    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: name() });
+    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: name(), force: false });
     assert_eq!(log(&mut cluster).len(), 0);
-    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 1_000 });
+    cluster.admin_request(0, AdminRequest::DropKeyspace { name: name(), keep_ms: 1_000, force: false });
     cluster.run_for(5_000);
     assert!(cluster.nodes.iter().all(|node| node.metadata_service.all().count() == 0));
 }

@@ -54,6 +54,6 @@ fn a_restored_state_is_hidden_and_unchanged_until_the_restore_is_complete() {
         Outcome::Failed(Problem::InvalidArgument { field: "keyspace", .. })
     ));
 
-    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: "k".into() });
+    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: "k".into(), force: false });
     assert_eq!(cluster.nodes[0].catalog().keyspaces["k"].settings.restore, None);
 }

@@ -13,7 +13,7 @@ fn succeed(cluster: &mut Cluster, request: AdminRequest) {
 }
 
 fn drop_for_a_day(cluster: &mut Cluster) {
-    succeed(cluster, AdminRequest::DropKeyspace { name: "k".into(), keep_ms: 86_400_000 });
+    succeed(cluster, AdminRequest::DropKeyspace { name: "k".into(), keep_ms: 86_400_000, force: false });
 }
 
 fn restore(cluster: &mut Cluster) {

@@ -474,10 +474,12 @@ impl Keyspaces for KeyspacesService {
         request: Request<v1::DropKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
         let requester = Requester::of(&request)?;
-        let v1::DropKeyspaceRequest { name, keep_ms } = request.into_inner();
+        let v1::DropKeyspaceRequest { name, keep_ms, force } = request.into_inner();
         requester.must(Right::Admin, &name)?;
-        let what = json!({ "keyspace": name, "keep_ms": keep_ms });
-        requester.change(what, self.one(&requester, AdminRequest::DropKeyspace { name, keep_ms })).await
+        let what = json!({ "keyspace": name, "keep_ms": keep_ms, "force": force });
+        requester
+            .change(what, self.one(&requester, AdminRequest::DropKeyspace { name, keep_ms, force }))
+            .await
     }
 
     async fn restore(
@@ -496,9 +498,9 @@ impl Keyspaces for KeyspacesService {
         request: Request<v1::TruncateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
         let requester = Requester::of(&request)?;
-        let name = request.into_inner().name;
+        let v1::TruncateKeyspaceRequest { name, force } = request.into_inner();
         requester.must(Right::Admin, &name)?;
-        let what = json!({ "keyspace": name });
-        requester.change(what, self.one(&requester, AdminRequest::TruncateKeyspace { name })).await
+        let what = json!({ "keyspace": name, "force": force });
+        requester.change(what, self.one(&requester, AdminRequest::TruncateKeyspace { name, force })).await
     }
 }

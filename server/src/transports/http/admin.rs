@@ -29,6 +29,12 @@ pub(super) const KEEP: &Param = &Param {
     kind: Kind::I64,
     about: "It says how long the keyspace can be restored, at most one year. 0 deletes its keys immediately.",
 };
+pub(super) const FORCE: &Param = &Param {
+    name: "force",
+    place: Place::Query,
+    kind: Kind::Flag,
+    about: "Proceeds although unreachable members could still acknowledge writes, which are then lost.",
+};
 pub(super) const PLUGIN: &Param = &Param {
     name: "plugin",
     place: Place::Path,
@@ -103,14 +109,16 @@ pub(super) async fn run(action: Action, api: &Api, call: Call) -> Result<Respons
             keyspace(keyspaces.update(service_request(head, request)).await?)
         }
         Action::DropKeyspace => {
-            let request = v1::DropKeyspaceRequest { name, keep_ms: args.number(KEEP).unwrap_or_default() };
+            let keep_ms = args.number(KEEP).unwrap_or_default();
+            let request = v1::DropKeyspaceRequest { name, keep_ms, force: args.flag(FORCE) };
             keyspace(Keyspaces::drop(&**keyspaces, service_request(head, request)).await?)
         }
         Action::RestoreKeyspace => {
             keyspace(keyspaces.restore(service_request(head, v1::RestoreKeyspaceRequest { name })).await?)
         }
         Action::TruncateKeyspace => {
-            keyspace(keyspaces.truncate(service_request(head, v1::TruncateKeyspaceRequest { name })).await?)
+            let request = v1::TruncateKeyspaceRequest { name, force: args.flag(FORCE) };
+            keyspace(keyspaces.truncate(service_request(head, request)).await?)
         }
         Action::RollbackKeyspace => {
             let if_revision = args.text(IF_REVISION);

@@ -42,6 +42,7 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
     Drop {
         name: String,
         until: Millis,
+        force: bool,
     },
     /// Restores a dropped keyspace. `at` is the time of the request.
     Restore {
@@ -50,6 +51,7 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
     },
     Truncate {
         name: String,
+        force: bool,
     },
     Push {
         hash: PluginHash,
@@ -149,9 +151,19 @@ impl MetadataService {
             ChangeRequest::Update { name, change, seen } => {
                 self.plan_update(config, name, change, *seen, revision)
             }
-            ChangeRequest::Drop { name, until } => self.plan_drop(name, *until, revision),
+            ChangeRequest::Drop { name, until, force } => {
+                if !force {
+                    self.check_unreachable_writers(config, membership, name)?;
+                }
+                self.plan_drop(name, *until, revision)
+            }
             ChangeRequest::Restore { name, at } => self.plan_restoration(name, *at, revision),
-            ChangeRequest::Truncate { name } => self.plan_truncation(name, revision),
+            ChangeRequest::Truncate { name, force } => {
+                if !force {
+                    self.check_unreachable_writers(config, membership, name)?;
+                }
+                self.plan_truncation(name, revision)
+            }
             ChangeRequest::Push { hash, name, facts, law_check } => {
                 let law_check = law_check.as_ref().filter(|_| protocol >= Protocol::V5);
                 self.plan_push(*hash, name, facts, law_check, revision)

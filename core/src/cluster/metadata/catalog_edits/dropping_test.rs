@@ -14,7 +14,7 @@ fn settings() -> Settings {
 }
 
 fn dropping(keep_ms: u64) -> AdminRequest {
-    AdminRequest::DropKeyspace { name: "k".into(), keep_ms }
+    AdminRequest::DropKeyspace { name: "k".into(), keep_ms, force: false }
 }
 
 /// Returns a cluster with one key in the keyspace `k`, and the keyspace's id.
@@ -138,7 +138,8 @@ fn the_keys_go_when_the_time_to_restore_them_is_over() {
 #[test]
 fn a_truncated_keyspace_is_there_and_empty() {
     let (mut cluster, id) = begin();
-    let truncated = one(ask(&mut cluster, 0, AdminRequest::TruncateKeyspace { name: "k".into() })).entry;
+    let truncated =
+        one(ask(&mut cluster, 0, AdminRequest::TruncateKeyspace { name: "k".into(), force: false })).entry;
     assert_ne!(truncated.id, id);
     assert!((0..3).all(|node| values(&cluster.get(node, Level::All)).is_empty()));
     cluster.wrote(1, Level::All, "after", Basis::Blind);
@@ -149,7 +150,7 @@ fn a_truncated_keyspace_is_there_and_empty() {
 #[test]
 fn what_is_not_there_cannot_be_dropped_and_a_minority_drops_nothing() {
     let (mut cluster, _) = begin();
-    let other = AdminRequest::DropKeyspace { name: "other".into(), keep_ms: 0 };
+    let other = AdminRequest::DropKeyspace { name: "other".into(), keep_ms: 0, force: false };
     let unknown = ask(&mut cluster, 0, other);
     assert!(matches!(&unknown, AdminReply::Failed(AdminProblem::NotFound { .. })), "{unknown:?}");
     cluster.isolate(0);
@@ -168,4 +169,61 @@ fn comparisons_of_a_dropped_keyspace_are_forgotten() {
     assert!(is_done(&ask(&mut cluster, 0, dropping(0))));
     cluster.run_for(60_000);
     assert_eq!(remembering(&cluster), 0);
+}
+
+fn drop_and_truncate(force: bool) -> [AdminRequest; 2] {
+    [
+        AdminRequest::TruncateKeyspace { name: "k".into(), force },
+        AdminRequest::DropKeyspace { name: "k".into(), keep_ms: 0, force },
+    ]
+}
+
+fn needs_force(reply: &AdminReply) -> bool {
+    matches!(reply, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("--force"))
+}
+
+#[test]
+fn a_partition_between_datacenters_needs_force() {
+    let mut cluster =
+        Cluster::in_datacenters(&["eu", "eu", "eu", "us", "us", "us"].map(|it| it.parse().unwrap()));
+    cluster.keyspace_with("k", Settings { sloppy: false, ..settings() });
+    let wan = (0..3).flat_map(|eu| (3..6).flat_map(move |us| [(eu, us), (us, eu)]));
+    cluster.blocked_links.extend(wan);
+    cluster.run_for(5_000);
+    for request in drop_and_truncate(false) {
+        let reply = cluster.admin_request(0, request);
+        assert!(needs_force(&reply) && format!("{reply:?}").contains("n3, n4, n5"), "{reply:?}");
+    }
+    cluster.wrote(3, Level::LocalQuorum, "afterwards", Basis::Blind);
+    cluster.blocked_links.clear();
+    cluster.run_for(5_000);
+    assert_eq!(values(&cluster.get(0, Level::All)), ["afterwards"]);
+}
+
+#[test]
+fn force_is_needed_only_if_the_others_have_a_write_quorum() {
+    let strict = Settings { sloppy: false, ..settings() };
+    let w_1 = Settings { w: 1, ..strict.clone() };
+    let all_of_five = Settings { n: 5, r: 3, w: 3, ..settings() };
+    for (nodes, settings, down, is_needed) in [
+        (3, settings(), 1, false),
+        (3, strict.clone(), 1, false),
+        (3, w_1, 1, true),
+        (5, settings(), 1, false),
+        (5, settings(), 2, true),
+        (5, strict, 2, true),
+        (5, all_of_five, 2, false),
+    ] {
+        let mut cluster = Cluster::new(nodes);
+        cluster.keyspace_with("k", settings.clone());
+        (nodes - down..nodes).for_each(|node| cluster.crash(node, true));
+        for (plain, forced) in drop_and_truncate(false).into_iter().zip(drop_and_truncate(true)) {
+            let mut reply = cluster.admin_request(0, plain);
+            assert_eq!(needs_force(&reply), is_needed, "{down} of {nodes} down, {settings:?}: {reply:?}");
+            if is_needed {
+                reply = cluster.admin_request(0, forced);
+            }
+            assert!(is_done(&reply), "{reply:?}");
+        }
+    }
 }

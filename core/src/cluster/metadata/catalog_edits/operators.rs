@@ -75,19 +75,24 @@ impl MetadataService {
                     ChangeRequest::Update { name, change, seen },
                 );
             }
-            AdminRequest::DropKeyspace { name, keep_ms } => {
+            AdminRequest::DropKeyspace { name, keep_ms, force } => {
                 let until = match keep_ms {
                     0 => Millis(0),
                     _ => membership.wall_time(ctx.now).after(keep_ms.min(KEEP_MS_MAX)),
                 };
-                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Drop { name, until });
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::Drop { name, until, force },
+                );
             }
             AdminRequest::RestoreKeyspace { name } => {
                 let at = membership.wall_time(ctx.now);
                 return self.propose(ctx, membership, Some(ticket), ChangeRequest::Restore { name, at });
             }
-            AdminRequest::TruncateKeyspace { name } => {
-                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Truncate { name });
+            AdminRequest::TruncateKeyspace { name, force } => {
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Truncate { name, force });
             }
             AdminRequest::ListDropped => {
                 let (catalog, at) = (self.catalog(), membership.wall_time(ctx.now));
