@@ -218,6 +218,12 @@ fn all_properties_hold_across_datacenters_and_changes_of_copies() {
 }
 
 #[test]
+fn the_advice_leads_out_of_every_disaster() {
+    let outcomes = ["datacenter destroyed", "change aborted after a loss", "stranded change replaced"];
+    assert_profile_holds(Profile::Losses, 60, &outcomes.map(|what| (what, 0)));
+}
+
+#[test]
 fn no_edit_is_lost_in_silence() {
     let outcomes = [
         "base asked for",

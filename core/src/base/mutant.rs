@@ -298,7 +298,7 @@ impl Mutant {
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`.
-    pub const ALL: [Mutant; 109] = [
+    pub const ALL: [Mutant; 110] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -408,5 +408,6 @@ impl Mutant {
         Mutant::NewestIsTrunk,
         Mutant::MergeNotLogged,
         Mutant::OverlapAccepted,
+        Mutant::ChangeIgnoresLoss,
     ];
 }

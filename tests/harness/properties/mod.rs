@@ -12,6 +12,7 @@
 //!   on_metadata, on_vote   a node applies metadata, or votes        c12 c25 c31
 //!   on_dropped, on_left    membership changes                       c32 c33
 //!   on_saved, on_restored  a backup is committed, or restored       c38 c39
+//!   on_placement           members are lost during a change         c47
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
 //!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46
@@ -61,6 +62,7 @@ pub mod c43_partitions;
 pub mod c44_one_crossing;
 pub mod c45_lag;
 pub mod c46_edits;
+pub mod c47_way_out;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;

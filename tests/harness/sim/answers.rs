@@ -5,6 +5,7 @@
 //! waiting. Requests are sent in `clients`.
 
 use super::clients::Attempt;
+use super::disaster;
 use super::listers;
 use super::machine::Machine;
 use super::trace::hash_bytes;
@@ -33,6 +34,10 @@ impl World {
     pub(super) fn reply(&mut self, node: usize, ticket: ClientTicket, outcome: Outcome) -> Check {
         if self.backups.has_issued(ticket) {
             self.backups.outcomes.insert(ticket, outcome);
+            return Ok(());
+        }
+        if ticket == disaster::TICKET {
+            self.disaster.outcome = Some(outcome);
             return Ok(());
         }
         if ticket.0 & WATCH_TICKET_BIT != 0 {

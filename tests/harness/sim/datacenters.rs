@@ -104,7 +104,7 @@ impl Options {
 
     /// Lets an operator change members and copies. Phases take longer between datacenters, so clients are
     /// slower still.
-    fn tune_for_copies(&mut self, rng: &mut SeededRng) {
+    pub(super) fn tune_for_copies(&mut self, rng: &mut SeededRng) {
         self.tune_for_moves(rng);
         self.copies_permille = rng.between(500, 950);
         if self.datacenters > 1 {

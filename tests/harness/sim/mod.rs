@@ -25,6 +25,7 @@ mod clocks;
 mod conflicts;
 mod copies;
 mod datacenters;
+mod disaster;
 mod documents;
 mod effects;
 pub mod faults;

@@ -137,7 +137,7 @@ impl World {
         request.map_or(Ok(()), |request| self.send_to_any_member(request))
     }
 
-    fn send_to_any_member(&mut self, request: AdminRequest) -> Check {
+    pub(super) fn send_to_any_member(&mut self, request: AdminRequest) -> Check {
         let is_there = |node: &usize| {
             self.machines[*node].process.is_some() && self.machines[*node].paused_until_us.is_none()
         };
@@ -153,7 +153,7 @@ impl World {
         });
     }
 
-    fn commit(&self, edits: Vec<Edit>) -> AdminRequest {
+    pub(super) fn commit(&self, edits: Vec<Edit>) -> AdminRequest {
         AdminRequest::Commit { digest: self.moves.layout.digest_of(&edits), edits, when: When::Now }
     }
 
@@ -306,6 +306,13 @@ impl World {
             }
             self.moves.replicas_before.clone_from(&replicas);
         }
+        let digest_of = |layout: &Layout| layout.moving.as_ref().map(|moving| moving.record.digest);
+        if self.moves.layout.phase() == Some(Phase::Settled)
+            && digest_of(layout) != digest_of(&self.moves.layout)
+        {
+            // The next change may replace this one without a version between them.
+            self.moves.replicas_before.clone_from(&self.moves.replicas);
+        }
         let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
         if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
             self.count("queued move began");
@@ -328,8 +335,9 @@ impl World {
                 (None, _) => "member invited".to_owned(),
             });
         }
-        (self.moves.layout, self.moves.ring, self.moves.version) =
-            (layout.clone(), ring, metadata.head.version);
+        let primaries_before: Vec<_> = (0..replicas.len()).map(|key| self.primaries(key)).collect();
+        let before = std::mem::replace(&mut self.moves.layout, layout.clone());
+        (self.moves.ring, self.moves.version) = (ring, metadata.head.version);
         for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
         {
             holders.extend(
@@ -338,6 +346,9 @@ impl World {
         }
         self.moves.replicas = replicas;
         self.follow_copies(metadata)?;
+        if !self.disaster.destroyed.is_empty() {
+            self.follow_disaster(&before, &primaries_before)?;
+        }
         for node in 0..self.machines.len() {
             let machine = &mut self.machines[node];
             if let Some(newcomer) = layout.newcomers.get(&machine.id) {
@@ -465,6 +476,11 @@ impl World {
             request.map_or(Ok(()), |request| self.send_to_any_member(request))?;
             self.run_for(POLL_US)?;
         }
+        c32_moves::on_stall(&self.moves.layout, &self.describe_transfers())
+    }
+
+    /// Describes each machine's part in the change, for the report of a stall.
+    pub(super) fn describe_transfers(&self) -> String {
         let describe = |machine: &Machine| {
             let node = machine.process.as_ref().map(|process| &process.node);
             let now = machine.now(self.now_us);
@@ -479,6 +495,6 @@ impl World {
             });
             format!("  {} {:?} {facts:?}\n", machine.name, machine.id)
         };
-        c32_moves::on_stall(&self.moves.layout, &self.machines.iter().map(describe).collect::<String>())
+        self.machines.iter().map(describe).collect()
     }
 }

@@ -198,6 +198,8 @@ options! {
     patch_permille,
     /// The share of the writes of a document that delete it.
     delete_permille,
+    /// If 1, the run ends with a stage in which machines are destroyed during a change (C47).
+    disaster,
 }
 
 /// A workload profile, for `sim --profile`.
@@ -238,11 +240,13 @@ pub enum Profile {
     /// Clients edit documents in a keyspace that merges at write. Some runs have several datacenters, or change
     /// members.
     Documents,
+    /// A datacenter or some machines are destroyed during a change, and the operator follows the cluster's advice.
+    Losses,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 15] = [
+    pub const ALL: [Profile; 16] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -258,6 +262,7 @@ impl Profile {
         Profile::Backups,
         Profile::Datacenters,
         Profile::Documents,
+        Profile::Losses,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -283,6 +288,7 @@ impl Profile {
             Profile::Conflicts => options.tune_for_conflicts(rng),
             Profile::Datacenters => options.tune_for_datacenters(rng),
             Profile::Documents => options.tune_for_documents(rng),
+            Profile::Losses => options.tune_for_losses(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

@@ -41,9 +41,8 @@ const NAMESAKE_US_MAX: u64 = 20_000_000;
 const OPS_IN_HEALTH: u64 = 3;
 
 impl World {
-    /// Stops all faults, restarts stopped nodes, reports all links as up, and waits for the cluster to
-    /// recover.
-    pub(super) fn heal(&mut self) -> Check {
+    /// Stops all faults, restarts stopped nodes, and reports all links as up.
+    pub(super) fn end_faults(&mut self) -> Check {
         self.faults_enabled = false;
         self.plugins_out = false;
         if self.options.calm == 1 && self.options.repeat_permille > 0 {
@@ -86,6 +85,12 @@ impl World {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Ends the faults, and waits for the cluster to recover.
+    pub(super) fn heal(&mut self) -> Check {
+        self.end_faults()?;
         self.settle_membership()?;
         // The end of a long fault may still be scheduled. It corrects a clock or reports links as up again.
         self.run_for(LULL_US.max(self.options.fault_us_max + 2 * POLL_US))?;

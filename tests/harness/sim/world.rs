@@ -8,6 +8,7 @@ use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
 use super::clocks::ClockSamples;
 use super::datacenters::FIRST_PARTITION_US;
+use super::disaster::Disaster;
 use super::faults::Undo;
 use super::lag::StoredWrites;
 use super::listers::Listers;
@@ -161,6 +162,7 @@ pub(super) struct World {
     pub(super) stored_writes: StoredWrites,
     pub(super) upgrade: Upgrade,
     pub(super) moves: Moves,
+    pub(super) disaster: Disaster,
     /// Whether faults are injected. Cleared by [`World::heal`].
     pub(super) faults_enabled: bool,
     /// Whether the cluster is healthy, so that a failed request is a violation.
@@ -241,6 +243,7 @@ impl World {
             upgrade: Upgrade::new(rng.fork(6)),
             listers: Listers::new(rng.fork(7)),
             moves: Moves::new(&first, &history.keys, rng.fork(8)),
+            disaster: Disaster::default(),
             history,
             backups: Backups::default(),
             watchers: Watchers::new(rng.fork(9)),
@@ -324,6 +327,9 @@ impl World {
         self.heal()?;
         self.check_progress()?;
         self.converge()?;
+        if self.options.disaster != 0 {
+            return self.check_disaster();
+        }
         if self.options.backup_period_us == 0 { Ok(()) } else { self.check_restore() }
     }
 
@@ -482,7 +488,8 @@ impl World {
 
     /// Starts a process. After a transient disk error, it schedules another attempt.
     pub(super) fn boot(&mut self, node: usize) -> Check {
-        if self.machines[node].is_outside || self.moves.dead == Some(node) {
+        let is_dead = self.moves.dead == Some(node) || self.disaster.destroyed.contains(&node);
+        if self.machines[node].is_outside || is_dead {
             return Ok(());
         }
         self.last_seen.retain(|(whose, _), _| *whose != node);

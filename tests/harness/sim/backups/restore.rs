@@ -55,7 +55,7 @@ impl World {
         check?
     }
 
-    fn resume_faults(&mut self) {
+    pub(in crate::sim) fn resume_faults(&mut self) {
         (self.faults_enabled, self.network.faults_enabled, self.healthy) = (true, true, false);
         if self.options.faults != 0 {
             self.schedule(self.options.fault_period_us / 2, Due::Fault);
