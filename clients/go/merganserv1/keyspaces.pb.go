@@ -1088,7 +1088,11 @@ type DropKeyspaceRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// How long the keyspace can be restored; at most one year. 0 deletes its keys immediately. Dropping an
 	// already dropped keyspace can shorten this period.
-	KeepMs        uint64 `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	KeepMs uint64 `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	// Proceeds although unreachable members could acknowledge writes by themselves. They do not learn of the
+	// drop, and such writes are deleted with the other keys. Without this flag, that case fails with
+	// FAILED_PRECONDITION.
+	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1137,6 +1141,13 @@ func (x *DropKeyspaceRequest) GetKeepMs() uint64 {
 	return 0
 }
 
+func (x *DropKeyspaceRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type RestoreKeyspaceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1182,8 +1193,10 @@ func (x *RestoreKeyspaceRequest) GetName() string {
 }
 
 type TruncateKeyspaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Like `DropKeyspaceRequest.force`.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1223,6 +1236,13 @@ func (x *TruncateKeyspaceRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *TruncateKeyspaceRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type KeyspaceReply struct {
@@ -1389,14 +1409,16 @@ const file_merganser_v1_keyspaces_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"N\n" +
 	"\x14ListKeyspacesRequest\x12\x18\n" +
 	"\adropped\x18\x01 \x01(\bR\adropped\x12\x1c\n" +
-	"\trestoring\x18\x02 \x01(\bR\trestoring\"B\n" +
+	"\trestoring\x18\x02 \x01(\bR\trestoring\"X\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
-	"\akeep_ms\x18\x02 \x01(\x04R\x06keepMs\",\n" +
+	"\akeep_ms\x18\x02 \x01(\x04R\x06keepMs\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\",\n" +
 	"\x16RestoreKeyspaceRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"-\n" +
-	"\x17TruncateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"C\n" +
+	"\x17TruncateKeyspaceRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"C\n" +
 	"\rKeyspaceReply\x122\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x16.merganser.v1.KeyspaceR\bkeyspace\"J\n" +
 	"\x12ListKeyspacesReply\x124\n" +

@@ -24,6 +24,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// What edits do to the running change, because members are lost.
+type ChangeEffect int32
+
+const (
+	// No change is running, or it goes on.
+	ChangeEffect_CHANGE_EFFECT_UNSPECIFIED ChangeEffect = 0
+	// It is aborted, because the old replicas serve more keys.
+	ChangeEffect_CHANGE_EFFECT_ABORTED ChangeEffect = 1
+	// Its abort is undone, because the new replicas serve more keys.
+	ChangeEffect_CHANGE_EFFECT_RESUMED ChangeEffect = 2
+	// It ends, and the new change does what is left of it.
+	ChangeEffect_CHANGE_EFFECT_REPLACED ChangeEffect = 3
+)
+
+// Enum value maps for ChangeEffect.
+var (
+	ChangeEffect_name = map[int32]string{
+		0: "CHANGE_EFFECT_UNSPECIFIED",
+		1: "CHANGE_EFFECT_ABORTED",
+		2: "CHANGE_EFFECT_RESUMED",
+		3: "CHANGE_EFFECT_REPLACED",
+	}
+	ChangeEffect_value = map[string]int32{
+		"CHANGE_EFFECT_UNSPECIFIED": 0,
+		"CHANGE_EFFECT_ABORTED":     1,
+		"CHANGE_EFFECT_RESUMED":     2,
+		"CHANGE_EFFECT_REPLACED":    3,
+	}
+)
+
+func (x ChangeEffect) Enum() *ChangeEffect {
+	p := new(ChangeEffect)
+	*p = x
+	return p
+}
+
+func (x ChangeEffect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeEffect) Descriptor() protoreflect.EnumDescriptor {
+	return file_merganser_v1_members_proto_enumTypes[0].Descriptor()
+}
+
+func (ChangeEffect) Type() protoreflect.EnumType {
+	return &file_merganser_v1_members_proto_enumTypes[0]
+}
+
+func (x ChangeEffect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeEffect.Descriptor instead.
+func (ChangeEffect) EnumDescriptor() ([]byte, []int) {
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{0}
+}
+
 type Phase int32
 
 const (
@@ -78,11 +135,11 @@ func (x Phase) String() string {
 }
 
 func (Phase) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_members_proto_enumTypes[0].Descriptor()
+	return file_merganser_v1_members_proto_enumTypes[1].Descriptor()
 }
 
 func (Phase) Type() protoreflect.EnumType {
-	return &file_merganser_v1_members_proto_enumTypes[0]
+	return &file_merganser_v1_members_proto_enumTypes[1]
 }
 
 func (x Phase) Number() protoreflect.EnumNumber {
@@ -91,7 +148,7 @@ func (x Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Phase.Descriptor instead.
 func (Phase) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{0}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{1}
 }
 
 type SteerRequest_Steer int32
@@ -102,7 +159,7 @@ const (
 	SteerRequest_STEER_PAUSE  SteerRequest_Steer = 1
 	SteerRequest_STEER_RESUME SteerRequest_Steer = 2
 	// Rolls the running change back, and aborts all queued changes. Rejected once the change has reached
-	// PHASE_SETTLED.
+	// PHASE_SETTLED, or if keys would return to replicas that are all lost.
 	SteerRequest_STEER_ABORT SteerRequest_Steer = 3
 	// Aborts only the queued changes.
 	SteerRequest_STEER_CLEAR_QUEUE SteerRequest_Steer = 4
@@ -137,11 +194,11 @@ func (x SteerRequest_Steer) String() string {
 }
 
 func (SteerRequest_Steer) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_members_proto_enumTypes[1].Descriptor()
+	return file_merganser_v1_members_proto_enumTypes[2].Descriptor()
 }
 
 func (SteerRequest_Steer) Type() protoreflect.EnumType {
-	return &file_merganser_v1_members_proto_enumTypes[1]
+	return &file_merganser_v1_members_proto_enumTypes[2]
 }
 
 func (x SteerRequest_Steer) Number() protoreflect.EnumNumber {
@@ -150,7 +207,7 @@ func (x SteerRequest_Steer) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SteerRequest_Steer.Descriptor instead.
 func (SteerRequest_Steer) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{15, 0}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type InviteRequest struct {
@@ -936,13 +993,18 @@ type PreviewReply struct {
 	Thin map[string]uint32 `protobuf:"bytes,9,rep,name=thin,proto3" json:"thin,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The largest number of replicas of one key that would be in the same zone. Absent if there are no zones.
 	CopiesInOneZone *uint32 `protobuf:"varint,10,opt,name=copies_in_one_zone,json=copiesInOneZone,proto3,oneof" json:"copies_in_one_zone,omitempty"`
-	// The share of keys whose replicas are all on lost disks, for the keyspaces with the lowest replication
-	// factor.
+	// The largest `lost_share` in `risks`.
 	LostShare float64 `protobuf:"fixed64,11,opt,name=lost_share,json=lostShare,proto3" json:"lost_share,omitempty"`
 	// The changes ahead of this one, in readable form. If there are any, the commit must set `queue`.
 	Behind []string `protobuf:"bytes,12,rep,name=behind,proto3" json:"behind,omitempty"`
 	// The keyspaces whose replication changes.
-	Keyspaces     []*CopiesChange `protobuf:"bytes,13,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	Keyspaces []*CopiesChange `protobuf:"bytes,13,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	// The members that the edits declare lost.
+	Lost []string `protobuf:"bytes,14,rep,name=lost,proto3" json:"lost,omitempty"`
+	// The keyspaces that lost disks put at risk.
+	Risks []*KeyspaceRisk `protobuf:"bytes,15,rep,name=risks,proto3" json:"risks,omitempty"`
+	// What the edits do to the running change.
+	RunningChange ChangeEffect `protobuf:"varint,16,opt,name=running_change,json=runningChange,proto3,enum=merganser.v1.ChangeEffect" json:"running_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1068,6 +1130,100 @@ func (x *PreviewReply) GetKeyspaces() []*CopiesChange {
 	return nil
 }
 
+func (x *PreviewReply) GetLost() []string {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *PreviewReply) GetRisks() []*KeyspaceRisk {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
+func (x *PreviewReply) GetRunningChange() ChangeEffect {
+	if x != nil {
+		return x.RunningChange
+	}
+	return ChangeEffect_CHANGE_EFFECT_UNSPECIFIED
+}
+
+// How lost disks affect one keyspace.
+type KeyspaceRisk struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	// The share of its keys whose replicas are all on lost disks.
+	LostShare float64 `protobuf:"fixed64,2,opt,name=lost_share,json=lostShare,proto3" json:"lost_share,omitempty"`
+	// The share of its keys that are served now, but that the running change moves to replicas that are all lost.
+	// Their present replicas keep them, and they are served again once the lost members are removed.
+	StrandedShare float64 `protobuf:"fixed64,3,opt,name=stranded_share,json=strandedShare,proto3" json:"stranded_share,omitempty"`
+	// Whether the members in `PreviewReply.lost` could have acknowledged writes without any other member.
+	UnsentWrites  bool `protobuf:"varint,4,opt,name=unsent_writes,json=unsentWrites,proto3" json:"unsent_writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyspaceRisk) Reset() {
+	*x = KeyspaceRisk{}
+	mi := &file_merganser_v1_members_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspaceRisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspaceRisk) ProtoMessage() {}
+
+func (x *KeyspaceRisk) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_members_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspaceRisk.ProtoReflect.Descriptor instead.
+func (*KeyspaceRisk) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *KeyspaceRisk) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *KeyspaceRisk) GetLostShare() float64 {
+	if x != nil {
+		return x.LostShare
+	}
+	return 0
+}
+
+func (x *KeyspaceRisk) GetStrandedShare() float64 {
+	if x != nil {
+		return x.StrandedShare
+	}
+	return 0
+}
+
+func (x *KeyspaceRisk) GetUnsentWrites() bool {
+	if x != nil {
+		return x.UnsentWrites
+	}
+	return false
+}
+
 // How a change affects the replication of one keyspace.
 type CopiesChange struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1083,7 +1239,7 @@ type CopiesChange struct {
 
 func (x *CopiesChange) Reset() {
 	*x = CopiesChange{}
-	mi := &file_merganser_v1_members_proto_msgTypes[10]
+	mi := &file_merganser_v1_members_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1251,7 @@ func (x *CopiesChange) String() string {
 func (*CopiesChange) ProtoMessage() {}
 
 func (x *CopiesChange) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[10]
+	mi := &file_merganser_v1_members_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1264,7 @@ func (x *CopiesChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopiesChange.ProtoReflect.Descriptor instead.
 func (*CopiesChange) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{10}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CopiesChange) GetKeyspace() string {
@@ -1158,7 +1314,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_merganser_v1_members_proto_msgTypes[11]
+	mi := &file_merganser_v1_members_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1326,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[11]
+	mi := &file_merganser_v1_members_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1339,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{11}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Share) GetNode() string {
@@ -1219,7 +1375,7 @@ type Flow struct {
 
 func (x *Flow) Reset() {
 	*x = Flow{}
-	mi := &file_merganser_v1_members_proto_msgTypes[12]
+	mi := &file_merganser_v1_members_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1387,7 @@ func (x *Flow) String() string {
 func (*Flow) ProtoMessage() {}
 
 func (x *Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[12]
+	mi := &file_merganser_v1_members_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1400,7 @@ func (x *Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flow.ProtoReflect.Descriptor instead.
 func (*Flow) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{12}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Flow) GetFrom() string {
@@ -1283,7 +1439,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_merganser_v1_members_proto_msgTypes[13]
+	mi := &file_merganser_v1_members_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1451,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[13]
+	mi := &file_merganser_v1_members_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1464,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{13}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitRequest) GetEdits() []*Edit {
@@ -1341,7 +1497,7 @@ type CommitReply struct {
 
 func (x *CommitReply) Reset() {
 	*x = CommitReply{}
-	mi := &file_merganser_v1_members_proto_msgTypes[14]
+	mi := &file_merganser_v1_members_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1509,7 @@ func (x *CommitReply) String() string {
 func (*CommitReply) ProtoMessage() {}
 
 func (x *CommitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[14]
+	mi := &file_merganser_v1_members_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1522,7 @@ func (x *CommitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitReply.ProtoReflect.Descriptor instead.
 func (*CommitReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{14}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommitReply) GetMembers() *Members {
@@ -1385,7 +1541,7 @@ type SteerRequest struct {
 
 func (x *SteerRequest) Reset() {
 	*x = SteerRequest{}
-	mi := &file_merganser_v1_members_proto_msgTypes[15]
+	mi := &file_merganser_v1_members_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1553,7 @@ func (x *SteerRequest) String() string {
 func (*SteerRequest) ProtoMessage() {}
 
 func (x *SteerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[15]
+	mi := &file_merganser_v1_members_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1566,7 @@ func (x *SteerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRequest.ProtoReflect.Descriptor instead.
 func (*SteerRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{15}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SteerRequest) GetSteer() SteerRequest_Steer {
@@ -1429,7 +1585,7 @@ type SteerReply struct {
 
 func (x *SteerReply) Reset() {
 	*x = SteerReply{}
-	mi := &file_merganser_v1_members_proto_msgTypes[16]
+	mi := &file_merganser_v1_members_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1597,7 @@ func (x *SteerReply) String() string {
 func (*SteerReply) ProtoMessage() {}
 
 func (x *SteerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[16]
+	mi := &file_merganser_v1_members_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1610,7 @@ func (x *SteerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerReply.ProtoReflect.Descriptor instead.
 func (*SteerReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{16}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SteerReply) GetMembers() *Members {
@@ -1480,14 +1636,20 @@ type Members struct {
 	// The last ten changes, most recent first.
 	Ended []*Move `protobuf:"bytes,6,rep,name=ended,proto3" json:"ended,omitempty"`
 	// The queued changes, next one first.
-	Queued        []*Move `protobuf:"bytes,7,rep,name=queued,proto3" json:"queued,omitempty"`
+	Queued []*Move `protobuf:"bytes,7,rep,name=queued,proto3" json:"queued,omitempty"`
+	// The edits that remove the lost members, in readable form. Empty while a running change must end or be aborted
+	// first. Only `Cluster.Status` sets this field and the next.
+	RemovalEdits []string `protobuf:"bytes,8,rep,name=removal_edits,json=removalEdits,proto3" json:"removal_edits,omitempty"`
+	// Whether the running change may never end unless lost members return. Commit `removal_edits` or, if there are
+	// none, abort the change.
+	BlockedByLost bool `protobuf:"varint,9,opt,name=blocked_by_lost,json=blockedByLost,proto3" json:"blocked_by_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_merganser_v1_members_proto_msgTypes[17]
+	mi := &file_merganser_v1_members_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1661,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[17]
+	mi := &file_merganser_v1_members_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1674,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{17}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Members) GetInvited() []string {
@@ -1564,6 +1726,20 @@ func (x *Members) GetQueued() []*Move {
 	return nil
 }
 
+func (x *Members) GetRemovalEdits() []string {
+	if x != nil {
+		return x.RemovalEdits
+	}
+	return nil
+}
+
+func (x *Members) GetBlockedByLost() bool {
+	if x != nil {
+		return x.BlockedByLost
+	}
+	return false
+}
+
 // A membership change.
 type Move struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1590,7 +1766,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_merganser_v1_members_proto_msgTypes[18]
+	mi := &file_merganser_v1_members_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1778,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[18]
+	mi := &file_merganser_v1_members_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1791,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{18}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Move) GetPlan() string {
@@ -1719,7 +1895,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_merganser_v1_members_proto_msgTypes[19]
+	mi := &file_merganser_v1_members_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1731,7 +1907,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[19]
+	mi := &file_merganser_v1_members_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1744,7 +1920,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_members_proto_rawDescGZIP(), []int{19}
+	return file_merganser_v1_members_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Transfer) GetDone() bool {
@@ -1839,7 +2015,7 @@ type Edit_Plain struct {
 
 func (x *Edit_Plain) Reset() {
 	*x = Edit_Plain{}
-	mi := &file_merganser_v1_members_proto_msgTypes[20]
+	mi := &file_merganser_v1_members_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +2027,7 @@ func (x *Edit_Plain) String() string {
 func (*Edit_Plain) ProtoMessage() {}
 
 func (x *Edit_Plain) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_members_proto_msgTypes[20]
+	mi := &file_merganser_v1_members_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2108,7 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\x06change\"P\n" +
 	"\x0ePreviewRequest\x12(\n" +
 	"\x05edits\x18\x01 \x03(\v2\x12.merganser.v1.EditR\x05edits\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\bR\x05queue\"\x9a\x04\n" +
+	"\x05queue\x18\x02 \x01(\bR\x05queue\"\xa3\x05\n" +
 	"\fPreviewReply\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x14\n" +
 	"\x05edits\x18\x02 \x03(\tR\x05edits\x12\x16\n" +
@@ -1948,11 +2124,20 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\n" +
 	"lost_share\x18\v \x01(\x01R\tlostShare\x12\x16\n" +
 	"\x06behind\x18\f \x03(\tR\x06behind\x128\n" +
-	"\tkeyspaces\x18\r \x03(\v2\x1a.merganser.v1.CopiesChangeR\tkeyspaces\x1a7\n" +
+	"\tkeyspaces\x18\r \x03(\v2\x1a.merganser.v1.CopiesChangeR\tkeyspaces\x12\x12\n" +
+	"\x04lost\x18\x0e \x03(\tR\x04lost\x120\n" +
+	"\x05risks\x18\x0f \x03(\v2\x1a.merganser.v1.KeyspaceRiskR\x05risks\x12A\n" +
+	"\x0erunning_change\x18\x10 \x01(\x0e2\x1a.merganser.v1.ChangeEffectR\rrunningChange\x1a7\n" +
 	"\tThinEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01B\x15\n" +
-	"\x13_copies_in_one_zone\"\xa0\x01\n" +
+	"\x13_copies_in_one_zone\"\x95\x01\n" +
+	"\fKeyspaceRisk\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1d\n" +
+	"\n" +
+	"lost_share\x18\x02 \x01(\x01R\tlostShare\x12%\n" +
+	"\x0estranded_share\x18\x03 \x01(\x01R\rstrandedShare\x12#\n" +
+	"\runsent_writes\x18\x04 \x01(\bR\funsentWrites\"\xa0\x01\n" +
 	"\fCopiesChange\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12,\n" +
 	"\x06before\x18\x02 \x03(\v2\x14.merganser.v1.CopiesR\x06before\x12*\n" +
@@ -1983,7 +2168,7 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\x11STEER_CLEAR_QUEUE\x10\x04\"=\n" +
 	"\n" +
 	"SteerReply\x12/\n" +
-	"\amembers\x18\x01 \x01(\v2\x15.merganser.v1.MembersR\amembers\"\xf5\x01\n" +
+	"\amembers\x18\x01 \x01(\v2\x15.merganser.v1.MembersR\amembers\"\xc2\x02\n" +
 	"\aMembers\x12\x18\n" +
 	"\ainvited\x18\x01 \x03(\tR\ainvited\x12\x1e\n" +
 	"\n" +
@@ -1993,7 +2178,9 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\x06moving\x18\x04 \x01(\v2\x12.merganser.v1.MoveR\x06moving\x12\x1a\n" +
 	"\binvolved\x18\x05 \x03(\tR\binvolved\x12(\n" +
 	"\x05ended\x18\x06 \x03(\v2\x12.merganser.v1.MoveR\x05ended\x12*\n" +
-	"\x06queued\x18\a \x03(\v2\x12.merganser.v1.MoveR\x06queued\"\xa3\x02\n" +
+	"\x06queued\x18\a \x03(\v2\x12.merganser.v1.MoveR\x06queued\x12#\n" +
+	"\rremoval_edits\x18\b \x03(\tR\fremovalEdits\x12&\n" +
+	"\x0fblocked_by_lost\x18\t \x01(\bR\rblockedByLost\"\xa3\x02\n" +
 	"\x04Move\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12)\n" +
@@ -2025,7 +2212,12 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\f \x01(\tR\tlastErrorB\n" +
 	"\n" +
-	"\b_left_ms*\x96\x01\n" +
+	"\b_left_ms*\x7f\n" +
+	"\fChangeEffect\x12\x1d\n" +
+	"\x19CHANGE_EFFECT_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15CHANGE_EFFECT_ABORTED\x10\x01\x12\x19\n" +
+	"\x15CHANGE_EFFECT_RESUMED\x10\x02\x12\x1a\n" +
+	"\x16CHANGE_EFFECT_REPLACED\x10\x03*\x96\x01\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -2052,63 +2244,67 @@ func file_merganser_v1_members_proto_rawDescGZIP() []byte {
 	return file_merganser_v1_members_proto_rawDescData
 }
 
-var file_merganser_v1_members_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_merganser_v1_members_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_merganser_v1_members_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_merganser_v1_members_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_merganser_v1_members_proto_goTypes = []any{
-	(Phase)(0),              // 0: merganser.v1.Phase
-	(SteerRequest_Steer)(0), // 1: merganser.v1.SteerRequest.Steer
-	(*InviteRequest)(nil),   // 2: merganser.v1.InviteRequest
-	(*InviteReply)(nil),     // 3: merganser.v1.InviteReply
-	(*Charter)(nil),         // 4: merganser.v1.Charter
-	(*Certificates)(nil),    // 5: merganser.v1.Certificates
-	(*InvitedTo)(nil),       // 6: merganser.v1.InvitedTo
-	(*Copies)(nil),          // 7: merganser.v1.Copies
-	(*KeyspaceCopies)(nil),  // 8: merganser.v1.KeyspaceCopies
-	(*Edit)(nil),            // 9: merganser.v1.Edit
-	(*PreviewRequest)(nil),  // 10: merganser.v1.PreviewRequest
-	(*PreviewReply)(nil),    // 11: merganser.v1.PreviewReply
-	(*CopiesChange)(nil),    // 12: merganser.v1.CopiesChange
-	(*Share)(nil),           // 13: merganser.v1.Share
-	(*Flow)(nil),            // 14: merganser.v1.Flow
-	(*CommitRequest)(nil),   // 15: merganser.v1.CommitRequest
-	(*CommitReply)(nil),     // 16: merganser.v1.CommitReply
-	(*SteerRequest)(nil),    // 17: merganser.v1.SteerRequest
-	(*SteerReply)(nil),      // 18: merganser.v1.SteerReply
-	(*Members)(nil),         // 19: merganser.v1.Members
-	(*Move)(nil),            // 20: merganser.v1.Move
-	(*Transfer)(nil),        // 21: merganser.v1.Transfer
-	(*Edit_Plain)(nil),      // 22: merganser.v1.Edit.Plain
-	nil,                     // 23: merganser.v1.PreviewReply.ThinEntry
+	(ChangeEffect)(0),       // 0: merganser.v1.ChangeEffect
+	(Phase)(0),              // 1: merganser.v1.Phase
+	(SteerRequest_Steer)(0), // 2: merganser.v1.SteerRequest.Steer
+	(*InviteRequest)(nil),   // 3: merganser.v1.InviteRequest
+	(*InviteReply)(nil),     // 4: merganser.v1.InviteReply
+	(*Charter)(nil),         // 5: merganser.v1.Charter
+	(*Certificates)(nil),    // 6: merganser.v1.Certificates
+	(*InvitedTo)(nil),       // 7: merganser.v1.InvitedTo
+	(*Copies)(nil),          // 8: merganser.v1.Copies
+	(*KeyspaceCopies)(nil),  // 9: merganser.v1.KeyspaceCopies
+	(*Edit)(nil),            // 10: merganser.v1.Edit
+	(*PreviewRequest)(nil),  // 11: merganser.v1.PreviewRequest
+	(*PreviewReply)(nil),    // 12: merganser.v1.PreviewReply
+	(*KeyspaceRisk)(nil),    // 13: merganser.v1.KeyspaceRisk
+	(*CopiesChange)(nil),    // 14: merganser.v1.CopiesChange
+	(*Share)(nil),           // 15: merganser.v1.Share
+	(*Flow)(nil),            // 16: merganser.v1.Flow
+	(*CommitRequest)(nil),   // 17: merganser.v1.CommitRequest
+	(*CommitReply)(nil),     // 18: merganser.v1.CommitReply
+	(*SteerRequest)(nil),    // 19: merganser.v1.SteerRequest
+	(*SteerReply)(nil),      // 20: merganser.v1.SteerReply
+	(*Members)(nil),         // 21: merganser.v1.Members
+	(*Move)(nil),            // 22: merganser.v1.Move
+	(*Transfer)(nil),        // 23: merganser.v1.Transfer
+	(*Edit_Plain)(nil),      // 24: merganser.v1.Edit.Plain
+	nil,                     // 25: merganser.v1.PreviewReply.ThinEntry
 }
 var file_merganser_v1_members_proto_depIdxs = []int32{
-	5,  // 0: merganser.v1.InviteRequest.certificates:type_name -> merganser.v1.Certificates
-	6,  // 1: merganser.v1.Charter.members:type_name -> merganser.v1.InvitedTo
-	5,  // 2: merganser.v1.Charter.certificates:type_name -> merganser.v1.Certificates
-	7,  // 3: merganser.v1.KeyspaceCopies.copies:type_name -> merganser.v1.Copies
-	22, // 4: merganser.v1.Edit.add:type_name -> merganser.v1.Edit.Plain
-	22, // 5: merganser.v1.Edit.leave:type_name -> merganser.v1.Edit.Plain
-	22, // 6: merganser.v1.Edit.lose:type_name -> merganser.v1.Edit.Plain
-	8,  // 7: merganser.v1.Edit.copies:type_name -> merganser.v1.KeyspaceCopies
-	9,  // 8: merganser.v1.PreviewRequest.edits:type_name -> merganser.v1.Edit
-	13, // 9: merganser.v1.PreviewReply.shares:type_name -> merganser.v1.Share
-	14, // 10: merganser.v1.PreviewReply.flows:type_name -> merganser.v1.Flow
-	23, // 11: merganser.v1.PreviewReply.thin:type_name -> merganser.v1.PreviewReply.ThinEntry
-	12, // 12: merganser.v1.PreviewReply.keyspaces:type_name -> merganser.v1.CopiesChange
-	7,  // 13: merganser.v1.CopiesChange.before:type_name -> merganser.v1.Copies
-	7,  // 14: merganser.v1.CopiesChange.after:type_name -> merganser.v1.Copies
-	9,  // 15: merganser.v1.CommitRequest.edits:type_name -> merganser.v1.Edit
-	19, // 16: merganser.v1.CommitReply.members:type_name -> merganser.v1.Members
-	1,  // 17: merganser.v1.SteerRequest.steer:type_name -> merganser.v1.SteerRequest.Steer
-	19, // 18: merganser.v1.SteerReply.members:type_name -> merganser.v1.Members
-	20, // 19: merganser.v1.Members.moving:type_name -> merganser.v1.Move
-	20, // 20: merganser.v1.Members.ended:type_name -> merganser.v1.Move
-	20, // 21: merganser.v1.Members.queued:type_name -> merganser.v1.Move
-	0,  // 22: merganser.v1.Move.phase:type_name -> merganser.v1.Phase
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	6,  // 0: merganser.v1.InviteRequest.certificates:type_name -> merganser.v1.Certificates
+	7,  // 1: merganser.v1.Charter.members:type_name -> merganser.v1.InvitedTo
+	6,  // 2: merganser.v1.Charter.certificates:type_name -> merganser.v1.Certificates
+	8,  // 3: merganser.v1.KeyspaceCopies.copies:type_name -> merganser.v1.Copies
+	24, // 4: merganser.v1.Edit.add:type_name -> merganser.v1.Edit.Plain
+	24, // 5: merganser.v1.Edit.leave:type_name -> merganser.v1.Edit.Plain
+	24, // 6: merganser.v1.Edit.lose:type_name -> merganser.v1.Edit.Plain
+	9,  // 7: merganser.v1.Edit.copies:type_name -> merganser.v1.KeyspaceCopies
+	10, // 8: merganser.v1.PreviewRequest.edits:type_name -> merganser.v1.Edit
+	15, // 9: merganser.v1.PreviewReply.shares:type_name -> merganser.v1.Share
+	16, // 10: merganser.v1.PreviewReply.flows:type_name -> merganser.v1.Flow
+	25, // 11: merganser.v1.PreviewReply.thin:type_name -> merganser.v1.PreviewReply.ThinEntry
+	14, // 12: merganser.v1.PreviewReply.keyspaces:type_name -> merganser.v1.CopiesChange
+	13, // 13: merganser.v1.PreviewReply.risks:type_name -> merganser.v1.KeyspaceRisk
+	0,  // 14: merganser.v1.PreviewReply.running_change:type_name -> merganser.v1.ChangeEffect
+	8,  // 15: merganser.v1.CopiesChange.before:type_name -> merganser.v1.Copies
+	8,  // 16: merganser.v1.CopiesChange.after:type_name -> merganser.v1.Copies
+	10, // 17: merganser.v1.CommitRequest.edits:type_name -> merganser.v1.Edit
+	21, // 18: merganser.v1.CommitReply.members:type_name -> merganser.v1.Members
+	2,  // 19: merganser.v1.SteerRequest.steer:type_name -> merganser.v1.SteerRequest.Steer
+	21, // 20: merganser.v1.SteerReply.members:type_name -> merganser.v1.Members
+	22, // 21: merganser.v1.Members.moving:type_name -> merganser.v1.Move
+	22, // 22: merganser.v1.Members.ended:type_name -> merganser.v1.Move
+	22, // 23: merganser.v1.Members.queued:type_name -> merganser.v1.Move
+	1,  // 24: merganser.v1.Move.phase:type_name -> merganser.v1.Phase
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_members_proto_init() }
@@ -2128,14 +2324,14 @@ func file_merganser_v1_members_proto_init() {
 		(*Edit_LoseDatacenter)(nil),
 	}
 	file_merganser_v1_members_proto_msgTypes[9].OneofWrappers = []any{}
-	file_merganser_v1_members_proto_msgTypes[19].OneofWrappers = []any{}
+	file_merganser_v1_members_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_members_proto_rawDesc), len(file_merganser_v1_members_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   22,
+			NumEnums:      3,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

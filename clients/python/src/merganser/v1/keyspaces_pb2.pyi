@@ -194,12 +194,14 @@ class ListKeyspacesRequest(_message.Message):
     def __init__(self, dropped: bool = ..., restoring: bool = ...) -> None: ...
 
 class DropKeyspaceRequest(_message.Message):
-    __slots__ = ("name", "keep_ms")
+    __slots__ = ("name", "keep_ms", "force")
     NAME_FIELD_NUMBER: _ClassVar[int]
     KEEP_MS_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     name: str
     keep_ms: int
-    def __init__(self, name: _Optional[str] = ..., keep_ms: _Optional[int] = ...) -> None: ...
+    force: bool
+    def __init__(self, name: _Optional[str] = ..., keep_ms: _Optional[int] = ..., force: bool = ...) -> None: ...
 
 class RestoreKeyspaceRequest(_message.Message):
     __slots__ = ("name",)
@@ -208,10 +210,12 @@ class RestoreKeyspaceRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ...) -> None: ...
 
 class TruncateKeyspaceRequest(_message.Message):
-    __slots__ = ("name",)
+    __slots__ = ("name", "force")
     NAME_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     name: str
-    def __init__(self, name: _Optional[str] = ...) -> None: ...
+    force: bool
+    def __init__(self, name: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class KeyspaceReply(_message.Message):
     __slots__ = ("keyspace",)

@@ -6,6 +6,13 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class ChangeEffect(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CHANGE_EFFECT_UNSPECIFIED: _ClassVar[ChangeEffect]
+    CHANGE_EFFECT_ABORTED: _ClassVar[ChangeEffect]
+    CHANGE_EFFECT_RESUMED: _ClassVar[ChangeEffect]
+    CHANGE_EFFECT_REPLACED: _ClassVar[ChangeEffect]
+
 class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     PHASE_UNSPECIFIED: _ClassVar[Phase]
@@ -16,6 +23,10 @@ class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PHASE_SETTLED: _ClassVar[Phase]
     PHASE_ENDED: _ClassVar[Phase]
     PHASE_QUEUED: _ClassVar[Phase]
+CHANGE_EFFECT_UNSPECIFIED: ChangeEffect
+CHANGE_EFFECT_ABORTED: ChangeEffect
+CHANGE_EFFECT_RESUMED: ChangeEffect
+CHANGE_EFFECT_REPLACED: ChangeEffect
 PHASE_UNSPECIFIED: Phase
 PHASE_COPY: Phase
 PHASE_JOIN: Phase
@@ -145,7 +156,7 @@ class PreviewRequest(_message.Message):
     def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: bool = ...) -> None: ...
 
 class PreviewReply(_message.Message):
-    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces")
+    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces", "lost", "risks", "running_change")
     class ThinEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -166,6 +177,9 @@ class PreviewReply(_message.Message):
     LOST_SHARE_FIELD_NUMBER: _ClassVar[int]
     BEHIND_FIELD_NUMBER: _ClassVar[int]
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    RISKS_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_CHANGE_FIELD_NUMBER: _ClassVar[int]
     plan: str
     edits: _containers.RepeatedScalarFieldContainer[str]
     copies: int
@@ -179,7 +193,22 @@ class PreviewReply(_message.Message):
     lost_share: float
     behind: _containers.RepeatedScalarFieldContainer[str]
     keyspaces: _containers.RepeatedCompositeFieldContainer[CopiesChange]
-    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ..., keyspaces: _Optional[_Iterable[_Union[CopiesChange, _Mapping]]] = ...) -> None: ...
+    lost: _containers.RepeatedScalarFieldContainer[str]
+    risks: _containers.RepeatedCompositeFieldContainer[KeyspaceRisk]
+    running_change: ChangeEffect
+    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ..., keyspaces: _Optional[_Iterable[_Union[CopiesChange, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., risks: _Optional[_Iterable[_Union[KeyspaceRisk, _Mapping]]] = ..., running_change: _Optional[_Union[ChangeEffect, str]] = ...) -> None: ...
+
+class KeyspaceRisk(_message.Message):
+    __slots__ = ("keyspace", "lost_share", "stranded_share", "unsent_writes")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    LOST_SHARE_FIELD_NUMBER: _ClassVar[int]
+    STRANDED_SHARE_FIELD_NUMBER: _ClassVar[int]
+    UNSENT_WRITES_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    lost_share: float
+    stranded_share: float
+    unsent_writes: bool
+    def __init__(self, keyspace: _Optional[str] = ..., lost_share: _Optional[float] = ..., stranded_share: _Optional[float] = ..., unsent_writes: bool = ...) -> None: ...
 
 class CopiesChange(_message.Message):
     __slots__ = ("keyspace", "before", "after", "r", "w")
@@ -255,7 +284,7 @@ class SteerReply(_message.Message):
     def __init__(self, members: _Optional[_Union[Members, _Mapping]] = ...) -> None: ...
 
 class Members(_message.Message):
-    __slots__ = ("invited", "candidates", "lost", "moving", "involved", "ended", "queued")
+    __slots__ = ("invited", "candidates", "lost", "moving", "involved", "ended", "queued", "removal_edits", "blocked_by_lost")
     INVITED_FIELD_NUMBER: _ClassVar[int]
     CANDIDATES_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
@@ -263,6 +292,8 @@ class Members(_message.Message):
     INVOLVED_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
+    REMOVAL_EDITS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_BY_LOST_FIELD_NUMBER: _ClassVar[int]
     invited: _containers.RepeatedScalarFieldContainer[str]
     candidates: _containers.RepeatedScalarFieldContainer[str]
     lost: _containers.RepeatedScalarFieldContainer[str]
@@ -270,7 +301,9 @@ class Members(_message.Message):
     involved: _containers.RepeatedScalarFieldContainer[str]
     ended: _containers.RepeatedCompositeFieldContainer[Move]
     queued: _containers.RepeatedCompositeFieldContainer[Move]
-    def __init__(self, invited: _Optional[_Iterable[str]] = ..., candidates: _Optional[_Iterable[str]] = ..., lost: _Optional[_Iterable[str]] = ..., moving: _Optional[_Union[Move, _Mapping]] = ..., involved: _Optional[_Iterable[str]] = ..., ended: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., queued: _Optional[_Iterable[_Union[Move, _Mapping]]] = ...) -> None: ...
+    removal_edits: _containers.RepeatedScalarFieldContainer[str]
+    blocked_by_lost: bool
+    def __init__(self, invited: _Optional[_Iterable[str]] = ..., candidates: _Optional[_Iterable[str]] = ..., lost: _Optional[_Iterable[str]] = ..., moving: _Optional[_Union[Move, _Mapping]] = ..., involved: _Optional[_Iterable[str]] = ..., ended: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., queued: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., removal_edits: _Optional[_Iterable[str]] = ..., blocked_by_lost: bool = ...) -> None: ...
 
 class Move(_message.Message):
     __slots__ = ("plan", "summary", "phase", "paused", "aborted", "began_ms", "since_ms", "refusal", "arrived_share", "arc_share")

@@ -136,6 +136,7 @@ export interface ListKeyspacesRequest {
 export interface DropKeyspaceRequest {
   name: string;
   keepMs: bigint;
+  force: boolean;
 }
 
 export interface RestoreKeyspaceRequest {
@@ -144,6 +145,7 @@ export interface RestoreKeyspaceRequest {
 
 export interface TruncateKeyspaceRequest {
   name: string;
+  force: boolean;
 }
 
 export interface KeyspaceReply {
@@ -1168,7 +1170,7 @@ export const ListKeyspacesRequest: MessageFns<ListKeyspacesRequest> = {
 };
 
 function createBaseDropKeyspaceRequest(): DropKeyspaceRequest {
-  return { name: "", keepMs: 0n };
+  return { name: "", keepMs: 0n, force: false };
 }
 
 export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
@@ -1181,6 +1183,9 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
         throw new globalThis.Error("value provided for field message.keepMs of type uint64 too large");
       }
       writer.uint32(16).uint64(message.keepMs);
+    }
+    if (message.force !== false) {
+      writer.uint32(24).bool(message.force);
     }
     return writer;
   },
@@ -1214,6 +1219,14 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
             message.keepMs = reader.uint64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1233,6 +1246,7 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
     const message = createBaseDropKeyspaceRequest();
     message.name = object.name ?? "";
     message.keepMs = (object.keepMs !== undefined && object.keepMs !== null) ? BigInt(object.keepMs) : 0n;
+    message.force = object.force ?? false;
     return message;
   },
 };
@@ -1293,13 +1307,16 @@ export const RestoreKeyspaceRequest: MessageFns<RestoreKeyspaceRequest> = {
 };
 
 function createBaseTruncateKeyspaceRequest(): TruncateKeyspaceRequest {
-  return { name: "" };
+  return { name: "", force: false };
 }
 
 export const TruncateKeyspaceRequest: MessageFns<TruncateKeyspaceRequest> = {
   encode(message: TruncateKeyspaceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.name !== "") {
       writer.uint32(10).string(message.name);
+    }
+    if (message.force !== false) {
+      writer.uint32(16).bool(message.force);
     }
     return writer;
   },
@@ -1325,6 +1342,14 @@ export const TruncateKeyspaceRequest: MessageFns<TruncateKeyspaceRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1343,6 +1368,7 @@ export const TruncateKeyspaceRequest: MessageFns<TruncateKeyspaceRequest> = {
   fromPartial(object: DeepPartial<TruncateKeyspaceRequest>): TruncateKeyspaceRequest {
     const message = createBaseTruncateKeyspaceRequest();
     message.name = object.name ?? "";
+    message.force = object.force ?? false;
     return message;
   },
 };
