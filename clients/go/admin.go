@@ -78,12 +78,23 @@ func (c *Client) RollbackKeyspace(ctx context.Context, name string) (*pb.Keyspac
 }
 
 // DropKeyspace drops a keyspace. For the time keep, "merganser keyspace restore" can bring it back.
+// It is refused while unreachable members could acknowledge writes by themselves.
 func (c *Client) DropKeyspace(ctx context.Context, name string, keep time.Duration) error {
+	return c.dropKeyspace(ctx, name, keep, false)
+}
+
+// ForceDropKeyspace is like DropKeyspace, even if unreachable members could still acknowledge writes. Those writes
+// are deleted with the other keys.
+func (c *Client) ForceDropKeyspace(ctx context.Context, name string, keep time.Duration) error {
+	return c.dropKeyspace(ctx, name, keep, true)
+}
+
+func (c *Client) dropKeyspace(ctx context.Context, name string, keep time.Duration, force bool) error {
 	if keep < 0 {
 		return errorf(ErrInvalidArgument, "the time to keep the keyspace is negative")
 	}
 	_, err := administer(ctx, c, changing, func(a attempt) (*pb.KeyspaceReply, *Error) {
-		return unary(a, pb.NewKeyspacesClient(a.node.conn).Drop, &pb.DropKeyspaceRequest{Name: name, KeepMs: uint64(keep.Milliseconds())})
+		return unary(a, pb.NewKeyspacesClient(a.node.conn).Drop, &pb.DropKeyspaceRequest{Name: name, KeepMs: uint64(keep.Milliseconds()), Force: force})
 	})
 	return err
 }

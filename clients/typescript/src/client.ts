@@ -188,9 +188,12 @@ export class Client {
     );
   }
 
-  /** Drops a keyspace. It can be restored for `keepMs`; 0 deletes its keys at once. */
-  async dropKeyspace(name: string, options: CallOptions & { keepMs: number }): Promise<KeyspaceInfo> {
-    const request = { name, keepMs: duration("keepMs", options.keepMs) };
+  /**
+   * Drops a keyspace. It can be restored for `keepMs`; 0 deletes its keys at once. It is refused while unreachable
+   * members could acknowledge writes by themselves. With `force` it proceeds, and those writes are deleted too.
+   */
+  async dropKeyspace(name: string, options: CallOptions & { keepMs: number; force?: boolean }): Promise<KeyspaceInfo> {
+    const request = { name, keepMs: duration("keepMs", options.keepMs), force: options.force ?? false };
     return decodeKeyspace((await this.#change(KeyspacesService.drop, request, options)).keyspace);
   }
 

@@ -158,9 +158,13 @@ class Admin(Handle[Mode]):
         return list((await self._read(_LIST, ks.ListKeyspacesRequest(dropped=dropped))).keyspaces)
 
     @operation
-    async def drop_keyspace(self, name: str, *, keep: Duration) -> ks.Keyspace:
-        """Drops a keyspace. It can be restored during `keep`, after which its keys are deleted."""
-        request = ks.DropKeyspaceRequest(name=name, keep_ms=milliseconds("keep", keep))
+    async def drop_keyspace(self, name: str, *, keep: Duration, force: bool = False) -> ks.Keyspace:
+        """Drops a keyspace. It can be restored during `keep`, after which its keys are deleted.
+
+        It is refused while unreachable members could acknowledge writes by themselves. With `force` it
+        proceeds, and those writes are deleted too.
+        """
+        request = ks.DropKeyspaceRequest(name=name, keep_ms=milliseconds("keep", keep), force=force)
         return (await self._change(_DROP, request)).keyspace
 
     @operation
