@@ -129,7 +129,7 @@ groups:
           summary: "{{ $labels.node }} cannot run plugins. See its log."
           advice: "plugin_host_failures: This node could not run or load a plugin because it ran out of memory or the Wasm engine panicked. See the log. The node retries automatically."
       - alert: MerganserMergesUnlogged
-        expr: "increase(merganser_merges_unlogged_total[10m]) > 0"
+        expr: "increase(merganser_merges_unlogged_total[10m]) > 0 or (merganser_merges_unlogged_total > 0 unless merganser_merges_unlogged_total offset 10m)"
         for: 0m
         labels: {severity: warning}
         annotations:
@@ -143,49 +143,49 @@ groups:
           summary: "{{ $labels.node }} keeps storing puts as siblings because it cannot merge them."
           advice: "unmerged_puts: Puts are stored as siblings, because the plugin fails or declines, or their clients send no base. Find the keys with conflicts list, and the reason with explain."
       - alert: MerganserLargeContext
-        expr: "increase(merganser_notices_large_context_total[1h]) > 0"
+        expr: "increase(merganser_notices_large_context_total[1h]) > 0 or (merganser_notices_large_context_total > 0 unless merganser_notices_large_context_total offset 1h)"
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "A key on {{ $labels.node }} was written by many actors. The log names it."
           advice: "notices_large_context: A key's causal context has grown to 32 spans, one per actor that wrote it. Look for nodes that repeatedly restart without a clean shutdown while a member is down."
       - alert: MerganserKeysLost
-        expr: "increase(merganser_notices_range_lost_total[1d]) > 0"
+        expr: "increase(merganser_notices_range_lost_total[1d]) > 0 or (merganser_notices_range_lost_total > 0 unless merganser_notices_range_lost_total offset 1d)"
         for: 0m
         labels: {severity: critical}
         annotations:
           summary: "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces."
           advice: "notices_range_lost: All replicas of some keys were damaged or came back empty. The log event keys_may_be_lost names the keyspaces. Restore a backup, or write the keys again."
       - alert: MerganserDiskLies
-        expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or increase(merganser_storage_folds_refused_total[1d]) > 0"
+        expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or (merganser_notices_corrupt_record_total > 0 unless merganser_notices_corrupt_record_total offset 1d) or increase(merganser_storage_folds_refused_total[1d]) > 0 or (merganser_storage_folds_refused_total > 0 unless merganser_storage_folds_refused_total offset 1d)"
         for: 0m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.node }} returned corrupt data. Replace it; the other replicas hold the data."
           advice: "notices_corrupt_record, storage_folds_refused: The disk is returning corrupt data. Replace it; the other replicas hold the data."
       - alert: MerganserKeyTooLarge
-        expr: "increase(merganser_notices_key_too_large_total[1h]) > 0"
+        expr: "increase(merganser_notices_key_too_large_total[1h]) > 0 or (merganser_notices_key_too_large_total > 0 unless merganser_notices_key_too_large_total offset 1h)"
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "The siblings of a key are too large to be combined. The log of {{ $labels.node }} names the key."
           advice: "notices_key_too_large: The siblings of a key on different replicas exceed 64 MiB in total and cannot be combined. Get the siblings, then put one value with their context."
       - alert: MerganserOldData
-        expr: "increase(merganser_notices_amnesia_total[1h]) > 0"
+        expr: "increase(merganser_notices_amnesia_total[1h]) > 0 or (merganser_notices_amnesia_total > 0 unless merganser_notices_amnesia_total offset 1h)"
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "The data of {{ $labels.node }} was older than writes that it had already sent, which indicates a restored or cloned directory."
           advice: "notices_amnesia: This node's data is older than writes that it had already sent, which indicates a restored or cloned directory. It switched to a new actor automatically."
       - alert: MerganserActorUsedTwice
-        expr: "increase(merganser_notices_dot_reused_total[1d]) > 0"
+        expr: "increase(merganser_notices_dot_reused_total[1d]) > 0 or (merganser_notices_dot_reused_total > 0 unless merganser_notices_dot_reused_total offset 1d)"
         for: 0m
         labels: {severity: critical}
         annotations:
           summary: "Two nodes wrote as the same actor, because a cloned data directory was used twice at the same time."
           advice: "notices_dot_reused: Two nodes wrote as the same actor, because a cloned data directory was used twice at the same time."
       - alert: MerganserResolverNeverSettles
-        expr: "increase(merganser_notices_breaker_total[1h]) > 0"
+        expr: "increase(merganser_notices_breaker_total[1h]) > 0 or (merganser_notices_breaker_total > 0 unless merganser_notices_breaker_total offset 1h)"
         for: 0m
         labels: {severity: warning}
         annotations:

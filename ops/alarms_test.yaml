@@ -589,3 +589,13 @@ tests:
         exp_samples:
           - {labels: '{alertname="MerganserMergesUnlogged",node="a"}', value: 1}
           - {labels: '{alertname="MerganserPutsUnmerged",node="b"}', value: 1}
+  # A replaced pod finds lost keys before its first scrape. Node a found some more than a day earlier.
+  - name: loss_before_first_scrape
+    interval: 5m
+    input_series:
+      - {series: 'merganser_notices_range_lost_total{cluster="shop",node="a"}', values: '1x300'}
+      - {series: 'merganser_notices_range_lost_total{cluster="shop",node="b"}', values: '_x295 1x5'}
+    promql_expr_test:
+      - expr: 'count by (node) (ALERTS{alertname="MerganserKeysLost",alertstate="firing"})'
+        eval_time: 25h
+        exp_samples: [{labels: '{node="b"}', value: 1}]

@@ -54,6 +54,18 @@ const fn alert(
     Alert { name, expression, lasts, severity, summary }
 }
 
+/// The condition that a counter has risen within a time range. `increase` alone misses an event from before the
+/// first scrape of a series, as when a replaced pod reports a loss at its start.
+#[rustfmt::skip]
+macro_rules! happened {
+    ($counter:literal, $range:literal) => {
+        concat!(
+            "increase(merganser_", $counter, "_total[", $range, "]) > 0 or ",
+            "(merganser_", $counter, "_total > 0 unless merganser_", $counter, "_total offset ", $range, ")"
+        )
+    };
+}
+
 /// All guidance, most important first.
 pub const METRIC_GUIDES: &[MetricGuide] = &[
     guide(
@@ -412,7 +424,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          too few of its replicas answered. Check `keyspace show` and `cluster status`.",
         Some(alert(
             "MergesUnlogged",
-            "increase(merganser_merges_unlogged_total[10m]) > 0",
+            happened!("merges_unlogged", "10m"),
             "0m",
             "warning",
             "{{ $labels.node }} may have discarded edits without logging them.",
@@ -452,7 +464,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          that repeatedly restart without a clean shutdown while a member is down.",
         Some(alert(
             "LargeContext",
-            "increase(merganser_notices_large_context_total[1h]) > 0",
+            happened!("notices_large_context", "1h"),
             "0m",
             "warning",
             "A key on {{ $labels.node }} was written by many actors. The log names it.",
@@ -465,7 +477,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          names the keyspaces. Restore a backup, or write the keys again.",
         Some(alert(
             "KeysLost",
-            "increase(merganser_notices_range_lost_total[1d]) > 0",
+            happened!("notices_range_lost", "1d"),
             "0m",
             "critical",
             "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces.",
@@ -477,7 +489,11 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "The disk is returning corrupt data. Replace it; the other replicas hold the data.",
         Some(alert(
             "DiskLies",
-            "increase(merganser_notices_corrupt_record_total[1d]) > 0 or increase(merganser_storage_folds_refused_total[1d]) > 0",
+            concat!(
+                happened!("notices_corrupt_record", "1d"),
+                " or ",
+                happened!("storage_folds_refused", "1d")
+            ),
             "0m",
             "critical",
             "The disk of {{ $labels.node }} returned corrupt data. Replace it; the other replicas \
@@ -491,7 +507,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          Get the siblings, then put one value with their context.",
         Some(alert(
             "KeyTooLarge",
-            "increase(merganser_notices_key_too_large_total[1h]) > 0",
+            happened!("notices_key_too_large", "1h"),
             "0m",
             "warning",
             "The siblings of a key are too large to be combined. The log of {{ $labels.node }} names \
@@ -505,7 +521,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          or cloned directory. It switched to a new actor automatically.",
         Some(alert(
             "OldData",
-            "increase(merganser_notices_amnesia_total[1h]) > 0",
+            happened!("notices_amnesia", "1h"),
             "0m",
             "warning",
             "The data of {{ $labels.node }} was older than writes that it had already sent, which \
@@ -519,7 +535,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          same time.",
         Some(alert(
             "ActorUsedTwice",
-            "increase(merganser_notices_dot_reused_total[1d]) > 0",
+            happened!("notices_dot_reused", "1d"),
             "0m",
             "critical",
             "Two nodes wrote as the same actor, because a cloned data directory was used twice at \
@@ -533,7 +549,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          log names.",
         Some(alert(
             "ResolverNeverSettles",
-            "increase(merganser_notices_breaker_total[1h]) > 0",
+            happened!("notices_breaker", "1h"),
             "0m",
             "warning",
             "A resolver does not converge. The log of {{ $labels.node }} names the keys whose \
