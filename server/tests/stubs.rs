@@ -191,6 +191,22 @@ async fn gzip_requests_are_taken_and_held_to_the_limit_of_their_plain_size() {
 }
 
 #[tokio::test]
+async fn a_unary_call_with_two_messages_has_no_effect() {
+    let cluster = single("lww").await;
+    // A compressed put goes through tonic, and a plain one does not.
+    let plain = tonic::client::Grpc::new(cluster.channel(0).await);
+    for mut grpc in [plain.clone().send_compressed(CompressionEncoding::Gzip), plain] {
+        let puts = Request::new(tokio_stream::iter([put(b"a", "one"), put(b"a", "two")]));
+        let path = http::uri::PathAndQuery::from_static("/merganser.v1.Kv/Put");
+        let codec = tonic_prost::ProstCodec::<_, merganser_proto::v1::WriteReply>::default();
+        grpc.ready().await.unwrap();
+        let status = grpc.client_streaming(puts, path, codec).await.unwrap_err();
+        assert!(status.code() == Code::Internal && status.message().contains("one message"), "{status:?}");
+    }
+    assert_eq!(cluster.kv(0).await.get(get(b"a")).await.unwrap().into_inner().siblings, []);
+}
+
+#[tokio::test]
 async fn older_reflection_clients_and_javascript_are_understood() {
     let cluster = Cluster::start(1);
     let list = Some(MessageRequest::ListServices(String::new()));

@@ -2,6 +2,7 @@
 
 use super::client::{Http, key, node};
 use crate::cluster::Cluster;
+use merganser_proto::v1::node_status::Link;
 use serde_json::json;
 
 const CART: &[u8] = include_bytes!("../../../plugins/artifacts/template-cart.wasm");
@@ -41,6 +42,22 @@ async fn a_keyspace_is_created_changed_truncated_dropped_and_restored() {
     http.send("POST", &format!("{CARTS}/truncate"), &[], "").await.is(200);
     http.get(&ada).await.refused(404, "key_not_found");
     assert_eq!(http.get(CARTS).await.is(200).json()["settings"], changed["settings"]);
+}
+
+#[tokio::test]
+async fn an_unreachable_write_quorum_needs_force() {
+    let mut cluster = Cluster::start(3);
+    cluster.formed().await;
+    cluster.keyspace("carts", "lww", 1).await;
+    let http = Http::of(&cluster, None).await;
+    cluster.stop_node(2);
+    cluster.until(0, |status| status.nodes.iter().any(|node| node.link() == Link::Down)).await;
+    for (method, path) in [("POST", format!("{CARTS}/truncate?")), ("DELETE", format!("{CARTS}?keep_ms=0&"))]
+    {
+        let refusal = http.send(method, &path[..path.len() - 1], &[], "").await;
+        assert!(refusal.json()["detail"].as_str().unwrap().contains("--force"), "{refusal:?}");
+        http.send(method, &format!("{path}force"), &[], "").await.is(200);
+    }
 }
 
 #[tokio::test]

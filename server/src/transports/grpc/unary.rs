@@ -4,6 +4,7 @@
 //! call is passed on.
 
 use super::deadline;
+use super::single_message::{self, PREFIX_BYTES, SingleMessage};
 use crate::services::kv::KvService;
 use crate::services::messages::problem;
 use crate::services::sizes::CALL_BYTES_MAX;
@@ -29,8 +30,6 @@ const GET: &str = "/merganser.v1.Kv/Get";
 const PUT: &str = "/merganser.v1.Kv/Put";
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
-/// A message follows its compression flag and its length.
-const PREFIX_BYTES: usize = 5;
 
 /// A layer that wraps the router in a [`Unary`].
 #[derive(Clone)]
@@ -62,9 +61,12 @@ impl<S: Service<http::Request<Body>, Response = http::Response<Body>>> Service<h
         self.others.poll_ready(cx)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let is_plain = request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding == "identity");
         if !is_plain || !matches!(request.uri().path(), GET | PUT) {
+            if single_message::is_required(request.uri().path()) {
+                request = request.map(|body| Body::new(SingleMessage::new(body)));
+            }
             return Either::Right(self.others.call(request));
         }
         let kv = Arc::clone(&self.kv);
@@ -85,14 +87,11 @@ async fn answer(kv: &KvService, request: http::Request<Body>) -> Result<http::Re
     }
 }
 
-/// Reads a body to its end, and returns its first message in a buffer of its own.
-async fn receive(mut body: impl HttpBody<Data = Bytes, Error = Status> + Unpin) -> Result<Bytes, Status> {
-    let (mut received, mut end) = (Vec::new(), None);
+/// Reads a body to its end, and returns its only message in a buffer of its own.
+async fn receive(body: impl HttpBody<Data = Bytes, Error = Status> + Unpin) -> Result<Bytes, Status> {
+    let (mut body, mut received, mut end) = (SingleMessage::new(body), Vec::new(), None);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
-        if end.is_some_and(|end| received.len() >= end) {
-            continue;
-        }
         received.extend_from_slice(&data);
         if end.is_none()
             && let Some(prefix) = received.first_chunk()
@@ -174,10 +173,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_gives_the_same_result_in_frames_of_any_size() {
-        let rows: [(&[u8], Result<&str, Code>); 8] = [
+        let rows: [(&[u8], Result<&str, Code>); 9] = [
             (b"\0\0\0\0\x03abc", Ok("abc")),
             (b"\0\0\0\0\0", Ok("")),
-            (b"\0\0\0\0\x01a\0\0\0\0\x01b", Ok("a")),
+            (b"\0\0\0\0\x01a\0\0\0\0\x01b", Err(Code::Internal)),
+            (b"\0\0\0\0\x01a\0\0", Err(Code::Internal)),
             (b"", Err(Code::Internal)),
             (b"\0\0\0", Err(Code::Internal)),
             (b"\0\0\0\0\x03ab", Err(Code::Internal)),
