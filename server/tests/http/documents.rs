@@ -168,7 +168,7 @@ async fn put_refuses_context_of_patch() {
     let patched = http.send("PATCH", &key("b"), &[MERGE_PATCH], r#"{"unseen":true}"#).await.is(200);
     let refused =
         http.send("PUT", &key("b"), &[("merganser-context", patched.context())], "{}").await.is(400);
-    assert!(refused.body.contains("read the key before a put"), "{}", refused.body);
+    assert!(refused.json()["detail"].as_str().unwrap().contains("read the key before a put"));
 }
 
 #[tokio::test]
