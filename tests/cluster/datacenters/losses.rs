@@ -71,6 +71,8 @@ async fn losing_the_destination_keeps_the_keys() {
     operator.run(&operator.preview("--lose-datacenter us").await).await;
     reads_all(&keys).await;
 
+    // The end of the aborted change would outdate a preview.
+    until_it_says(operator, "cluster status", "was aborted after").await;
     let advice = "or run `merganser cluster preview ";
     let status = until_it_says(operator, "cluster status", advice).await;
     let flags = status.split_once(advice).unwrap().1.split_once('`').unwrap().0;

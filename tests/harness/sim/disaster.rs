@@ -93,6 +93,12 @@ impl World {
             }
         }
         self.end_faults()?;
+        // Keepalives close the links to destroyed machines, even those that failed silently.
+        for destroyed in self.disaster.destroyed.clone() {
+            for node in (0..self.machines.len()).filter(|node| *node != destroyed) {
+                self.report_link(node, destroyed, false);
+            }
+        }
         let survived = self.surviving_states();
         self.follow_advice()?;
         (0..self.history.keys.len()).try_for_each(|key| self.check_served(key))?;

@@ -54,7 +54,7 @@ async fn frames_of_any_size_arrive_in_order_while_both_sides_send_through_any_so
 async fn entries_of_a_frame_are_limited() {
     let frame = |messages: usize, bodies: usize| {
         let (messages, bodies) = (vec![message(2); messages], vec![Default::default(); bodies]);
-        frame::Frame::Messages(Messages { messages, bodies, announcements: None })
+        frame::Frame::Messages(Messages { messages, bodies, ..Messages::default() })
     };
     let (near, far) = duplex(4 << 20);
     let (mut near, mut far) = (trusted(near, KEEPALIVE), trusted(far, KEEPALIVE));
