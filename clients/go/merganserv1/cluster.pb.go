@@ -947,8 +947,11 @@ type NodeStatus struct {
 	// ahead of the majority. Negative if behind. Absent if not known yet, or if there is no other member.
 	ClockAheadMs *int64 `protobuf:"zigzag64,18,opt,name=clock_ahead_ms,json=clockAheadMs,proto3,oneof" json:"clock_ahead_ms,omitempty"`
 	// The error bound of `clock_ahead_ms`.
-	ClockErrorMs  uint64 `protobuf:"varint,19,opt,name=clock_error_ms,json=clockErrorMs,proto3" json:"clock_error_ms,omitempty"`
-	Datacenter    string `protobuf:"bytes,20,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	ClockErrorMs uint64 `protobuf:"varint,19,opt,name=clock_error_ms,json=clockErrorMs,proto3" json:"clock_error_ms,omitempty"`
+	Datacenter   string `protobuf:"bytes,20,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	// What the node last reported, about a second ago. Absent if it is unreachable or runs a release before
+	// 0.1.3.
+	Storage       *StorageStatus `protobuf:"bytes,21,opt,name=storage,proto3" json:"storage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1123,6 +1126,96 @@ func (x *NodeStatus) GetDatacenter() string {
 	return ""
 }
 
+func (x *NodeStatus) GetStorage() *StorageStatus {
+	if x != nil {
+		return x.Storage
+	}
+	return nil
+}
+
+// The state of a node's disk and backups.
+type StorageStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The disk is full, so the node refuses puts. It still accepts deletes and administrative changes.
+	Full bool `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
+	// The size of the node's tables, value files and memtable.
+	DataBytes uint64 `protobuf:"varint,2,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	// The free space of its file system, rounded down to whole MiB. Absent if it is unknown.
+	FreeBytes *uint64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3,oneof" json:"free_bytes,omitempty"`
+	// While the disk is full: how much more space must be free before the node accepts puts again.
+	LackingBytes uint64 `protobuf:"varint,4,opt,name=lacking_bytes,json=lackingBytes,proto3" json:"lacking_bytes,omitempty"`
+	// The Unix time, in milliseconds, at which a finished backup was last reported to the node. 0 if none was
+	// since it started. Each backup reports to one node.
+	LastBackupMs  uint64 `protobuf:"varint,5,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StorageStatus) Reset() {
+	*x = StorageStatus{}
+	mi := &file_merganser_v1_cluster_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StorageStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StorageStatus) ProtoMessage() {}
+
+func (x *StorageStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_cluster_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
+func (*StorageStatus) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *StorageStatus) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *StorageStatus) GetDataBytes() uint64 {
+	if x != nil {
+		return x.DataBytes
+	}
+	return 0
+}
+
+func (x *StorageStatus) GetFreeBytes() uint64 {
+	if x != nil && x.FreeBytes != nil {
+		return *x.FreeBytes
+	}
+	return 0
+}
+
+func (x *StorageStatus) GetLackingBytes() uint64 {
+	if x != nil {
+		return x.LackingBytes
+	}
+	return 0
+}
+
+func (x *StorageStatus) GetLastBackupMs() uint64 {
+	if x != nil {
+		return x.LastBackupMs
+	}
+	return 0
+}
+
 type Metric struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1135,7 +1228,7 @@ type Metric struct {
 
 func (x *Metric) Reset() {
 	*x = Metric{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[13]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1240,7 @@ func (x *Metric) String() string {
 func (*Metric) ProtoMessage() {}
 
 func (x *Metric) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[13]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1253,7 @@ func (x *Metric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Metric.ProtoReflect.Descriptor instead.
 func (*Metric) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Metric) GetName() string {
@@ -1192,7 +1285,7 @@ type TopologyRequest struct {
 
 func (x *TopologyRequest) Reset() {
 	*x = TopologyRequest{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[14]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1297,7 @@ func (x *TopologyRequest) String() string {
 func (*TopologyRequest) ProtoMessage() {}
 
 func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[14]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1310,7 @@ func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyRequest.ProtoReflect.Descriptor instead.
 func (*TopologyRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 type TopologyReply struct {
@@ -1242,7 +1335,7 @@ type TopologyReply struct {
 
 func (x *TopologyReply) Reset() {
 	*x = TopologyReply{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[15]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1347,7 @@ func (x *TopologyReply) String() string {
 func (*TopologyReply) ProtoMessage() {}
 
 func (x *TopologyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[15]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1360,7 @@ func (x *TopologyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyReply.ProtoReflect.Descriptor instead.
 func (*TopologyReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TopologyReply) GetLayoutVersion() uint64 {
@@ -1330,7 +1423,7 @@ type TopologyDatacenter struct {
 
 func (x *TopologyDatacenter) Reset() {
 	*x = TopologyDatacenter{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[16]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1435,7 @@ func (x *TopologyDatacenter) String() string {
 func (*TopologyDatacenter) ProtoMessage() {}
 
 func (x *TopologyDatacenter) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[16]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1448,7 @@ func (x *TopologyDatacenter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyDatacenter.ProtoReflect.Descriptor instead.
 func (*TopologyDatacenter) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TopologyDatacenter) GetName() string {
@@ -1393,7 +1486,7 @@ type TopologyNode struct {
 
 func (x *TopologyNode) Reset() {
 	*x = TopologyNode{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[17]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1498,7 @@ func (x *TopologyNode) String() string {
 func (*TopologyNode) ProtoMessage() {}
 
 func (x *TopologyNode) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[17]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1511,7 @@ func (x *TopologyNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyNode.ProtoReflect.Descriptor instead.
 func (*TopologyNode) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TopologyNode) GetName() string {
@@ -1484,7 +1577,7 @@ type TopologyKeyspace struct {
 
 func (x *TopologyKeyspace) Reset() {
 	*x = TopologyKeyspace{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[18]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1589,7 @@ func (x *TopologyKeyspace) String() string {
 func (*TopologyKeyspace) ProtoMessage() {}
 
 func (x *TopologyKeyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[18]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1602,7 @@ func (x *TopologyKeyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyKeyspace.ProtoReflect.Descriptor instead.
 func (*TopologyKeyspace) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TopologyKeyspace) GetName() string {
@@ -1541,7 +1634,7 @@ type HintsRequest struct {
 
 func (x *HintsRequest) Reset() {
 	*x = HintsRequest{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[19]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1646,7 @@ func (x *HintsRequest) String() string {
 func (*HintsRequest) ProtoMessage() {}
 
 func (x *HintsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[19]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1659,7 @@ func (x *HintsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintsRequest.ProtoReflect.Descriptor instead.
 func (*HintsRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type HintsReply struct {
@@ -1578,7 +1671,7 @@ type HintsReply struct {
 
 func (x *HintsReply) Reset() {
 	*x = HintsReply{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[20]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1683,7 @@ func (x *HintsReply) String() string {
 func (*HintsReply) ProtoMessage() {}
 
 func (x *HintsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[20]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1696,7 @@ func (x *HintsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintsReply.ProtoReflect.Descriptor instead.
 func (*HintsReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HintsReply) GetTargets() []*HintsFor {
@@ -1632,7 +1725,7 @@ type HintsFor struct {
 
 func (x *HintsFor) Reset() {
 	*x = HintsFor{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[21]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1737,7 @@ func (x *HintsFor) String() string {
 func (*HintsFor) ProtoMessage() {}
 
 func (x *HintsFor) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[21]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1750,7 @@ func (x *HintsFor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintsFor.ProtoReflect.Descriptor instead.
 func (*HintsFor) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HintsFor) GetTarget() string {
@@ -1710,7 +1803,7 @@ type RepairRequest struct {
 
 func (x *RepairRequest) Reset() {
 	*x = RepairRequest{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[22]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1815,7 @@ func (x *RepairRequest) String() string {
 func (*RepairRequest) ProtoMessage() {}
 
 func (x *RepairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[22]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1828,7 @@ func (x *RepairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRequest.ProtoReflect.Descriptor instead.
 func (*RepairRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type RepairReply struct {
@@ -1748,7 +1841,7 @@ type RepairReply struct {
 
 func (x *RepairReply) Reset() {
 	*x = RepairReply{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[23]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1853,7 @@ func (x *RepairReply) String() string {
 func (*RepairReply) ProtoMessage() {}
 
 func (x *RepairReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[23]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1866,7 @@ func (x *RepairReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReply.ProtoReflect.Descriptor instead.
 func (*RepairReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RepairReply) GetEqualities() []*Equality {
@@ -1815,7 +1908,7 @@ type Equality struct {
 
 func (x *Equality) Reset() {
 	*x = Equality{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[24]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1920,7 @@ func (x *Equality) String() string {
 func (*Equality) ProtoMessage() {}
 
 func (x *Equality) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[24]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1933,7 @@ func (x *Equality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Equality.ProtoReflect.Descriptor instead.
 func (*Equality) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Equality) GetReplicas() uint32 {
@@ -1928,7 +2021,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[25]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2033,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[25]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2046,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Scrub) GetWalks() uint64 {
@@ -2020,7 +2113,7 @@ type CollectionRequest struct {
 
 func (x *CollectionRequest) Reset() {
 	*x = CollectionRequest{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[26]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2125,7 @@ func (x *CollectionRequest) String() string {
 func (*CollectionRequest) ProtoMessage() {}
 
 func (x *CollectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[26]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2138,7 @@ func (x *CollectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionRequest.ProtoReflect.Descriptor instead.
 func (*CollectionRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 // The tombstone garbage collection (GC) status of the slots that this node collects: those for which it is
@@ -2086,7 +2179,7 @@ type CollectionReply struct {
 
 func (x *CollectionReply) Reset() {
 	*x = CollectionReply{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[27]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2191,7 @@ func (x *CollectionReply) String() string {
 func (*CollectionReply) ProtoMessage() {}
 
 func (x *CollectionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[27]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2204,7 @@ func (x *CollectionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionReply.ProtoReflect.Descriptor instead.
 func (*CollectionReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CollectionReply) GetTombstones() uint64 {
@@ -2225,7 +2318,7 @@ type CollectionProgress struct {
 
 func (x *CollectionProgress) Reset() {
 	*x = CollectionProgress{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[28]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2330,7 @@ func (x *CollectionProgress) String() string {
 func (*CollectionProgress) ProtoMessage() {}
 
 func (x *CollectionProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[28]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2343,7 @@ func (x *CollectionProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionProgress.ProtoReflect.Descriptor instead.
 func (*CollectionProgress) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CollectionProgress) GetKeyspace() string {
@@ -2282,7 +2375,7 @@ type HotKeysRequest struct {
 
 func (x *HotKeysRequest) Reset() {
 	*x = HotKeysRequest{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[29]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2387,7 @@ func (x *HotKeysRequest) String() string {
 func (*HotKeysRequest) ProtoMessage() {}
 
 func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[29]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2400,7 @@ func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKeysRequest.ProtoReflect.Descriptor instead.
 func (*HotKeysRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 type HotKeysReply struct {
@@ -2320,7 +2413,7 @@ type HotKeysReply struct {
 
 func (x *HotKeysReply) Reset() {
 	*x = HotKeysReply{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[30]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2425,7 @@ func (x *HotKeysReply) String() string {
 func (*HotKeysReply) ProtoMessage() {}
 
 func (x *HotKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[30]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2438,7 @@ func (x *HotKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKeysReply.ProtoReflect.Descriptor instead.
 func (*HotKeysReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HotKeysReply) GetKeys() []*HotKey {
@@ -2370,7 +2463,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_merganser_v1_cluster_proto_msgTypes[31]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2475,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_cluster_proto_msgTypes[31]
+	mi := &file_merganser_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2488,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_merganser_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HotKey) GetKeyspace() string {
@@ -2499,7 +2592,7 @@ const file_merganser_v1_cluster_proto_rawDesc = "" +
 	"\rforget_former\x18\x01 \x01(\bR\fforgetFormer\"D\n" +
 	"\x14RenewContextKeyReply\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\rR\x04keys\x12\x18\n" +
-	"\awaiting\x18\x02 \x03(\tR\awaiting\"\xed\x06\n" +
+	"\awaiting\x18\x02 \x03(\tR\awaiting\"\xa4\a\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
@@ -2524,7 +2617,8 @@ const file_merganser_v1_cluster_proto_rawDesc = "" +
 	"\x0eclock_error_ms\x18\x13 \x01(\x04R\fclockErrorMs\x12\x1e\n" +
 	"\n" +
 	"datacenter\x18\x14 \x01(\tR\n" +
-	"datacenter\"G\n" +
+	"datacenter\x125\n" +
+	"\astorage\x18\x15 \x01(\v2\x1b.merganser.v1.StorageStatusR\astorage\"G\n" +
 	"\x04Link\x12\x14\n" +
 	"\x10LINK_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tLINK_SELF\x10\x01\x12\v\n" +
@@ -2537,7 +2631,16 @@ const file_merganser_v1_cluster_proto_rawDesc = "" +
 	"\x0eHEALTH_SUSPECT\x10\x03\x12\x0f\n" +
 	"\vHEALTH_DOWN\x10\x04B\x10\n" +
 	"\x0e_last_heard_msB\x11\n" +
-	"\x0f_clock_ahead_ms\"F\n" +
+	"\x0f_clock_ahead_ms\"\xc0\x01\n" +
+	"\rStorageStatus\x12\x12\n" +
+	"\x04full\x18\x01 \x01(\bR\x04full\x12\x1d\n" +
+	"\n" +
+	"data_bytes\x18\x02 \x01(\x04R\tdataBytes\x12\"\n" +
+	"\n" +
+	"free_bytes\x18\x03 \x01(\x04H\x00R\tfreeBytes\x88\x01\x01\x12#\n" +
+	"\rlacking_bytes\x18\x04 \x01(\x04R\flackingBytes\x12$\n" +
+	"\x0elast_backup_ms\x18\x05 \x01(\x04R\flastBackupMsB\r\n" +
+	"\v_free_bytes\"F\n" +
 	"\x06Metric\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04help\x18\x02 \x01(\tR\x04help\x12\x14\n" +
@@ -2678,7 +2781,7 @@ func file_merganser_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_merganser_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_merganser_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_merganser_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_merganser_v1_cluster_proto_goTypes = []any{
 	(NodeStatus_Link)(0),           // 0: merganser.v1.NodeStatus.Link
 	(NodeStatus_Health)(0),         // 1: merganser.v1.NodeStatus.Health
@@ -2695,88 +2798,90 @@ var file_merganser_v1_cluster_proto_goTypes = []any{
 	(*RenewContextKeyRequest)(nil), // 12: merganser.v1.RenewContextKeyRequest
 	(*RenewContextKeyReply)(nil),   // 13: merganser.v1.RenewContextKeyReply
 	(*NodeStatus)(nil),             // 14: merganser.v1.NodeStatus
-	(*Metric)(nil),                 // 15: merganser.v1.Metric
-	(*TopologyRequest)(nil),        // 16: merganser.v1.TopologyRequest
-	(*TopologyReply)(nil),          // 17: merganser.v1.TopologyReply
-	(*TopologyDatacenter)(nil),     // 18: merganser.v1.TopologyDatacenter
-	(*TopologyNode)(nil),           // 19: merganser.v1.TopologyNode
-	(*TopologyKeyspace)(nil),       // 20: merganser.v1.TopologyKeyspace
-	(*HintsRequest)(nil),           // 21: merganser.v1.HintsRequest
-	(*HintsReply)(nil),             // 22: merganser.v1.HintsReply
-	(*HintsFor)(nil),               // 23: merganser.v1.HintsFor
-	(*RepairRequest)(nil),          // 24: merganser.v1.RepairRequest
-	(*RepairReply)(nil),            // 25: merganser.v1.RepairReply
-	(*Equality)(nil),               // 26: merganser.v1.Equality
-	(*Scrub)(nil),                  // 27: merganser.v1.Scrub
-	(*CollectionRequest)(nil),      // 28: merganser.v1.CollectionRequest
-	(*CollectionReply)(nil),        // 29: merganser.v1.CollectionReply
-	(*CollectionProgress)(nil),     // 30: merganser.v1.CollectionProgress
-	(*HotKeysRequest)(nil),         // 31: merganser.v1.HotKeysRequest
-	(*HotKeysReply)(nil),           // 32: merganser.v1.HotKeysReply
-	(*HotKey)(nil),                 // 33: merganser.v1.HotKey
-	(*Members)(nil),                // 34: merganser.v1.Members
-	(*Transfer)(nil),               // 35: merganser.v1.Transfer
-	(*InviteRequest)(nil),          // 36: merganser.v1.InviteRequest
-	(*PreviewRequest)(nil),         // 37: merganser.v1.PreviewRequest
-	(*CommitRequest)(nil),          // 38: merganser.v1.CommitRequest
-	(*SteerRequest)(nil),           // 39: merganser.v1.SteerRequest
-	(*InviteReply)(nil),            // 40: merganser.v1.InviteReply
-	(*PreviewReply)(nil),           // 41: merganser.v1.PreviewReply
-	(*CommitReply)(nil),            // 42: merganser.v1.CommitReply
-	(*SteerReply)(nil),             // 43: merganser.v1.SteerReply
+	(*StorageStatus)(nil),          // 15: merganser.v1.StorageStatus
+	(*Metric)(nil),                 // 16: merganser.v1.Metric
+	(*TopologyRequest)(nil),        // 17: merganser.v1.TopologyRequest
+	(*TopologyReply)(nil),          // 18: merganser.v1.TopologyReply
+	(*TopologyDatacenter)(nil),     // 19: merganser.v1.TopologyDatacenter
+	(*TopologyNode)(nil),           // 20: merganser.v1.TopologyNode
+	(*TopologyKeyspace)(nil),       // 21: merganser.v1.TopologyKeyspace
+	(*HintsRequest)(nil),           // 22: merganser.v1.HintsRequest
+	(*HintsReply)(nil),             // 23: merganser.v1.HintsReply
+	(*HintsFor)(nil),               // 24: merganser.v1.HintsFor
+	(*RepairRequest)(nil),          // 25: merganser.v1.RepairRequest
+	(*RepairReply)(nil),            // 26: merganser.v1.RepairReply
+	(*Equality)(nil),               // 27: merganser.v1.Equality
+	(*Scrub)(nil),                  // 28: merganser.v1.Scrub
+	(*CollectionRequest)(nil),      // 29: merganser.v1.CollectionRequest
+	(*CollectionReply)(nil),        // 30: merganser.v1.CollectionReply
+	(*CollectionProgress)(nil),     // 31: merganser.v1.CollectionProgress
+	(*HotKeysRequest)(nil),         // 32: merganser.v1.HotKeysRequest
+	(*HotKeysReply)(nil),           // 33: merganser.v1.HotKeysReply
+	(*HotKey)(nil),                 // 34: merganser.v1.HotKey
+	(*Members)(nil),                // 35: merganser.v1.Members
+	(*Transfer)(nil),               // 36: merganser.v1.Transfer
+	(*InviteRequest)(nil),          // 37: merganser.v1.InviteRequest
+	(*PreviewRequest)(nil),         // 38: merganser.v1.PreviewRequest
+	(*CommitRequest)(nil),          // 39: merganser.v1.CommitRequest
+	(*SteerRequest)(nil),           // 40: merganser.v1.SteerRequest
+	(*InviteReply)(nil),            // 41: merganser.v1.InviteReply
+	(*PreviewReply)(nil),           // 42: merganser.v1.PreviewReply
+	(*CommitReply)(nil),            // 43: merganser.v1.CommitReply
+	(*SteerReply)(nil),             // 44: merganser.v1.SteerReply
 }
 var file_merganser_v1_cluster_proto_depIdxs = []int32{
 	14, // 0: merganser.v1.StatusReply.nodes:type_name -> merganser.v1.NodeStatus
-	15, // 1: merganser.v1.StatusReply.metrics:type_name -> merganser.v1.Metric
+	16, // 1: merganser.v1.StatusReply.metrics:type_name -> merganser.v1.Metric
 	5,  // 2: merganser.v1.StatusReply.chain:type_name -> merganser.v1.Chain
-	34, // 3: merganser.v1.StatusReply.members:type_name -> merganser.v1.Members
-	35, // 4: merganser.v1.StatusReply.transfer:type_name -> merganser.v1.Transfer
+	35, // 3: merganser.v1.StatusReply.members:type_name -> merganser.v1.Members
+	36, // 4: merganser.v1.StatusReply.transfer:type_name -> merganser.v1.Transfer
 	4,  // 5: merganser.v1.StatusReply.datacenters:type_name -> merganser.v1.DatacenterStatus
 	5,  // 6: merganser.v1.RecoverReply.chain:type_name -> merganser.v1.Chain
 	0,  // 7: merganser.v1.NodeStatus.link:type_name -> merganser.v1.NodeStatus.Link
 	1,  // 8: merganser.v1.NodeStatus.health:type_name -> merganser.v1.NodeStatus.Health
-	19, // 9: merganser.v1.TopologyReply.nodes:type_name -> merganser.v1.TopologyNode
-	20, // 10: merganser.v1.TopologyReply.keyspaces:type_name -> merganser.v1.TopologyKeyspace
-	19, // 11: merganser.v1.TopologyReply.next_nodes:type_name -> merganser.v1.TopologyNode
-	18, // 12: merganser.v1.TopologyReply.others:type_name -> merganser.v1.TopologyDatacenter
-	23, // 13: merganser.v1.HintsReply.targets:type_name -> merganser.v1.HintsFor
-	26, // 14: merganser.v1.RepairReply.equalities:type_name -> merganser.v1.Equality
-	27, // 15: merganser.v1.RepairReply.scrub:type_name -> merganser.v1.Scrub
-	30, // 16: merganser.v1.CollectionReply.keyspaces:type_name -> merganser.v1.CollectionProgress
-	33, // 17: merganser.v1.HotKeysReply.keys:type_name -> merganser.v1.HotKey
-	2,  // 18: merganser.v1.Cluster.Status:input_type -> merganser.v1.StatusRequest
-	16, // 19: merganser.v1.Cluster.Topology:input_type -> merganser.v1.TopologyRequest
-	21, // 20: merganser.v1.Cluster.Hints:input_type -> merganser.v1.HintsRequest
-	24, // 21: merganser.v1.Cluster.Repair:input_type -> merganser.v1.RepairRequest
-	28, // 22: merganser.v1.Cluster.Collection:input_type -> merganser.v1.CollectionRequest
-	31, // 23: merganser.v1.Cluster.HotKeys:input_type -> merganser.v1.HotKeysRequest
-	10, // 24: merganser.v1.Cluster.Finalize:input_type -> merganser.v1.FinalizeRequest
-	12, // 25: merganser.v1.Cluster.RenewContextKey:input_type -> merganser.v1.RenewContextKeyRequest
-	6,  // 26: merganser.v1.Cluster.GetChange:input_type -> merganser.v1.GetChangeRequest
-	8,  // 27: merganser.v1.Cluster.Recover:input_type -> merganser.v1.RecoverRequest
-	36, // 28: merganser.v1.Cluster.Invite:input_type -> merganser.v1.InviteRequest
-	37, // 29: merganser.v1.Cluster.Preview:input_type -> merganser.v1.PreviewRequest
-	38, // 30: merganser.v1.Cluster.Commit:input_type -> merganser.v1.CommitRequest
-	39, // 31: merganser.v1.Cluster.Steer:input_type -> merganser.v1.SteerRequest
-	3,  // 32: merganser.v1.Cluster.Status:output_type -> merganser.v1.StatusReply
-	17, // 33: merganser.v1.Cluster.Topology:output_type -> merganser.v1.TopologyReply
-	22, // 34: merganser.v1.Cluster.Hints:output_type -> merganser.v1.HintsReply
-	25, // 35: merganser.v1.Cluster.Repair:output_type -> merganser.v1.RepairReply
-	29, // 36: merganser.v1.Cluster.Collection:output_type -> merganser.v1.CollectionReply
-	32, // 37: merganser.v1.Cluster.HotKeys:output_type -> merganser.v1.HotKeysReply
-	11, // 38: merganser.v1.Cluster.Finalize:output_type -> merganser.v1.FinalizeReply
-	13, // 39: merganser.v1.Cluster.RenewContextKey:output_type -> merganser.v1.RenewContextKeyReply
-	7,  // 40: merganser.v1.Cluster.GetChange:output_type -> merganser.v1.GetChangeReply
-	9,  // 41: merganser.v1.Cluster.Recover:output_type -> merganser.v1.RecoverReply
-	40, // 42: merganser.v1.Cluster.Invite:output_type -> merganser.v1.InviteReply
-	41, // 43: merganser.v1.Cluster.Preview:output_type -> merganser.v1.PreviewReply
-	42, // 44: merganser.v1.Cluster.Commit:output_type -> merganser.v1.CommitReply
-	43, // 45: merganser.v1.Cluster.Steer:output_type -> merganser.v1.SteerReply
-	32, // [32:46] is the sub-list for method output_type
-	18, // [18:32] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	15, // 9: merganser.v1.NodeStatus.storage:type_name -> merganser.v1.StorageStatus
+	20, // 10: merganser.v1.TopologyReply.nodes:type_name -> merganser.v1.TopologyNode
+	21, // 11: merganser.v1.TopologyReply.keyspaces:type_name -> merganser.v1.TopologyKeyspace
+	20, // 12: merganser.v1.TopologyReply.next_nodes:type_name -> merganser.v1.TopologyNode
+	19, // 13: merganser.v1.TopologyReply.others:type_name -> merganser.v1.TopologyDatacenter
+	24, // 14: merganser.v1.HintsReply.targets:type_name -> merganser.v1.HintsFor
+	27, // 15: merganser.v1.RepairReply.equalities:type_name -> merganser.v1.Equality
+	28, // 16: merganser.v1.RepairReply.scrub:type_name -> merganser.v1.Scrub
+	31, // 17: merganser.v1.CollectionReply.keyspaces:type_name -> merganser.v1.CollectionProgress
+	34, // 18: merganser.v1.HotKeysReply.keys:type_name -> merganser.v1.HotKey
+	2,  // 19: merganser.v1.Cluster.Status:input_type -> merganser.v1.StatusRequest
+	17, // 20: merganser.v1.Cluster.Topology:input_type -> merganser.v1.TopologyRequest
+	22, // 21: merganser.v1.Cluster.Hints:input_type -> merganser.v1.HintsRequest
+	25, // 22: merganser.v1.Cluster.Repair:input_type -> merganser.v1.RepairRequest
+	29, // 23: merganser.v1.Cluster.Collection:input_type -> merganser.v1.CollectionRequest
+	32, // 24: merganser.v1.Cluster.HotKeys:input_type -> merganser.v1.HotKeysRequest
+	10, // 25: merganser.v1.Cluster.Finalize:input_type -> merganser.v1.FinalizeRequest
+	12, // 26: merganser.v1.Cluster.RenewContextKey:input_type -> merganser.v1.RenewContextKeyRequest
+	6,  // 27: merganser.v1.Cluster.GetChange:input_type -> merganser.v1.GetChangeRequest
+	8,  // 28: merganser.v1.Cluster.Recover:input_type -> merganser.v1.RecoverRequest
+	37, // 29: merganser.v1.Cluster.Invite:input_type -> merganser.v1.InviteRequest
+	38, // 30: merganser.v1.Cluster.Preview:input_type -> merganser.v1.PreviewRequest
+	39, // 31: merganser.v1.Cluster.Commit:input_type -> merganser.v1.CommitRequest
+	40, // 32: merganser.v1.Cluster.Steer:input_type -> merganser.v1.SteerRequest
+	3,  // 33: merganser.v1.Cluster.Status:output_type -> merganser.v1.StatusReply
+	18, // 34: merganser.v1.Cluster.Topology:output_type -> merganser.v1.TopologyReply
+	23, // 35: merganser.v1.Cluster.Hints:output_type -> merganser.v1.HintsReply
+	26, // 36: merganser.v1.Cluster.Repair:output_type -> merganser.v1.RepairReply
+	30, // 37: merganser.v1.Cluster.Collection:output_type -> merganser.v1.CollectionReply
+	33, // 38: merganser.v1.Cluster.HotKeys:output_type -> merganser.v1.HotKeysReply
+	11, // 39: merganser.v1.Cluster.Finalize:output_type -> merganser.v1.FinalizeReply
+	13, // 40: merganser.v1.Cluster.RenewContextKey:output_type -> merganser.v1.RenewContextKeyReply
+	7,  // 41: merganser.v1.Cluster.GetChange:output_type -> merganser.v1.GetChangeReply
+	9,  // 42: merganser.v1.Cluster.Recover:output_type -> merganser.v1.RecoverReply
+	41, // 43: merganser.v1.Cluster.Invite:output_type -> merganser.v1.InviteReply
+	42, // 44: merganser.v1.Cluster.Preview:output_type -> merganser.v1.PreviewReply
+	43, // 45: merganser.v1.Cluster.Commit:output_type -> merganser.v1.CommitReply
+	44, // 46: merganser.v1.Cluster.Steer:output_type -> merganser.v1.SteerReply
+	33, // [33:47] is the sub-list for method output_type
+	19, // [19:33] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_cluster_proto_init() }
@@ -2787,16 +2892,17 @@ func file_merganser_v1_cluster_proto_init() {
 	file_merganser_v1_members_proto_init()
 	file_merganser_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
 	file_merganser_v1_cluster_proto_msgTypes[12].OneofWrappers = []any{}
-	file_merganser_v1_cluster_proto_msgTypes[17].OneofWrappers = []any{}
-	file_merganser_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{}
-	file_merganser_v1_cluster_proto_msgTypes[27].OneofWrappers = []any{}
+	file_merganser_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
+	file_merganser_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
+	file_merganser_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
+	file_merganser_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_cluster_proto_rawDesc), len(file_merganser_v1_cluster_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

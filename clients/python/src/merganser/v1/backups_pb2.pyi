@@ -32,20 +32,22 @@ class DescribedKeyspace(_message.Message):
     def __init__(self, keyspace: _Optional[_Union[_keyspaces_pb2.Keyspace, _Mapping]] = ..., id: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class ListStatesRequest(_message.Message):
-    __slots__ = ("keyspace", "segments", "segment", "page", "read", "digests_only")
+    __slots__ = ("keyspace", "segments", "segment", "page", "read", "digests_only", "unthrottled")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
     SEGMENT_FIELD_NUMBER: _ClassVar[int]
     PAGE_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    UNTHROTTLED_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     segments: int
     segment: int
     page: bytes
     read: _kv_pb2.Quorum
     digests_only: bool
-    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: bool = ...) -> None: ...
+    unthrottled: bool
+    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: bool = ..., unthrottled: bool = ...) -> None: ...
 
 class ListStatesReply(_message.Message):
     __slots__ = ("items", "next")
@@ -68,14 +70,16 @@ class ListedState(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., state: _Optional[bytes] = ...) -> None: ...
 
 class GetStatesRequest(_message.Message):
-    __slots__ = ("keyspace", "keys", "read")
+    __slots__ = ("keyspace", "keys", "read", "unthrottled")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    UNTHROTTLED_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     read: _kv_pb2.Quorum
-    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ...) -> None: ...
+    unthrottled: bool
+    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., unthrottled: bool = ...) -> None: ...
 
 class GetStatesReply(_message.Message):
     __slots__ = ("states",)
@@ -84,12 +88,14 @@ class GetStatesReply(_message.Message):
     def __init__(self, states: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class RecordBackupRequest(_message.Message):
-    __slots__ = ("id", "keyspaces")
+    __slots__ = ("id", "keyspaces", "partial")
     ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
     id: int
     keyspaces: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., keyspaces: _Optional[_Iterable[str]] = ...) -> None: ...
+    partial: bool
+    def __init__(self, id: _Optional[int] = ..., keyspaces: _Optional[_Iterable[str]] = ..., partial: bool = ...) -> None: ...
 
 class RecordBackupReply(_message.Message):
     __slots__ = ()

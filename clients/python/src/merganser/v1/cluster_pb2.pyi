@@ -134,7 +134,7 @@ class RenewContextKeyReply(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., waiting: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("name", "client_address", "peer_address", "zone", "weight", "share", "link", "health", "phi", "last_heard_ms", "disk", "boots", "incarnation", "announced_address", "forgotten", "joining", "link_refused", "clock_ahead_ms", "clock_error_ms", "datacenter")
+    __slots__ = ("name", "client_address", "peer_address", "zone", "weight", "share", "link", "health", "phi", "last_heard_ms", "disk", "boots", "incarnation", "announced_address", "forgotten", "joining", "link_refused", "clock_ahead_ms", "clock_error_ms", "datacenter", "storage")
     class Link(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         LINK_UNSPECIFIED: _ClassVar[NodeStatus.Link]
@@ -177,6 +177,7 @@ class NodeStatus(_message.Message):
     CLOCK_AHEAD_MS_FIELD_NUMBER: _ClassVar[int]
     CLOCK_ERROR_MS_FIELD_NUMBER: _ClassVar[int]
     DATACENTER_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_FIELD_NUMBER: _ClassVar[int]
     name: str
     client_address: str
     peer_address: str
@@ -197,7 +198,22 @@ class NodeStatus(_message.Message):
     clock_ahead_ms: int
     clock_error_ms: int
     datacenter: str
-    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: bool = ..., joining: bool = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ..., datacenter: _Optional[str] = ...) -> None: ...
+    storage: StorageStatus
+    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: bool = ..., joining: bool = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ..., datacenter: _Optional[str] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ...) -> None: ...
+
+class StorageStatus(_message.Message):
+    __slots__ = ("full", "data_bytes", "free_bytes", "lacking_bytes", "last_backup_ms")
+    FULL_FIELD_NUMBER: _ClassVar[int]
+    DATA_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LACKING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
+    full: bool
+    data_bytes: int
+    free_bytes: int
+    lacking_bytes: int
+    last_backup_ms: int
+    def __init__(self, full: bool = ..., data_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., lacking_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ...) -> None: ...
 
 class Metric(_message.Message):
     __slots__ = ("name", "help", "value")
