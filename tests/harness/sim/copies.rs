@@ -27,6 +27,8 @@ enum CopiesEdit {
     AnyInEach,
     /// A copy on every node of one datacenter, and a single copy in each other.
     AllInOne,
+    /// A copy on every node of one datacenter, and none elsewhere.
+    OnlyInOne,
     Unchanged,
 }
 
@@ -92,7 +94,8 @@ impl World {
         let holders: Vec<(Datacenter, u32)> = holders_after(layout, &edits).into_iter().collect();
         let Some(&(datacenter, most)) = rng.pick(&holders) else { return Vec::new() };
         let trades = self.options.trades_copies > 0;
-        let leaves = !trades && holders.len() > 1 && rng.chance(150);
+        let is_random = !trades && self.options.gathers_copies == 0;
+        let leaves = is_random && holders.len() > 1 && rng.chance(150);
         if leaves {
             let members = layout.members.iter().filter(|it| it.ring.datacenter == datacenter);
             let members = members.filter(|it| layout.admission(it.ring.id) == Admission::Member);
@@ -101,7 +104,12 @@ impl World {
         let holders = holders_after(layout, &edits);
         for (keyspace, present) in factors {
             let mut copies: Counts = present.iter().collect();
-            match if trades { CopiesEdit::AllInOne } else { CopiesEdit::random(rng) } {
+            let edit = match (is_random, trades) {
+                (true, _) => CopiesEdit::random(rng),
+                (false, true) => CopiesEdit::AllInOne,
+                (false, false) => CopiesEdit::OnlyInOne,
+            };
+            match edit {
                 _ if leaves => {
                     copies.remove(&datacenter);
                     if copies.is_empty() {
@@ -114,6 +122,7 @@ impl World {
                     copies.values_mut().for_each(|copies| *copies = n);
                 }
                 CopiesEdit::AnyInOne => copies.extend([(datacenter, rng.between(0, most.into()) as u32)]),
+                CopiesEdit::OnlyInOne => copies = Counts::from([(datacenter, most)]),
                 CopiesEdit::AllInEach => copies.clone_from(&holders),
                 CopiesEdit::AnyInEach => {
                     copies = holders.iter().map(|(it, n)| (*it, rng.between(0, (*n).into()) as u32)).collect()

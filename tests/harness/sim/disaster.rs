@@ -67,7 +67,13 @@ impl Options {
     /// If the run has the mutant of losses, creates the conditions that trigger it.
     pub(super) fn tune_for_loss_mutant(&mut self) {
         if self.bug == Some(Bug::Core(Mutant::ChangeIgnoresLoss)) {
-            self.tune_for_losses(&mut SeededRng::new(self.seed).fork(9));
+            let rng = &mut SeededRng::new(self.seed).fork(9);
+            self.tune_for_losses(rng);
+            // Keys move from one datacenter to the other in a single arc, and nothing else fails.
+            self.place_in_datacenters(2, rng);
+            (self.founders, self.gathers_copies, self.copies_permille, self.arcs) = (self.nodes, 1, 1_000, 1);
+            (self.faults, self.wan_fault_period_us, self.loss_permille, self.queue_permille) = (0, 0, 0, 0);
+            (self.ops, self.disk_full_permille) = (self.ops / 2, 0);
         }
     }
 }

@@ -190,6 +190,8 @@ options! {
     fewer_copies_permille,
     /// If 1, each change of copies gives one datacenter as many as it can hold, and the others one.
     trades_copies,
+    /// If 1, each change of copies moves all of them to one datacenter.
+    gathers_copies,
     /// If 1, each client uses only the nodes of one datacenter.
     local_clients,
     /// The number of clients that read a document once, and then save it again and again.
