@@ -174,7 +174,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     // From then on its directory records that, so it refuses to start without contacting a member.
     let again = operator.command("serve --name b").output().await.unwrap();
     assert!(
-        !again.status.success() && String::from_utf8_lossy(&again.stderr).contains("has left"),
+        !again.status.success() && String::from_utf8_lossy(&again.stderr).contains("keep the directory"),
         "{again:?}"
     );
     // Two nodes that the founder's configuration never listed hold all the data.
