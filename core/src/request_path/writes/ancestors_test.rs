@@ -103,7 +103,7 @@ fn put_with_base(cluster: &mut Cluster, node: usize, value: &str, basis: Basis, 
     cluster.request(node, Level::All, put)
 }
 
-/// Sends one edit to both sides of a network partition. One side then undoes it, and both write for a while.
+/// Sends one edit to both sides of a network partition, between other writes. The first side also undoes it.
 fn resend_across_partition(retry_of_ms_ago: Option<u64>) -> Cluster {
     let policy = Policy::Resolver(named("three-way"));
     let mut cluster = cluster_with(Settings { policy, merge_at_write: true, ..settings(2) });
@@ -111,23 +111,27 @@ fn resend_across_partition(retry_of_ms_ago: Option<u64>) -> Cluster {
     cluster.isolate(0);
     cluster.crash(2, true);
     cluster.link(0, 1, false);
-    let mut first = cart.edit(&mut cluster, 0, "+tea").edit(&mut cluster, 0, "-tea");
-    cluster.advance(50);
-    let put = Operation::Put {
-        value: "milk tea".into(),
-        content_type: None,
-        basis: Basis::Context(cart.1),
-        request_id: RequestId([7; 16]),
-        ttl_ms: None,
-        base: None,
-        merge: Default::default(),
-    };
-    let resend = Request::strict("k".into(), cluster.key.clone(), Level::One, put);
-    assert!(matches!(cluster.call(1, Request { retry_of_ms_ago, ..resend }), Outcome::Wrote(_)));
-    let mut second = read(&mut cluster, 1, Level::One);
-    for number in 0..5 {
-        first = first.edit(&mut cluster, 0, &format!("+a{number}"));
-        second = second.edit(&mut cluster, 1, &format!("+b{number}"));
+    for (node, retry_of_ms_ago, undo) in [(0, None, "-tea"), (1, retry_of_ms_ago, "+x")] {
+        cluster.advance(50);
+        let mut copy = cart.clone();
+        for edit in ["+y", "-y", "+z", "-z"] {
+            copy = copy.edit(&mut cluster, node, edit);
+        }
+        let put = Operation::Put {
+            value: "milk tea".into(),
+            content_type: None,
+            basis: Basis::Context(cart.1.clone()),
+            request_id: RequestId([7; 16]),
+            ttl_ms: None,
+            base: Some("milk".into()),
+            merge: Default::default(),
+        };
+        let put = Request::strict("k".into(), cluster.key.clone(), Level::One, put);
+        assert!(matches!(cluster.call(node, Request { retry_of_ms_ago, ..put }), Outcome::Wrote(_)));
+        copy = read(&mut cluster, node, Level::One);
+        for edit in [undo, "+y", "-y", "+z", "-z"] {
+            copy = copy.edit(&mut cluster, node, edit);
+        }
     }
     cluster.blocked_links.clear();
     cluster.link(0, 1, true);
@@ -138,7 +142,7 @@ fn resend_across_partition(retry_of_ms_ago: Option<u64>) -> Cluster {
 
 #[test]
 fn replay_leaves_out_a_retry() {
-    assert_eq!(merged(&mut resend_across_partition(Some(50))), "a0 a1 a2 a3 a4 b0 b1 b2 b3 b4 milk");
+    assert_eq!(merged(&mut resend_across_partition(Some(50))), "milk x");
 }
 
 #[test]
