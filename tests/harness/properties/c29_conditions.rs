@@ -59,11 +59,9 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
             && ack.dot.actor == dot.actor
             && ack.dot.counter < dot.counter
     });
-    // The manual promises this for writes that "race on one condition", and for those that were acknowledged
-    // before (api.md, "Conditional writes"). Only `lww` can miss another kind, because it writes without a read.
-    let is_promised = |ack: &&Acknowledgement| {
-        context.stamp.is_none() || ack.is_conditional || ack.at_us < history.ops[op].begun_us
-    };
+    // The manual promises this for writes that "race on one condition" (api.md, "Conditional writes"). Only `lww`
+    // can miss another kind, because it writes without a read; `on_unchanged` checks those if R + W > N.
+    let is_promised = |ack: &&Acknowledgement| context.stamp.is_none() || ack.is_conditional;
     for ack in earlier.filter(is_promised) {
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
         let is_covered = context.stamp.map_or(context.seen.contains(ack.dot), |seen| stamp <= seen);
