@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const KEYSPACE: &str = "documents";
-const EDIT_INTERVAL: Duration = Duration::from_millis(100);
 const LARGE_FIELD_BYTES: usize = 3_000;
 
 fn scaled(exhaustive: usize) -> usize {
@@ -177,14 +176,7 @@ async fn two_datacenters_keep_every_edit() {
     let nodes = through_each_node(&cluster).await;
 
     let mut connected = writers(&nodes, "connected", 12).await;
-    // The writers take turns, because reads of a busier document can be unresolved for a moment
-    // (docs/concepts/limitations.md, "Known defects"). Their edits still cross between the datacenters.
-    for _ in 0..scaled(30) {
-        for writer in &mut connected {
-            writer.read_and_edit(1).await;
-            tokio::time::sleep(EDIT_INTERVAL).await;
-        }
-    }
+    join_all(connected.iter_mut().map(|writer| writer.read_and_edit(scaled(100)))).await;
 
     let mut partitioned = writers(&[nodes[0].clone(), nodes[3].clone()], "partitioned", 2).await;
     cluster.console("cut eu | us").await.unwrap();

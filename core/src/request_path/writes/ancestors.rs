@@ -226,17 +226,17 @@ fn keep(
     value_bytes: usize,
 ) -> Past {
     let (mut bytes_left, mut misfits) = (value_bytes.max(DELTA_BYTES_MIN), 0);
-    let mut pinned_bytes_left = PINNED_BYTES_MAX;
+    let (mut pinned_bytes_left, mut unpinned) = (PINNED_BYTES_MAX, 0);
     // Where each ancestor in `past` came from.
     let mut places: Vec<Option<Place>> = vec![None];
     let mut is_tried = vec![false; candidates.len()];
     for candidate in order {
         let (ancestor, place @ (version, index)) = &candidates[candidate];
-        let (bytes_left, entries_max) = match ancestor.pin {
-            Some(_) => (&mut pinned_bytes_left, PAST_ENTRIES_MAX),
-            None => (&mut bytes_left, UNPINNED_MAX),
-        };
-        if std::mem::replace(&mut is_tried[candidate], true) || places.len() > entries_max {
+        let is_pinned = ancestor.pin.is_some();
+        let bytes_left = if is_pinned { &mut pinned_bytes_left } else { &mut bytes_left };
+        // Pins must not crowd out the newest values. Another coordinator may just have merged any of those.
+        let is_full = places.len() > PAST_ENTRIES_MAX || (!is_pinned && unpinned >= UNPINNED_MAX);
+        if std::mem::replace(&mut is_tried[candidate], true) || is_full {
             continue;
         }
         let reused = pasts[*version].delta(*index).and_then(|(reference, delta)| {
@@ -261,6 +261,7 @@ fn keep(
         *bytes_left = bytes_left.saturating_sub(bytes);
         past.push(ancestor.clone(), delta, value);
         places.push(Some(*place));
+        unpinned += usize::from(!is_pinned);
     }
     past
 }
