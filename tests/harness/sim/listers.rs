@@ -238,16 +238,9 @@ impl World {
                     return violated("C28", format!("a scan returns a key that was never written: {item:?}"));
                 };
                 let op = self.history.begin(Op {
-                    client: usize::MAX,
-                    key,
-                    what: What::Get,
-                    seen: Seen::default(),
-                    begun_us,
                     attempts: 1,
-                    refused: 0,
-                    dots: Vec::new(),
-                    acknowledged: false,
                     awaited_until_us: self.now_us,
+                    ..Op::new(usize::MAX, key, What::Get, Seen::default(), begun_us)
                 });
                 self.count("item of a scan");
                 self.on_got(op, begun_us, read, &GetReply { acks: Acks::default(), ..reply.clone() })
