@@ -103,6 +103,7 @@ impl Echo {
 fn write_reply() -> v1::WriteReply {
     let dot = v1::Dot { actor: u64::MAX, counter: 1 };
     v1::WriteReply {
+        revision: Bytes::new(),
         accepts_base: false,
         merge: None,
         durability: Some(v1::Durability::Sync.into()),
@@ -126,6 +127,7 @@ fn get_reply(value: Bytes) -> v1::GetReply {
         context: Bytes::new(),
     };
     v1::GetReply {
+        revision: Bytes::new(),
         merges_at_write: false,
         state: v1::State::Found as i32,
         siblings: vec![sibling],

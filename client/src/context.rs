@@ -3,6 +3,7 @@
 //! The server creates and signs contexts. The client only stores the bytes and sends them back; it never
 //! inspects or constructs a context.
 
+use crate::revision::Revision;
 use bytes::Bytes;
 use merganser_proto::v1;
 use std::{fmt, sync::Arc};
@@ -18,19 +19,26 @@ pub struct Context {
     details: Option<Arc<Details>>,
 }
 
-/// What came with a context in a keyspace with a three-way plugin.
+/// What came with a context in a keyspace that is atomic or has a three-way plugin.
 #[derive(Default)]
 pub(crate) struct Details {
     pub(crate) base: Option<Bytes>,
     /// Whether nodes ask for a base that they lack, so that a put need not include it at first.
     pub(crate) base_on_demand: bool,
-    /// This is here because programs may destructure `Written`, which therefore cannot gain a field.
+    /// This and the next fields are here because programs may destructure `Written` and `Error::Changed`, which
+    /// therefore cannot gain a field.
     pub(crate) merge: Option<v1::WriteMerge>,
+    pub(crate) revision: Option<Revision>,
+    /// For a failed condition, whether no earlier attempt of the write took effect.
+    pub(crate) is_conclusive: bool,
 }
 
 impl Context {
     pub(crate) fn new(token: Bytes, details: Details) -> Context {
-        let has_details = details.base.is_some() || details.merge.is_some();
+        let has_details = details.base.is_some()
+            || details.merge.is_some()
+            || details.revision.is_some()
+            || details.is_conclusive;
         Context { token, details: has_details.then(|| Arc::new(details)) }
     }
 

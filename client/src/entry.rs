@@ -7,6 +7,7 @@
 use crate::{
     context::{Context, Details},
     keyspace_ref::KeyspaceRef,
+    revision::Revision,
     uncertain::Uncertain,
 };
 use bytes::Bytes;
@@ -176,12 +177,18 @@ impl Written {
         self.context.details()?.merge.as_ref()
     }
 
+    /// Returns the write's fencing token, or `None` if the keyspace is not atomic.
+    pub fn revision(&self) -> Option<Revision> {
+        self.context.details()?.revision
+    }
+
     pub(crate) fn from_wire(
         reply: v1::WriteReply,
         request: Option<&Request>,
         attempts: Option<u32>,
     ) -> Written {
-        let mut details = Details { merge: reply.merge, ..Details::default() };
+        let revision = Revision::from_wire(&reply.revision);
+        let mut details = Details { merge: reply.merge, revision, ..Details::default() };
         if reply.accepts_base
             && let Some(Request::Put(put)) = request
         {
@@ -247,6 +254,12 @@ impl Entry {
     /// Returns the context of the read, or of the last write through this entry.
     pub fn context(&self) -> &Context {
         &self.context
+    }
+
+    /// Returns the revision of the write that stored the value, or `None` if there is no value or the keyspace is
+    /// not atomic.
+    pub fn revision(&self) -> Option<Revision> {
+        self.context.details()?.revision.filter(|_| self.state == State::Found)
     }
 
     /// Returns how the read handled conflicting versions.

@@ -71,6 +71,7 @@ mod plugin_files;
 mod reach;
 mod readiness;
 mod retry;
+mod revision;
 mod routing;
 mod scan;
 mod seeds;
@@ -102,6 +103,7 @@ pub use merganser_primitives::id::{ActorId, Dot, RequestId};
 pub use merganser_primitives::id::{WriteEffect, WriteId};
 /// The generated gRPC messages. Admin calls take and return them as plain data.
 pub use merganser_proto::v1 as proto;
+pub use revision::Revision;
 pub use routing::{Member, Topology};
 pub use scan::{Bare, Page, Scan, ScanValue, add_counts, key, key_parts};
 pub use tls::Tls;

@@ -159,6 +159,9 @@ impl WriteAttempts {
     pub(crate) fn outcome(self, last: Error) -> Error {
         match (self.unknown, last) {
             (None, last) => last,
+            (Some(_), Error::Changed { context }) if context.details().is_some_and(|it| it.is_conclusive) => {
+                Error::Changed { context }
+            }
             (Some(_), Error::Uncertain(facts)) if facts.dot.is_some() => Error::Uncertain(facts),
             (Some(mut facts), last) => {
                 if !matches!(last, Error::Uncertain(_)) {

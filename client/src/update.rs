@@ -33,7 +33,7 @@ impl Keyspace {
     /// If another write comes in between, `change` is called again with the new values. In a keyspace that
     /// merges at write, that happens only if both changed the same part of the value; see also
     /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
-    /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is not a lock.
+    /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,

@@ -272,6 +272,7 @@ mod tests {
             heeds_at_least: true,
             accepts_base: false,
             merges_at_write: false,
+            revision: Bytes::new(),
         };
         ScanItem {
             key: item.key.to_vec().into(),

@@ -390,7 +390,7 @@ fn saved_context(entry: &Entry) -> Context {
 fn written(written: &Written) -> Value {
     let proto::WriteMerge { report, log_entry, duplicate, .. } = written.merge().cloned().unwrap_or_default();
     let discarded = report.unwrap_or_default().discarded;
-    json!({"siblings": written.siblings, "discarded": discarded, "log_entry": log_entry, "duplicate": duplicate})
+    json!({"siblings": written.siblings, "discarded": discarded, "log_entry": log_entry, "duplicate": duplicate, "revision": written.revision().map(|it| it.to_string())})
 }
 
 fn batch_item(item: &Value, entry: Option<&Entry>) -> Write {
@@ -410,7 +410,8 @@ fn items<T>(results: Vec<Result<T, Error>>, describe: impl Fn(&T) -> Value) -> V
 
 fn describe(entry: &Entry) -> Value {
     let values = entry.siblings().iter().filter_map(|sibling| sibling.value());
-    json!({"values": Value::from_iter(values.map(|value| encode(value)))})
+    let revision = entry.revision().map(|it| it.to_string());
+    json!({"values": Value::from_iter(values.map(|value| encode(value))), "revision": revision})
 }
 
 fn done<T>(_: T) -> Value {

@@ -8,7 +8,8 @@
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, Millis};
 use merganser_core::model::version::{
-    Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp, ValidationStatus, Version, codec,
+    Acceptor, Ballot, Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp,
+    ValidationStatus, Version, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,6 +119,15 @@ fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, rng: &m
             siblings.write(context, dot, previous, version(dot, stamp, rng.below(4) == 0))
         }
         KeyState::Lww(register) => register.sync(&Register::of(dot, version(dot, stamp, rng.below(4) == 0))),
+        KeyState::Atomic(acceptor) => {
+            let ballot = Ballot::of_dot(dot);
+            let mut round = Acceptor::of_promise(ballot);
+            if rng.below(3) > 0 {
+                round.accepted = ballot;
+                round.register = Register::of(dot, version(dot, stamp, rng.below(4) == 0));
+            }
+            acceptor.sync(&round)
+        }
         KeyState::Lattice(fragments) => match rng.below(6) {
             0 => fragments.delete(context, dot, previous, stamp, resets),
             put => {
@@ -190,7 +200,7 @@ fn laws(kind: Kind) {
                 same(&left, &right),
                 "sync is associative (seed {seed}):\n{a:?}\n{b:?}\n{c:?}\n{left:?}\n{right:?}"
             );
-            if kind != Kind::Lww {
+            if !matches!(kind, Kind::Lww | Kind::Atomic) {
                 assert!(a.seen().within(&ab.seen()) && b.seen().within(&ab.seen()), "sync dominates both");
             }
             if let KeyState::Lattice(fragments) = &ab {
@@ -223,6 +233,11 @@ fn siblings_join_in_any_order_and_any_number_of_times() {
 #[test]
 fn registers_join_in_any_order_and_any_number_of_times() {
     laws(Kind::Lww);
+}
+
+#[test]
+fn acceptors_join_in_any_order_and_any_number_of_times() {
+    laws(Kind::Atomic);
 }
 
 #[test]

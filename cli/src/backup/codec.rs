@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use merganser_backup::{Codec, Summary};
 use merganser_core::base::wire::Reader;
-use merganser_core::model::version::{KeyState, Siblings, Version, codec};
+use merganser_core::model::version::{Acceptor, KeyState, Siblings, Version, codec};
 use merganser_core::protocol::event::Record;
 
 pub(super) const CODEC: Codec = Codec { check, extend_ttl };
@@ -39,7 +39,9 @@ fn extend_ttl(state: &Bytes, by_ms: u64) -> Option<(Bytes, Summary)> {
             *siblings =
                 Siblings::from_parts(siblings.seen().clone(), versions)?.with_done(siblings.done().clone());
         }
-        KeyState::Lww(register) => register.winner = register.winner.take().map(extend),
+        KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+            register.winner = register.winner.take().map(extend)
+        }
         KeyState::Lattice(_) => {}
     }
     Some((encode(&codec::record(&state)), summary(&state)))

@@ -104,6 +104,7 @@ fn record(key: Bytes, state: &Bytes, settings: &KeyspaceSettings) -> Result<Opti
             distinct
         }
         KeyState::Lww(register) => register.winner.iter().map(|(_, version)| convert(version)).collect(),
+        KeyState::Atomic(state) => state.value().iter().map(|(_, version)| convert(version)).collect(),
         KeyState::Lattice(fragments) => {
             let unquarantined = fragments.iter().filter(|it| it.validation_status.reason().is_none());
             unquarantined.map(|it| Version { value: Some(it.value.clone()), ..Version::default() }).collect()

@@ -116,6 +116,17 @@ fn describe_state(state: &KeyState) -> Described {
             let version = winner.map(|(dot, version)| version_json(&dot.to_string(), version));
             Described { lines: vec![line], json: json!({ "kind": "lww", "version": version }) }
         }
+        KeyState::Atomic(state) => {
+            let [promised, accepted] =
+                [state.promised, state.accepted].map(|ballot| hex::encode(ballot.to_bytes()));
+            let mut lines = vec![format!("atomic; promised {promised}; accepted {accepted}")];
+            let winner = state.register.winner.as_ref();
+            lines.extend(winner.map(|(dot, version)| format!("{dot}  {}", version_text(version))));
+            let version = winner.map(|(dot, version)| version_json(&dot.to_string(), version));
+            let json =
+                json!({ "kind": "atomic", "promised": promised, "accepted": accepted, "version": version });
+            Described { lines, json }
+        }
         KeyState::Lattice(fragments) => {
             let removed = dots(&fragments.removed);
             let mut lines = vec![format!("lattice; epoch {}; removed {removed}", fragments.epoch)];

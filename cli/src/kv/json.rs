@@ -10,6 +10,7 @@ pub(crate) fn entry_json(entry: &Entry) -> Value {
         "value": entry.value().ok().flatten().map(|value| bytes_json(value)),
         "siblings": entry.siblings().iter().zip(entry.expiries()).map(sibling_json).collect::<Vec<_>>(),
         "context": hex::encode(entry.context().as_bytes()),
+        "revision": entry.revision().map(|revision| revision.to_string()),
         "resolution": resolution_json(entry.resolution()),
         "report": entry.report().map(report_json),
         "acks": acks_json(entry.acks()),
@@ -59,6 +60,7 @@ pub(crate) fn written_json(written: &Written) -> Value {
     json!({
         "dot": written.dot.map(|dot| dot.to_string()),
         "context": hex::encode(written.context.as_bytes()),
+        "revision": written.revision().map(|revision| revision.to_string()),
         "siblings": written.siblings,
         "durability": written.durability.map(durability_name),
         "unvalidated": written.unvalidated,

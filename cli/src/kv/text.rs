@@ -18,7 +18,10 @@ pub(crate) fn print_written(written: &Written, output: Output) -> Result<Exit> {
         names if names.is_empty() => String::new(),
         names => format!("; fallback replicas: {names}"),
     };
-    let dot = written.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
+    let dot = match written.revision() {
+        Some(revision) => format!(" as revision {revision}"),
+        None => written.dot.map(|dot| format!(" as {dot}")).unwrap_or_default(),
+    };
     let is_unsynced = written.durability.is_some_and(|durability| durability != proto::Durability::Sync);
     let unsynced = if is_unsynced { "; not synced yet" } else { "" };
     let counts = written

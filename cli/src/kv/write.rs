@@ -192,8 +192,8 @@ fn explain(error: Error, verb: &str) -> anyhow::Error {
         Error::ContextRequired => {
             let what = format!("a {verb} without a context");
             let hint = match verb {
-                // Only `lww` keyspaces allow a blind delete: elsewhere it would not be defined which versions
-                // it deletes.
+                // Only `lww` and atomic keyspaces allow a blind delete: elsewhere it would not be defined which
+                // versions it deletes.
                 "delete" => {
                     "add --read-first to delete the current value, or --context-file FILE from an \
                      earlier get"

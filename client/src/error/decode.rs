@@ -1,7 +1,12 @@
 //! Decodes an [`Error`] from a gRPC status, or from a `Problem` in status details, a batch or a pipeline.
 
 use super::types::Error;
-use crate::{context::Context, entry::dot_from_wire, tls_failure, uncertain::Uncertain};
+use crate::{
+    context::{Context, Details},
+    entry::dot_from_wire,
+    tls_failure,
+    uncertain::Uncertain,
+};
 use merganser_proto::v1::{self, problem::Detail};
 use prost::Message;
 use std::time::Duration;
@@ -76,7 +81,10 @@ impl Error {
                 size_bytes_max: d.size_bytes_max,
                 context: Context::from_bytes(d.context),
             },
-            Detail::Changed(d) => Error::Changed { context: Context::from_bytes(d.context) },
+            Detail::Changed(d) => {
+                let details = Details { is_conclusive: d.conclusive, ..Details::default() };
+                Error::Changed { context: Context::new(d.context, details) }
+            }
             Detail::Stale(d) => {
                 Error::Stale { missing: d.missing.into_iter().map(dot_from_wire).collect(), found: None }
             }

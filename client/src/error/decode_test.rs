@@ -94,7 +94,10 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             "disk full on node b: it accepts only deletes; nothing was changed",
         ),
         (
-            problem(Code::Aborted, Detail::Changed(v1::Changed { context: vec![1].into() })),
+            problem(
+                Code::Aborted,
+                Detail::Changed(v1::Changed { context: vec![1].into(), conclusive: false }),
+            ),
             "changed",
             "write condition failed: the key has changed or already has a value; nothing was changed",
         ),

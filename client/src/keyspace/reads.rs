@@ -114,7 +114,12 @@ impl Keyspace {
             return Err(Error::protocol("key is reported as found but has no value"));
         }
         let base = if reply.accepts_base { siblings.first().and_then(Sibling::value).cloned() } else { None };
-        let details = Details { base, base_on_demand: reply.merges_at_write, merge: None };
+        let details = Details {
+            base,
+            base_on_demand: reply.merges_at_write,
+            revision: crate::Revision::from_wire(&reply.revision),
+            ..Details::default()
+        };
         Ok(Entry {
             keyspace: self.to_ref(),
             key,

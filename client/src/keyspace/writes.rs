@@ -105,7 +105,7 @@ impl Keyspace {
         self.send(Request::Delete(delete)).await
     }
 
-    /// Deletes any older value of the key without a context. Only for `lww` keyspaces.
+    /// Deletes any older value of the key without a context. Only for `lww` and atomic keyspaces.
     pub async fn delete_blind(&self, key: impl AsRef<[u8]>) -> Result<Written, Error> {
         let delete = self.delete_request(key.as_ref(), Basis::Blind);
         self.send(Request::Delete(delete)).await

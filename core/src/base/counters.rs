@@ -8,6 +8,8 @@ pub(crate) struct Counters {
     pub(crate) writes: u64,
     pub(crate) reads: u64,
     pub(crate) forwards: u64,
+    pub(crate) atomic_rounds: u64,
+    pub(crate) atomic_outbid: u64,
     pub(crate) uncertain: u64,
     pub(crate) refused: u64,
     pub(crate) shed: u64,

@@ -286,6 +286,50 @@ pub enum Mutant {
     OverlapAccepted,
     /// A membership change goes on after a loss, even if its new replicas are all lost.
     ChangeIgnoresLoss,
+    /// Any primary coordinates a conditional write, so two of them can both succeed.
+    ConditionsAnywhere,
+    /// A get of an atomic key returns the highest accepted state, although it may not be chosen.
+    ReadsHighest,
+    /// A get of an atomic key needs no round although a replica has promised a higher ballot.
+    ReadIgnoresPromise,
+    /// A replica reports an atomic key's state before it is durable.
+    ReadsUnsynced,
+    /// A replica reports a promise before it is durable.
+    PromiseUnsynced,
+    /// A round that changes nothing is answered after its first phase.
+    RefusesWithoutAccept,
+    /// Repair and rebalancing do not carry a promise.
+    RepairDropsPromise,
+    /// A get of a moving atomic key counts one set of primaries.
+    ReadsOneSet,
+    /// A write of a moving atomic key is chosen by one set of primaries.
+    AcceptsOneSet,
+    /// A replica casts a queued vote although its plan has changed since, or is not durable.
+    OldPlanVotes,
+    /// A replica votes although it may have lost earlier votes.
+    RebuildingVotes,
+    /// A disk is rebuilt without a new plan.
+    RebuildWithoutFence,
+    /// A damaged range of an atomic keyspace is rebuilt without a new plan.
+    ScrubWithoutFence,
+    /// A replica forgets the promises of the atomic keys that it has collected.
+    NoFloor,
+    /// Ballots do not grow with the plan.
+    BallotWithoutPlan,
+    /// A get hides an expired atomic value without having that chosen.
+    ExpiresLocally,
+    /// A retry does not look for its first attempt in an atomic key's history.
+    RetryWithoutMarks,
+    /// A retry takes an attempt that the history may have dropped for one that had no effect.
+    ForgottenIsChanged,
+    /// A scan shows the highest accepted state of an atomic key.
+    ScanShowsUnchosen,
+    /// A request is answered by a round that began before it.
+    JoinsRunningRound,
+    /// A round counts only the replicas of its own datacenter.
+    LocalMajority,
+    /// A backup keeps the ballots of an atomic key.
+    RestoreKeepsBallots,
 }
 
 impl Mutant {

@@ -11,8 +11,8 @@ use crate::model::request::{
 };
 use crate::model::target::Target;
 use crate::model::version::{
-    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings, Stamp, codec,
-    expiry,
+    Acceptor, Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings,
+    Stamp, codec, expiry,
 };
 use crate::runtime::plugin_calls::{key_info, reason, within_limit};
 use bytes::{Bytes, BytesMut};
@@ -91,7 +91,9 @@ pub(crate) fn canonical_siblings(siblings: &Siblings) -> Vec<SiblingView> {
 pub(crate) fn view(target: &Target, state: &KeyState, want: Want) -> ViewStep {
     match state {
         KeyState::Causal(siblings) => causal(target, siblings, want),
-        KeyState::Lww(register) => ViewStep::Ready(lww(register)),
+        KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+            ViewStep::Ready(of_register(register))
+        }
         KeyState::Lattice(fragments) => lattice(target, fragments, want),
     }
 }
@@ -122,7 +124,7 @@ pub(crate) fn with_plugin_result(entry: &KeyspaceEntry, state: &KeyState, answer
     let candidates = match state {
         KeyState::Causal(siblings) => candidates(entry, siblings),
         KeyState::Lattice(fragments) => return lattice_answered(entry, fragments, answer),
-        KeyState::Lww(_) => Vec::new(),
+        KeyState::Lww(_) | KeyState::Atomic(_) => Vec::new(),
     };
     let resolution = Resolution::Resolved { plugin, epoch, report: answer.report().cloned().map(Box::new) };
     let settled = match answer {
@@ -250,7 +252,8 @@ pub(crate) fn for_plugin(
     PluginSibling { dots, stamp, content, content_type }
 }
 
-fn lww(register: &Register) -> View {
+/// Returns the view of a key that has at most one version.
+pub(crate) fn of_register(register: &Register) -> View {
     match &register.winner {
         None => nothing(),
         Some((_, version)) if version.content == Content::Tombstone => {

@@ -17,6 +17,8 @@ use crate::base::id::{ActorId, DiskId};
 use crate::base::record::{Record, WriteOp};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::storage_key;
+use crate::model::version::Ballot;
+use crate::model::version::codec::{put_ballot, read_ballot};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum number of former actors to remember; the newest are kept. Tombstone GC normally retires an actor
@@ -25,7 +27,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 pub const FORMER_ACTORS_MAX: usize = 1_024;
 /// Maximum number of former disks to remember; the newest are kept.
 pub const FORMER_DISKS_MAX: usize = 32;
-const FORMAT: u8 = 5;
+const FORMAT: u8 = 6;
+/// Format 6 without the ballot floor. It is written while there is no floor, so that earlier releases can read it.
+const FORMAT_5: u8 = 5;
 /// Format 5 without the disk owner and the `rebuilding` flag.
 const FORMAT_4: u8 = 4;
 /// Format 4 without the `named` flag.
@@ -102,6 +106,8 @@ pub struct Identity {
     pub former_disks: Vec<DiskId>,
     /// Whether this disk replaced another and has not yet been proven equal to the other replicas (R17).
     pub rebuilding: bool,
+    /// The highest ballot of any atomic key that was garbage collected here. The node votes only above it (R24).
+    pub ballot_floor: Ballot,
 }
 
 impl Identity {
@@ -122,6 +128,7 @@ impl Identity {
             former_actors,
             former_disks,
             rebuilding,
+            ballot_floor: Ballot::ZERO,
         }
     }
 
@@ -148,7 +155,8 @@ impl Identity {
     /// Returns the write that stores the identity. Pass `clean` only for the very last write of a shutdown.
     pub fn op(&self, clean: bool) -> WriteOp {
         let mut head = BytesMut::new();
-        head.put_u8(FORMAT);
+        let has_floor = self.ballot_floor != Ballot::ZERO;
+        head.put_u8(if has_floor { FORMAT } else { FORMAT_5 });
         head.put_u64(self.incarnation.actor.0);
         head.put_u8(if clean { CLEAN } else { 0 } | if self.named { NAMED } else { 0 });
         head.varint(if clean { self.incarnation.issued } else { 0 });
@@ -163,6 +171,9 @@ impl Identity {
         head.put_u8(u8::from(self.rebuilding));
         head.bytes(self.owner.cluster.as_bytes());
         head.bytes(self.owner.node.as_bytes());
+        if has_floor {
+            put_ballot(&mut head, self.ballot_floor);
+        }
         WriteOp::Put {
             key: storage_key::identity(),
             record: Record { head: head.freeze(), body: Bytes::new() },
@@ -217,7 +228,7 @@ pub(crate) fn prepend_bounded<T: PartialEq + Copy>(
 pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bool), Malformed> {
     let mut r = Reader::new(record.head.clone());
     let format = r.u8("identity format")?;
-    if !matches!(format, FORMAT | FORMAT_4 | FORMAT_3 | FORMAT_2) {
+    if !matches!(format, FORMAT | FORMAT_5 | FORMAT_4 | FORMAT_3 | FORMAT_2) {
         return Err(Malformed("identity format"));
     }
     let actor = ActorId(r.u64("identity actor")?);
@@ -244,14 +255,18 @@ pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bo
             .collect(),
         former_disks: read_u64s(&mut r, FORMER_DISKS_MAX, "former disks")?.into_iter().map(DiskId).collect(),
         rebuilding: false,
+        ballot_floor: Ballot::ZERO,
     };
-    if format == FORMAT {
+    if format >= FORMAT_5 {
         identity.rebuilding = match r.u8("identity rebuild flag")? {
             0 => false,
             1 => true,
             _ => return Err(Malformed("identity rebuild flag")),
         };
         identity.owner = DiskOwner { cluster: name(&mut r)?, node: name(&mut r)? };
+    }
+    if format == FORMAT {
+        identity.ballot_floor = read_ballot(&mut r)?;
     }
     r.end("identity")?;
     Ok((identity, clean))
@@ -337,7 +352,7 @@ mod tests {
         let old = [&[FORMAT_4], &record.head[1..names]].concat();
         let (taken, op) = begun(Some(&Record { head: Bytes::from(old), body: Bytes::new() }), 12, 8);
         assert_eq!((taken.disk, &taken.owner), (first.disk, &owner()));
-        assert_eq!(stored(op).head[0], FORMAT);
+        assert_eq!(stored(op).head[0], FORMAT_5);
         let mut later = record.head.to_vec();
         later[0] = FORMAT + 1;
         let later = Record { head: Bytes::from(later), body: Bytes::new() };

@@ -6,6 +6,7 @@ use crate::base::id::NodeId;
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::{FALLBACKS_MAX, RingNode};
 use crate::model::catalog::{PluginEntry, Protocol};
+use crate::model::version::done::RETRY_WINDOW_MS;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,6 +91,8 @@ pub struct Config {
     pub collect_period_ms: u64,
     /// How long a GC marker is kept. Must be longer than any message or request can be in flight.
     pub gc_marker_ms: u64,
+    /// How long an atomic key remembers a write for its retries, and so how long a deleted one is kept.
+    pub atomic_retry_window_ms: u64,
     /// Requests in flight beyond which new ones are shed.
     pub in_flight_max: usize,
     /// Maximum total cost of the requests in flight, in bytes. Beyond it, new requests are shed.
@@ -144,6 +147,7 @@ impl Config {
             arc_bytes_max: 4 << 30,
             collect_period_ms: 200,
             gc_marker_ms: 300_000,
+            atomic_retry_window_ms: RETRY_WINDOW_MS,
             in_flight_max: 20_000,
             cost_in_flight_max: 256 << 20,
             shared_reads_per_s: 500,

@@ -44,6 +44,11 @@ impl Node {
                         component.begin(ctx, cluster_view, admitted, request)
                     })
                 }
+                Action::Propose { admitted, request, has_other_proposer } => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.begin(ctx, cluster_view, admitted, request, has_other_proposer)
+                    })
+                }
                 Action::Scan(page, wanted) if wanted.show == Show::KeptCounts => {
                     self.enter_census(now, effects, |component, ctx, place| {
                         component.begin(ctx, place, page, wanted)

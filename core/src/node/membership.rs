@@ -3,6 +3,7 @@
 
 use super::Node;
 use crate::base::id::{ActorId, Dot, Millis, NodeId};
+use crate::base::mutant::mutant;
 use crate::base::uptime::Uptime;
 use crate::cluster::membership::{Action, BootInfo, MemberState, MemberView, Membership};
 use crate::cluster::metadata::MetadataService;
@@ -42,6 +43,7 @@ impl Node {
                 Action::OwnDiskIsNew => {
                     self.membership.set_rebuilt_locally(false);
                     self.anti_entropy.rebuild_begins();
+                    self.fence_rebuild();
                 }
                 Action::Rebuild => self.round_at(now),
                 Action::EntriesChanged => self.members_are_ready(now, effects),
@@ -59,6 +61,13 @@ impl Node {
                     self.enter_membership(now, effects, |component, ctx| component.finish_answer(ctx, rest))
                 }
             }
+        }
+    }
+
+    /// Has the plan raised if the disk is being rebuilt, because it may have lost votes on atomic keys.
+    pub(super) fn fence_rebuild(&mut self) {
+        if self.membership.is_rebuilding() && !mutant!(self.node_services.config, RebuildWithoutFence) {
+            self.metadata_service.request_fence();
         }
     }
 

@@ -17,6 +17,16 @@ impl Node {
             ("reads", "client reads coordinated", c.reads),
             ("forwards", "requests forwarded to a replica", c.forwards),
             (
+                "atomic_rounds",
+                "Paxos rounds begun on atomic keys; a get normally needs none",
+                c.atomic_rounds,
+            ),
+            (
+                "atomic_rounds_outbid",
+                "rounds on atomic keys that met a higher ballot and were repeated",
+                c.atomic_outbid,
+            ),
+            (
                 "writes_uncertain",
                 "writes that timed out after a dot was issued, so their outcome is unknown",
                 c.uncertain,

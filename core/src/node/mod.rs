@@ -17,6 +17,7 @@ use crate::model::layout::Ledger;
 use crate::model::request::Operation;
 use crate::protocol::event::{Effects, Event};
 use crate::protocol::message::Message;
+use crate::request_path::atomic::Proposer;
 use crate::request_path::coordinator::Coordinator;
 use crate::request_path::origin::Origin;
 use crate::request_path::reads::Reads;
@@ -32,6 +33,7 @@ use crate::services::tombstone_gc::TombstoneGc;
 use crate::services::transfer::Transfers;
 
 mod anti_entropy;
+mod atomic;
 mod census;
 mod coordinator;
 mod datacenters;
@@ -64,6 +66,7 @@ pub struct Node {
     coordinator: Coordinator,
     pub(crate) reads: Reads,
     writes: Writes,
+    proposer: Proposer,
     replica: Replica,
     pub(crate) hints: Hints,
     scans: Scans<OpId>,
@@ -91,6 +94,7 @@ impl Node {
             coordinator: Coordinator::default(),
             reads: Reads::default(),
             writes: Writes::default(),
+            proposer: Proposer::default(),
             replica: Replica::default(),
             hints: Hints::default(),
             scans: Scans::default(),
@@ -111,6 +115,7 @@ impl Node {
         self.membership.start(ctx, self.metadata_service.metadata(), self.metadata_service.ready());
         self.metadata_service.follow_identity(&self.membership);
         self.metadata_service.start(ctx);
+        self.fence_rebuild();
         self.anti_entropy.finalized_for(self.metadata_service.catalog().protocol());
         self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx));
         self.enter_hints(now, effects, |hints, ctx, _| hints.count(ctx, None));
@@ -165,7 +170,11 @@ impl Node {
                 self.metadata_service.link_changed(peer);
                 self.enter_membership(now, effects, |component, ctx| component.link_changed(ctx, peer, up));
                 self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
-                    component.watch_link_changed(ctx, cluster_view, peer)
+                    component.watch_link_changed(ctx, cluster_view, peer);
+                    component.forward_link_changed(ctx, cluster_view, peer);
+                });
+                self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                    component.link_changed(ctx, cluster_view, peer)
                 });
             }
             Event::ReadDone { ticket, result } => self.on_read_done(now, ticket, result, effects),
@@ -262,6 +271,8 @@ impl Node {
                     component.on_forward_reply(ctx, cluster_view, op, outcome)
                 })
             }
+            Message::Atomic(plan, message) => self.on_atomic_message(now, (from, plan), message, effects),
+            Message::Tree(..) | Message::Scrub(..) if !self.metadata_service.may_serve_rebuild() => {}
             Message::Tree(_, exchange) => {
                 self.enter_anti_entropy(now, effects, |trees, ctx, place| {
                     trees.message(ctx, place, from, exchange)

@@ -87,6 +87,7 @@ impl Node {
         let displaced = self
             .enter_writes(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
         self.enter_reads(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
+        self.enter_proposer(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
         self.enter_census(now, effects, |component, ctx, place| component.replan(ctx, place));
         self.enter_scans(now, effects, |component, ctx, place| component.replan(ctx, place));
         for Displaced { origin, request, deadline } in displaced {

@@ -10,9 +10,11 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::KeyState;
+use crate::model::version::{Acceptor, KeyState};
 use crate::protocol::event::{Effects, Record, WriteOp};
+use crate::protocol::message::atomic::{AtomicMessage, Phase, Vote};
 use crate::protocol::message::{Message, Refusal};
+use crate::request_path::atomic::Proposer;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::replica::{Action, Completion, Neighbours, Replica};
 use crate::request_path::writes::{DotIssuer, Writes};
@@ -30,6 +32,7 @@ pub(super) struct ReplicaNeighbours<'a> {
     metadata_service: &'a MetadataService,
     membership: &'a mut Membership,
     writes: &'a mut Writes,
+    proposer: &'a mut Proposer,
     tombstone_gc: &'a mut TombstoneGc,
     anti_entropy: &'a mut AntiEntropy,
     hints: &'a mut Hints,
@@ -49,6 +52,7 @@ impl Node {
             metadata_service,
             membership,
             writes,
+            proposer,
             tombstone_gc,
             anti_entropy,
             hints,
@@ -63,6 +67,7 @@ impl Node {
             metadata_service,
             membership,
             writes,
+            proposer,
             tombstone_gc,
             anti_entropy,
             hints,
@@ -126,6 +131,10 @@ impl Neighbours for ReplicaNeighbours<'_> {
             match completion {
                 Completion::Peer { to, op } => {
                     ctx.send(to, Message::Replicated { plan: ctx.plan, op, result })
+                }
+                Completion::Vote { to, op, vote } => {
+                    let vote = if result.is_ok() { vote } else { Vote::Unable };
+                    ctx.send(to, Message::Atomic(ctx.plan, AtomicMessage::Vote { op, vote }))
                 }
                 Completion::Own { replication, .. } if result.is_ok() => {
                     self.enter_writes(|component, issuer| {
@@ -198,6 +207,19 @@ impl Neighbours for ReplicaNeighbours<'_> {
 
     fn give_up(&mut self, ctx: &mut StepContext, op: OpId) {
         self.enter_writes(|component, issuer| component.give_up(ctx, &issuer.cluster_view(), op));
+    }
+
+    fn own_copy_loaded(
+        &mut self,
+        ctx: &mut StepContext,
+        round: OpId,
+        own: Option<&Acceptor>,
+    ) -> Option<Phase> {
+        let ReplicaNeighbours { config, ring, metadata_service, membership, tombstone_gc, proposer, .. } =
+            self;
+        let cluster_view =
+            ClusterView { config, ring, metadata_service, membership, gc_markers: &tombstone_gc.gc_markers };
+        proposer.own_copy_loaded(ctx, &cluster_view, round, own)
     }
 
     fn gc_markers(&mut self) -> &mut GcMarkers {

@@ -83,6 +83,7 @@ impl Node {
                         effects,
                     );
                 }
+                Action::Fence => self.metadata_service.request_fence(),
                 Action::RewriteOwn { from, to } => self.rewrite_system_records(now, from, to, effects),
                 Action::InvalidateLeaves { keyspace, first, last } => {
                     let (upto, leaves) = self.anti_entropy.invalidate_slots(keyspace, first, last);

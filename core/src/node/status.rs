@@ -21,6 +21,7 @@ impl Node {
     pub(crate) fn in_flight(&self) -> usize {
         self.writes.in_flight()
             + self.reads.in_flight()
+            + self.proposer.in_flight()
             + self.coordinator.in_flight()
             + self.scans.len()
             + self.census.len()

@@ -88,6 +88,14 @@ impl Node {
                 }),
                 Timer::WatchQueue => self.enter_coordinator(now, effects, Coordinator::continue_queued_polls),
                 Timer::Subscriptions => self.enter_coordinator(now, effects, Coordinator::check_watches),
+                Timer::AtomicRequest(op) => {
+                    self.enter_proposer(now, effects, |component, ctx, _| component.timed_out(ctx, op))
+                }
+                Timer::AtomicRound(op) => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.round_due(ctx, cluster_view, op)
+                    })
+                }
                 Timer::Purge => self.purge_due(now, effects),
                 Timer::Import => self.continue_import(now, effects),
                 Timer::Transfer => {

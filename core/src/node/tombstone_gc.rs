@@ -5,6 +5,7 @@ use crate::base::id::{Millis, NodeId};
 use crate::cluster::placement::Placement;
 use crate::protocol::event::{Effect, Effects};
 use crate::protocol::message::Message;
+use crate::request_path::atomic::Proposer;
 use crate::request_path::replica::Replica;
 use crate::request_path::writes::Writes;
 use crate::runtime::step::StepContext;
@@ -13,11 +14,12 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 
 /// Tells tombstone GC which keys have writes in flight.
-struct WritesInFlight<'a>(&'a Replica, &'a Writes);
+struct WritesInFlight<'a>(&'a Replica, &'a Writes, &'a Proposer);
 
 impl tombstone_gc::Writes for WritesInFlight<'_> {
     fn among(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
-        self.0.keys().chain(self.1.keys()).filter(|object| objects.contains(*object)).cloned().collect()
+        let keys = self.0.keys().chain(self.1.keys()).chain(self.2.keys());
+        keys.filter(|object| objects.contains(*object)).cloned().collect()
     }
 
     fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
@@ -40,7 +42,7 @@ impl Node {
         let members = self.members_now();
         let (ring, metadata_service, copies) =
             (self.metadata_service.ring(), &self.metadata_service, &self.replica);
-        let writes = WritesInFlight(&self.replica, &self.writes);
+        let writes = WritesInFlight(&self.replica, &self.writes, &self.proposer);
         let mut ctx = self.node_services.step_context(now, effects);
         let cluster_view = GcView {
             config: ctx.config,
@@ -81,6 +83,12 @@ impl Node {
                 Action::Checkpoint { target, actors, did } => {
                     self.enter_writes(now, effects, |component, ctx, cluster_view| {
                         component.checkpoint(ctx, cluster_view, target, actors, did)
+                    })
+                }
+                Action::RaiseBallotFloor(ballot) => self.membership.raise_ballot_floor(ballot),
+                Action::GetAtomic(target) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.get_for_collection(ctx, cluster_view, &target)
                     })
                 }
                 Action::Damaged(ranges) => self.on_damage(now, ranges, effects),
@@ -126,7 +134,7 @@ impl Node {
 
     #[cfg(test)]
     pub(crate) fn writes_in_flight(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
-        tombstone_gc::Writes::among(&WritesInFlight(&self.replica, &self.writes), objects)
+        tombstone_gc::Writes::among(&WritesInFlight(&self.replica, &self.writes, &self.proposer), objects)
     }
 
     /// Returns the status of tombstone GC.

@@ -5,6 +5,7 @@
 //! modules.
 
 pub(crate) mod admitted;
+pub(crate) mod atomic;
 pub(crate) mod cluster_view;
 pub(crate) mod coordinator;
 pub(crate) mod origin;

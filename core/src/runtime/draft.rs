@@ -13,7 +13,7 @@ use crate::base::id::{Dot, Millis, OpId};
 use crate::base::ring::Primaries;
 use crate::model::plugin::PluginCall;
 use crate::model::target::Target;
-use crate::model::version::{DotSet, KeyState, Kind, Stamp, codec};
+use crate::model::version::{Ballot, DotSet, KeyState, Kind, Stamp, codec};
 use crate::protocol::event::Record;
 
 /// How a draft relates to the state on disk.
@@ -77,11 +77,21 @@ pub(crate) struct Draft {
     state: Option<KeyState>,
     /// The encoded state, if cached.
     record: Option<Record>,
+    /// Whether the pending change is only the promise of an atomic key.
+    is_only_promise: bool,
 }
 
 impl Draft {
     pub(crate) fn unread(target: Target, destination: Destination) -> Draft {
-        Draft { target, destination, unsent: Vec::new(), phase: Phase::Unread, state: None, record: None }
+        Draft {
+            target,
+            destination,
+            unsent: Vec::new(),
+            phase: Phase::Unread,
+            state: None,
+            record: None,
+            is_only_promise: false,
+        }
     }
 
     /// Creates an empty draft for an `lww` key. No read is needed, because storage keeps the greater of the
@@ -98,7 +108,7 @@ impl Draft {
         let Some(next) = self.phase.step(input) else {
             panic!("unexpected input {input:?} for a draft in phase {:?}", self.phase)
         };
-        self.phase = next;
+        (self.phase, self.is_only_promise) = (next, false);
         let is_loaded = !matches!(next, Phase::Unread | Phase::Reading);
         assert_eq!(self.state.is_some(), is_loaded, "a draft has a state exactly while it is loaded");
     }
@@ -140,6 +150,21 @@ impl Draft {
     pub(crate) fn changed(&mut self, record: Option<Record>) {
         self.record = record;
         self.step(Input::Change);
+    }
+
+    /// Marks the promise of an atomic key as raised in place.
+    pub(crate) fn promised(&mut self) {
+        let is_only_promise = self.phase == Phase::Clean || self.is_only_promise;
+        self.changed(None);
+        self.is_only_promise = is_only_promise;
+    }
+
+    /// Returns the promise of an atomic key, if nothing else has changed.
+    pub(crate) fn only_promise(&self) -> Option<Ballot> {
+        match &self.state {
+            Some(KeyState::Atomic(acceptor)) if self.is_only_promise => Some(acceptor.promised),
+            _ => None,
+        }
     }
 
     /// Replaces the state.

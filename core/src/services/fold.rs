@@ -66,7 +66,7 @@ pub fn holds_delete(storage_key: &[u8], head: &Bytes) -> bool {
             siblings.iter().any(|(_, version)| version.content == Content::Tombstone)
         }
         Ok(KeyState::Lattice(fragments)) => !fragments.removed.is_empty(),
-        Ok(KeyState::Lww(_)) | Err(_) => false,
+        Ok(KeyState::Lww(_) | KeyState::Atomic(_)) | Err(_) => false,
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn empty_sort_key(cell: &mut Cell<'_>) -> Result<()> {
 /// An empty value is a value, which a plugin may refuse like any other.
 pub(super) async fn empty_value(cell: &mut Cell<'_>) -> Result<()> {
     match cell.policy {
-        Policy::Siblings | Policy::Lww => {
+        Policy::Siblings | Policy::Lww | Policy::Atomic => {
             cell.driver.ok(cell.key.put("", "blind")).await?;
             same!(cell.values().await?, json!([""]));
         }
@@ -58,7 +58,8 @@ pub(super) async fn context_of_absent_key(cell: &mut Cell<'_>) -> Result<()> {
     same!(cell.values().await?, json!([]));
     cell.driver.ok(cell.key.put(MILK, "blind")).await?;
     same!(cell.driver.code(cell.key.put(MILK, "if_unchanged")).await?, "changed");
-    cell.driver.ok(cell.key.delete("context")).await?;
+    let expected = if cell.policy == Policy::Atomic { "changed" } else { "ok" };
+    same!(cell.driver.code(cell.key.delete("context")).await?, expected);
     // In `lww`, the later write wins whatever it has seen.
     same!(cell.values().await?, if cell.policy == Policy::Lww { json!([]) } else { json!([MILK]) });
     Ok(())

@@ -4,6 +4,7 @@
 //! and `clients/conformance/README.md` lists it.
 
 mod arguments;
+mod atomic;
 mod documents;
 mod ranges;
 mod retries;
@@ -15,7 +16,7 @@ use crate::{
     driver::{Driver, Key},
     rust::decode,
 };
-use Policy::{Lattice, Lww, MergeAtRead, Resolver, Siblings, Undecided};
+use Policy::{Atomic, Lattice, Lww, MergeAtRead, Resolver, Siblings, Undecided};
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 use merganser_client::{
@@ -39,7 +40,7 @@ pub(crate) const TABLE: &[Row] = table! {
     arguments::empty_partition => &[Lww],
     arguments::binary_data => &[Siblings],
     arguments::key_limit => &[Lww, Lattice],
-    arguments::value_limit => &[Lww],
+    arguments::value_limit => &[Lww, Atomic],
     arguments::unknown_keyspace => &[Siblings],
     arguments::operation_without_a_type => REGISTERS,
     versions::concurrent_puts => REGISTERS,
@@ -48,7 +49,9 @@ pub(crate) const TABLE: &[Row] = table! {
     versions::deletes => POLICIES,
     versions::expiry => REGISTERS,
     versions::lattice_refusals => &[Lattice],
-    updates::metadata_stays => &[Siblings, Lww],
+    atomic::context_is_a_condition => &[Atomic],
+    atomic::revisions_grow => &[Atomic],
+    updates::metadata_stays => &[Siblings, Lww, Atomic],
     updates::metadata_can_be_set => &[Siblings, Lww],
     updates::untouched_fields_stay => &[Resolver],
     documents::concurrent_updates => &[Resolver],
@@ -63,11 +66,11 @@ pub(crate) const TABLE: &[Row] = table! {
     documents::conflict_callback => &[Undecided, Siblings],
     retries::repeated_put => REGISTERS,
     retries::repeated_condition => REGISTERS,
-    retries::repeated_delete => &[Lww],
+    retries::repeated_delete => &[Lww, Atomic],
     retries::repeated_operation => &[Lattice],
-    ranges::bounds => &[Lww],
+    ranges::bounds => &[Lww, Atomic],
     ranges::large_siblings => &[Siblings],
-    ranges::watch_backlog => &[Lww, Lattice],
+    ranges::watch_backlog => &[Lww, Lattice, Atomic],
 };
 
 pub(crate) struct Row {
@@ -83,15 +86,16 @@ pub(crate) enum Policy {
     Lww,
     Resolver,
     Lattice,
+    Atomic,
     /// `json-merge` as in the keyspaces of earlier releases.
     MergeAtRead,
     /// `json-merge` that leaves two changes of one field unresolved.
     Undecided,
 }
 
-pub(crate) const POLICIES: &[Policy] = &[Siblings, Lww, Resolver, Lattice];
+pub(crate) const POLICIES: &[Policy] = &[Siblings, Lww, Resolver, Lattice, Atomic];
 /// The policies under which a put replaces a value.
-const REGISTERS: &[Policy] = &[Siblings, Lww, Resolver, MergeAtRead];
+const REGISTERS: &[Policy] = &[Siblings, Lww, Resolver, MergeAtRead, Atomic];
 
 impl Policy {
     pub(crate) fn keyspace(self) -> &'static str {
@@ -100,6 +104,7 @@ impl Policy {
             Lww => "latest",
             Resolver => "documents",
             Lattice => "counters",
+            Atomic => "exact",
             MergeAtRead => "merged-at-read",
             Undecided => "undecided",
         }
@@ -109,6 +114,7 @@ impl Policy {
         let policy = match self {
             Siblings => "siblings",
             Lww => "lww",
+            Atomic => "atomic",
             Resolver | MergeAtRead | Undecided => "json-merge",
             Lattice => "lattice:pn-counter",
         };

@@ -10,7 +10,7 @@ pub(super) async fn concurrent_puts(cell: &mut Cell<'_>) -> Result<()> {
     cell.driver.ok(cell.key.put(TEA, "blind")).await?;
     let expected = match cell.policy {
         Policy::Siblings => json!([MILK, TEA]),
-        Policy::Lww => json!([TEA]),
+        Policy::Lww | Policy::Atomic => json!([TEA]),
         _ => json!([r#"{"milk":1,"tea":1}"#]),
     };
     same!(cell.values().await?, expected);
@@ -41,13 +41,14 @@ pub(super) async fn if_unchanged(cell: &mut Cell<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Only timestamps can say what a delete without a context removes.
+/// Only an order of all writes can say what a delete without a context removes.
 pub(super) async fn deletes(cell: &mut Cell<'_>) -> Result<()> {
     cell.driver.ok(cell.write(&cell.key)).await?;
     cell.values().await?;
     cell.driver.ok(cell.key.delete("context")).await?;
     same!(cell.values().await?, json!([]));
-    let expected = if cell.policy == Policy::Lww { "ok" } else { "context_required" };
+    let expected =
+        if matches!(cell.policy, Policy::Lww | Policy::Atomic) { "ok" } else { "context_required" };
     same!(cell.driver.code(cell.key.delete("blind")).await?, expected);
     Ok(())
 }

@@ -96,7 +96,9 @@ impl Cli {
             return Ok(failure(&printed));
         }
         let result = match op {
-            "get" => json!({"values": values(&printed), "siblings": printed["siblings"]}),
+            "get" => {
+                json!({"values": values(&printed), "siblings": printed["siblings"], "revision": printed["revision"]})
+            }
             "query" => json!({"result": bytes(&printed["result"])}),
             "scan" => {
                 let items = list(&printed["items"]).iter().map(|item| json!({"values": values(item)}));

@@ -164,7 +164,7 @@ impl Http {
         }
         Ok(match body["problem"].as_str() {
             None | Some("key_not_found") => {
-                json!({"ok": {"values": values(&body), "siblings": body["siblings"]}})
+                json!({"ok": {"values": values(&body), "siblings": body["siblings"], "revision": body["revision"]}})
             }
             Some(_) => failure(&body),
         })

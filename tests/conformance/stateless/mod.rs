@@ -135,6 +135,7 @@ fn written(reply: &Value) -> Value {
     let merge = &reply["merge"];
     json!({
         "siblings": reply["siblings"],
+        "revision": reply["revision"],
         "discarded": list(&merge["report"]["discarded"]),
         "log_entry": merge["log_entry"],
         "duplicate": merge["duplicate"] == true,

@@ -74,7 +74,7 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
                 }
             }
         }
-        KeyState::Lww(_) => {}
+        KeyState::Lww(_) | KeyState::Atomic(_) => {}
         KeyState::Lattice(fragments) => {
             for fragment in fragments.iter() {
                 let Some(held) = ids_of(history, key, &fragment.value) else {

@@ -20,7 +20,7 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let live = match &end.joined {
         KeyState::Causal(siblings) => siblings.values().map(|(dot, _)| *dot).collect(),
         KeyState::Lww(register) => register.winner.iter().map(|(dot, _)| *dot).collect(),
-        KeyState::Lattice(_) => Vec::new(),
+        KeyState::Lattice(_) | KeyState::Atomic(_) => Vec::new(),
     };
     live.into_iter().try_for_each(|dot| on_live(history, end, dot))
 }

@@ -33,7 +33,7 @@ pub fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Check {
 pub fn is_joined(end: &Final) -> bool {
     end.replicas.iter().all(|(_, state)| match state {
         KeyState::Lattice(fragments) => fragments.valid().count() <= 1,
-        KeyState::Causal(_) | KeyState::Lww(_) => true,
+        KeyState::Causal(_) | KeyState::Lww(_) | KeyState::Atomic(_) => true,
     })
 }
 

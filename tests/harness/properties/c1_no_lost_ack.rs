@@ -42,6 +42,7 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
                 }
             }
         }
+        KeyState::Atomic(_) => {}
         KeyState::Lww(register) => {
             for ack in acknowledged.filter(binding) {
                 let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp);

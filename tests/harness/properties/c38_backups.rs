@@ -12,7 +12,7 @@ use crate::sim::plugins::{self, Plugin};
 use bytes::Bytes;
 use merganser_core::model::catalog::Policy;
 use merganser_core::model::plugin::{KeyInfo, PluginAnswer, PluginCall};
-use merganser_core::model::version::KeyState;
+use merganser_core::model::version::{Acceptor, KeyState};
 use std::collections::BTreeSet;
 
 /// Checks what a backup that began at `begun_us` holds of a key. It promises as much as a `read`.
@@ -102,7 +102,7 @@ fn values(state: Option<&KeyState>) -> Vec<Bytes> {
         Some(KeyState::Causal(siblings)) => {
             siblings.iter().filter_map(|(_, it)| it.content.value().cloned()).collect()
         }
-        Some(KeyState::Lww(register)) => {
+        Some(KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. })) => {
             register.winner.iter().filter_map(|(_, it)| it.content.value().cloned()).collect()
         }
         Some(KeyState::Lattice(fragments)) => {

@@ -23,7 +23,7 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
         KeyState::Lww(register) => {
             register.winner.iter().try_for_each(|(dot, version)| on_version(history, key, *dot, version))
         }
-        KeyState::Lattice(_) => Ok(()),
+        KeyState::Lattice(_) | KeyState::Atomic(_) => Ok(()),
     }
 }
 

@@ -48,6 +48,7 @@ pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Milli
             let old = values.filter(|(dot, version)| is_old(dot, version.stamp));
             old.map(|(dot, _)| history.name(*dot)).collect()
         }
+        KeyState::Atomic(_) => Vec::new(),
         KeyState::Lww(register) => {
             let values = register.winner.iter().filter(|(_, version)| !version.is_gone(now));
             let old = values.filter(|(dot, version)| is_old(dot, version.stamp));

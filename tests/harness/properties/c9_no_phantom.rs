@@ -14,6 +14,7 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
             .iter()
             .filter_map(|(dot, _)| history.dots.get(dot))
             .try_for_each(|fact| on_fact(history, fact)),
+        KeyState::Atomic(_) => Ok(()),
         KeyState::Lww(register) => register
             .winner
             .iter()

@@ -17,7 +17,7 @@ pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     match state {
         KeyState::Causal(siblings) => siblings.iter().try_for_each(|(dot, _)| on_dot(history, *dot)),
         KeyState::Lww(register) => register.winner.iter().try_for_each(|(dot, _)| on_dot(history, *dot)),
-        KeyState::Lattice(_) => Ok(()),
+        KeyState::Lattice(_) | KeyState::Atomic(_) => Ok(()),
     }
 }
 

@@ -101,7 +101,7 @@ impl World {
         let what = match state {
             KeyState::Causal(_) => "a context was retired",
             KeyState::Lattice(_) => "a claim was retired",
-            KeyState::Lww(_) => return Ok(()),
+            KeyState::Lww(_) | KeyState::Atomic(_) => return Ok(()),
         };
         let seen = state.seen();
         let before = match self.last_seen.insert((node, index), seen.clone()) {

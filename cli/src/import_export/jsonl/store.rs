@@ -169,9 +169,9 @@ fn key_exists(what: &str) -> anyhow::Error {
 /// siblings.
 fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Version], Failure> {
     let has_delete = record.versions.iter().any(|version| version.value.is_none());
-    let (what, hint) = if settings.policy == "lww" && record.versions.len() > 1 {
+    let (what, hint) = if matches!(settings.policy.as_str(), "lww" | "atomic") && record.versions.len() > 1 {
         (
-            "the key has siblings, and an lww keyspace holds one value",
+            "the key has siblings, and an lww or atomic keyspace holds one value",
             "import into a keyspace that keeps siblings",
         )
     } else if settings.ancestors() > 0 && record.versions.len() > 1 {

@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 mod catalog_edits;
 mod consensus;
+mod fence;
 mod isolated_writes;
 mod plugin_distribution;
 mod rebalancing;
@@ -84,6 +85,7 @@ pub(crate) struct MetadataService {
     waits: Vec<WaitingOperator>,
     proposals: Proposals,
     voting: Voting,
+    fences: fence::Fences,
     /// Members whose metadata has forked from this node's, and when each was last notified.
     forked: BTreeMap<NodeId, Millis>,
     /// Whether this node may hold modules that are no longer needed.
@@ -131,6 +133,7 @@ impl MetadataService {
             waits: Vec::new(),
             proposals: Proposals::default(),
             voting: Voting::new(*head),
+            fences: fence::Fences::default(),
             forked: BTreeMap::new(),
             may_have_unused_modules: true,
             ids_to_purge: catalog.ids_to_purge(),
@@ -216,6 +219,7 @@ impl MetadataService {
         }
         let admission = self
             .admission_request(ctx.config, membership)
+            .or_else(|| self.fence_request())
             .or_else(|| self.rebalancing_request(ctx.config, membership));
         if admission.is_some() || !membership.is_first_live_member() {
             return admission;

@@ -28,7 +28,7 @@ impl Protocol {
     pub const V6: Protocol = Protocol(6);
     /// Adds datacenters and changes of the replication factor.
     pub const V7: Protocol = Protocol(7);
-    /// Request ids belong to their user.
+    /// Adds merging at write and atomic keyspaces. Request ids belong to their user.
     pub const V8: Protocol = Protocol(8);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.

@@ -158,6 +158,7 @@ fn policy_kind(policy: &Policy) -> u8 {
         Policy::Lww => 1,
         Policy::Resolver(_) => 2,
         Policy::Lattice(_) => 3,
+        Policy::Atomic => 4,
     }
 }
 
@@ -167,6 +168,7 @@ fn read_policy(r: &mut Reader, kind: u8) -> Result<Policy, Malformed> {
         1 => Ok(Policy::Lww),
         2 => read_plugin_ref(r).map(Policy::Resolver),
         3 => read_plugin_ref(r).map(Policy::Lattice),
+        4 => Ok(Policy::Atomic),
         _ => Err(Malformed("policy")),
     }
 }

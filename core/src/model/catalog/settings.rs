@@ -43,6 +43,8 @@ pub enum Policy {
     Resolver(PluginRef),
     /// A plugin merges the values with a lattice join (R5).
     Lattice(PluginRef),
+    /// There are no conflicts: a majority agrees on each write of a key, by Paxos (R24).
+    Atomic,
 }
 
 /// A policy's reference to a plugin, pinned to a module hash.
@@ -61,6 +63,7 @@ impl Policy {
             Policy::Siblings | Policy::Resolver(_) => Kind::Causal,
             Policy::Lww => Kind::Lww,
             Policy::Lattice(_) => Kind::Lattice,
+            Policy::Atomic => Kind::Atomic,
         }
     }
 
@@ -68,7 +71,7 @@ impl Policy {
     pub fn plugin(&self) -> Option<&PluginRef> {
         match self {
             Policy::Resolver(plugin) | Policy::Lattice(plugin) => Some(plugin),
-            Policy::Siblings | Policy::Lww => None,
+            Policy::Siblings | Policy::Lww | Policy::Atomic => None,
         }
     }
 }
@@ -184,6 +187,7 @@ impl Settings {
             copies: None,
             r: 2,
             w: 2,
+            sloppy: policy != Policy::Atomic,
             policy,
             plugin_config: Bytes::new(),
             plugin_budget: None,
@@ -193,7 +197,6 @@ impl Settings {
             write_back_delay_ms: Some(WRITE_BACK_DELAY_MS_DEFAULT),
             ttl_ms: None,
             key_rate_max: None,
-            sloppy: true,
             on_unvalidated: OnUnvalidated::Keep,
             ancestors: 0,
             merge_at_write: false,
@@ -264,6 +267,9 @@ impl Settings {
                 return Err((field, format!("must be 1 to n = {}, is {value}", self.n)));
             }
         }
+        if self.policy == Policy::Atomic {
+            self.check_atomic()?;
+        }
         if self.key_rate_max == Some(0) {
             return Err(("key_rate_max", "must be at least 1".into()));
         }
@@ -331,5 +337,37 @@ impl Settings {
             return Err(("delete_semantics", "plugin-decides needs a resolver policy".into()));
         }
         Ok(())
+    }
+
+    /// Refuses the settings that would weaken an atomic keyspace, or that it would ignore.
+    fn check_atomic(&self) -> Result<(), (&'static str, String)> {
+        let majority = self.n / 2 + 1;
+        for (field, value) in [("r", self.r), ("w", self.w)] {
+            if value != majority {
+                return Err((
+                    field,
+                    format!(
+                        "must be {majority}, because every request to an atomic keyspace needs a majority"
+                    ),
+                ));
+            }
+        }
+        let (field, reason) = if self.sloppy {
+            (
+                "quorums",
+                "must be strict, because fallback replicas would let both sides of a network partition write",
+            )
+        } else if self.durability != Durability::Sync {
+            ("durability", "must be sync, because a power failure could otherwise let two writers win")
+        } else if !self.plugin_config.is_empty() || self.plugin_budget.is_some() {
+            ("plugin_config", "has no use, because an atomic keyspace has no plugin")
+        } else if self.delete_semantics != DeleteSemantics::default() {
+            ("delete_semantics", "has no use, because the writes of an atomic key are never concurrent")
+        } else if self.conflict_log_ms.is_some() {
+            ("conflict_log_ms", "has no use, because an atomic key has no conflicts")
+        } else {
+            return Ok(());
+        };
+        Err((field, reason.to_owned()))
     }
 }

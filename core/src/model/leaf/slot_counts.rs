@@ -5,7 +5,7 @@
 //! `docs/decisions/scans.md`).
 
 use crate::base::wire::{Fields, take_varint};
-use crate::model::version::{Content, KeyState, Version};
+use crate::model::version::{Acceptor, Content, KeyState, Version};
 
 /// The counts of one key or one slot, or the change that writes make to them. Arithmetic wraps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,7 +112,9 @@ pub(super) fn has_dropped_bytes(state: &KeyState) -> bool {
 fn has_version(state: &KeyState, is_so: impl Fn(&Version) -> bool) -> bool {
     match state {
         KeyState::Causal(siblings) => siblings.iter().any(|(_, version)| is_so(version)),
-        KeyState::Lww(register) => register.winner.iter().any(|(_, version)| is_so(version)),
+        KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+            register.winner.iter().any(|(_, version)| is_so(version))
+        }
         KeyState::Lattice(_) => false,
     }
 }

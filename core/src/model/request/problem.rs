@@ -77,6 +77,8 @@ pub enum Problem {
     Changed {
         /// A context token that covers what was found.
         context: Bytes,
+        /// Whether this is a retry, and no earlier attempt took effect or ever will. Only an atomic key can tell.
+        is_conclusive: bool,
     },
     /// The write must be merged, and the node no longer has its base. Nothing was done.
     #[error(

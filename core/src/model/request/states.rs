@@ -34,6 +34,13 @@ pub struct KeyExport {
     pub record: Option<Record>,
 }
 
+impl KeyExport {
+    /// Returns the entry for a key whose state is unknown. No backup has its digest, so a get follows.
+    pub(crate) fn unread(key: Bytes) -> KeyExport {
+        KeyExport { key, digest: Digest([0; 16]), expires_at: None, record: None }
+    }
+}
+
 /// What each primary holds of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Inspection {

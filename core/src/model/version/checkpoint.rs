@@ -57,7 +57,7 @@ impl KeyState {
                 let value = state.iter().next()?;
                 (value.hollow.without(&retire), value.written().into_owned())
             }
-            KeyState::Causal(_) | KeyState::Lww(_) => (DotSet::new(), DotSet::new()),
+            KeyState::Causal(_) | KeyState::Lww(_) | KeyState::Atomic(_) => (DotSet::new(), DotSet::new()),
         };
         Some(Departure { leaves, checkpoint, checkpointed })
     }
@@ -74,7 +74,7 @@ impl KeyState {
                 let short = Siblings::from_parts(seen, siblings.iter().cloned().collect())?;
                 Some(KeyState::Causal(short.with_done(siblings.done().clone())))
             }
-            KeyState::Lww(_) => None,
+            KeyState::Lww(_) | KeyState::Atomic(_) => None,
             KeyState::Lattice(state) => {
                 let left = state.departed(departure);
                 (left != *state).then_some(KeyState::Lattice(left))

@@ -44,6 +44,8 @@ const SAW_DELETED: u8 = 16;
 /// This flag and the next are set only in keyspaces that merge at write, since protocol 8.
 const MERGES_AT_WRITE: u8 = 32;
 const REQUIRES: u8 = 64;
+/// The keyspace is atomic, since protocol 8.
+const ATOMIC: u8 = 128;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
 const SHORT_BYTES_MAX: usize = 192;
@@ -65,6 +67,8 @@ pub struct Context {
     pub requires: Option<Dot>,
     /// Whether the keyspace merged at write. It only informs clients.
     pub merges_at_write: bool,
+    /// Whether the keyspace is atomic, so that a dot is a revision. It only informs clients.
+    pub is_atomic: bool,
 }
 
 impl Context {
@@ -73,7 +77,7 @@ impl Context {
     pub fn of(seen: &DotSet, state: &KeyState) -> Context {
         let seen = squeezed(seen, state.live_dots().into_iter(), SPANS_MAX);
         let stamp = (state.kind() == Kind::Lww).then(|| state.stamp());
-        Context { seen, stamp, ..Context::default() }
+        Context { seen, stamp, is_atomic: state.kind() == Kind::Atomic, ..Context::default() }
     }
 
     /// Returns the context for a client that has seen all of `state` at the wall-clock time `now`. `shown`
@@ -100,6 +104,11 @@ impl Context {
         has_flag(token, MERGES_AT_WRITE)
     }
 
+    /// Returns whether a token comes from an atomic keyspace. The token is not verified.
+    pub fn is_of_atomic_keyspace(token: &Bytes) -> bool {
+        has_flag(token, ATOMIC)
+    }
+
     /// Returns the writes that a state must have seen to be as new as what the client knows.
     pub fn required(&self) -> DotSet {
         let mut required = self.seen.clone();
@@ -113,7 +122,7 @@ impl Context {
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {
         match state {
             KeyState::Lww(register) => self.stamp.unwrap_or_default() <= register.stamp(),
-            KeyState::Causal(_) | KeyState::Lattice(_) => {
+            KeyState::Causal(_) | KeyState::Lattice(_) | KeyState::Atomic(_) => {
                 self.seen.is_empty() || self.seen.within(&state.seen())
             }
         }
@@ -300,6 +309,9 @@ impl SigningKey {
         if context.merges_at_write {
             flags |= MERGES_AT_WRITE;
         }
+        if context.is_atomic {
+            flags |= ATOMIC;
+        }
         if context.requires.is_some() {
             flags |= REQUIRES;
         }
@@ -376,6 +388,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         saw_deleted: flags & SAW_DELETED != 0,
         requires,
         merges_at_write: flags & MERGES_AT_WRITE != 0,
+        is_atomic: flags & ATOMIC != 0,
     })
 }
 

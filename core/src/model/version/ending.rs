@@ -3,7 +3,7 @@
 //!
 //! `checkpoint` removes such spans from a state, and tombstone GC decides when collecting is safe.
 
-use super::{Content, DotSet, Fragment, Fragments, KeyState, Register, Version};
+use super::{Acceptor, Content, DotSet, Fragment, Fragments, KeyState, Register, Version};
 use crate::base::id::{ActorId, Dot, Millis};
 use bytes::Bytes;
 
@@ -28,6 +28,10 @@ impl KeyState {
                 Some(last)
             }
             KeyState::Lww(register) => ends(&register.winner.as_ref()?.1),
+            KeyState::Atomic(state) => match &state.register.winner {
+                Some((_, version)) => ends(version),
+                None => (!state.is_empty()).then_some(Millis(0)),
+            },
             KeyState::Lattice(state) => {
                 let gone = state.is_empty() && !state.is_unwritten() && state.epoch == 0;
                 gone.then_some(Millis(0))
@@ -48,6 +52,7 @@ impl KeyState {
     pub fn collectable_at(&self) -> Option<Millis> {
         match self {
             KeyState::Lww(register) => Some(self.gone_at()?.max(Millis(register.stamp().millis))),
+            KeyState::Atomic(state) => state.collectable_at(),
             KeyState::Causal(_) | KeyState::Lattice(_) => self.gone_at(),
         }
     }
@@ -64,14 +69,18 @@ impl KeyState {
             ancestry: None,
             ..version.clone()
         };
+        let bare_register = |register: &Register| Register {
+            winner: register.winner.as_ref().map(|(dot, version)| (*dot, bare(version))),
+        };
         match self {
             KeyState::Causal(siblings) => {
                 let versions = siblings.iter().map(|(dot, version)| (*dot, bare(version))).collect();
                 KeyState::Causal(siblings.with_versions(versions))
             }
-            KeyState::Lww(register) => KeyState::Lww(Register {
-                winner: register.winner.as_ref().map(|(dot, version)| (*dot, bare(version))),
-            }),
+            KeyState::Lww(register) => KeyState::Lww(bare_register(register)),
+            KeyState::Atomic(state) => {
+                KeyState::Atomic(Acceptor { register: bare_register(&state.register), ..state.clone() })
+            }
             KeyState::Lattice(state) => {
                 let bare = |fragment: &Fragment| Fragment { value: Bytes::new(), ..fragment.clone() };
                 let fragments = state.iter().map(bare).collect();
@@ -86,7 +95,7 @@ impl KeyState {
     pub fn has_values(&self) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.values().next().is_some(),
-            KeyState::Lww(register) => {
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 register.winner.as_ref().is_some_and(|(_, version)| version.content != Content::Tombstone)
             }
             KeyState::Lattice(state) => !state.is_empty(),
@@ -97,7 +106,9 @@ impl KeyState {
     pub fn live_dots(&self) -> Vec<Dot> {
         match self {
             KeyState::Causal(siblings) => siblings.iter().map(|(dot, _)| *dot).collect(),
-            KeyState::Lww(register) => register.winner.iter().map(|(dot, _)| *dot).collect(),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+                register.winner.iter().map(|(dot, _)| *dot).collect()
+            }
             KeyState::Lattice(_) => Vec::new(),
         }
     }
@@ -108,9 +119,9 @@ impl KeyState {
         let may_leave = |actor: &ActorId| match self {
             KeyState::Causal(siblings) => siblings.iter().all(|(dot, _)| dot.actor != *actor),
             KeyState::Lattice(state) => state.len() == 1 && state.unjoined().next().is_none(),
-            KeyState::Lww(_) => false,
+            KeyState::Lww(_) | KeyState::Atomic(_) => false,
         };
-        if matches!(self, KeyState::Lww(_)) {
+        if matches!(self, KeyState::Lww(_) | KeyState::Atomic(_)) {
             return Vec::new();
         }
         let mut actors: Vec<ActorId> = self.seen().spans().iter().map(|span| span.actor).collect();

@@ -7,7 +7,7 @@
 //! If only one side of a merge has dropped the bytes, the bytes are kept, so a fast clock cannot destroy a
 //! value on other nodes. Tombstone GC removes expired keys.
 
-use super::{Content, KeyState, Register, Siblings, Version};
+use super::{Acceptor, Content, KeyState, Register, Siblings, Version};
 use crate::base::id::Millis;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -65,7 +65,9 @@ impl KeyState {
     pub fn is_live(&self, now: Millis) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.iter().any(|(_, version)| !version.is_gone(now)),
-            KeyState::Lww(register) => register.winner.iter().any(|(_, version)| !version.is_gone(now)),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+                register.winner.iter().any(|(_, version)| !version.is_gone(now))
+            }
             KeyState::Lattice(fragments) => !fragments.is_empty(),
         }
     }
@@ -90,7 +92,9 @@ impl KeyState {
         let later = |version: &Version| version.expires_at.filter(|at| *at > now);
         match self {
             KeyState::Causal(siblings) => siblings.iter().filter_map(|(_, version)| later(version)).min(),
-            KeyState::Lww(register) => register.winner.as_ref().and_then(|(_, version)| later(version)),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+                register.winner.as_ref().and_then(|(_, version)| later(version))
+            }
             KeyState::Lattice(_) => None,
         }
     }
@@ -99,7 +103,9 @@ impl KeyState {
     pub fn values_expire_at(&self) -> Option<Millis> {
         match self {
             KeyState::Causal(siblings) => of_resolution(siblings.iter().map(|(_, version)| version)),
-            KeyState::Lww(register) => of_resolution(register.winner.iter().map(|(_, version)| version)),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+                of_resolution(register.winner.iter().map(|(_, version)| version))
+            }
             KeyState::Lattice(_) => None,
         }
     }
@@ -111,7 +117,8 @@ impl KeyState {
             KeyState::Lww(register) => {
                 register.winner.as_mut().is_some_and(|(_, version)| version.drop_bytes(now))
             }
-            KeyState::Lattice(_) => false,
+            // The expiry of an atomic key is a write (see `Acceptor::expire`).
+            KeyState::Lattice(_) | KeyState::Atomic(_) => false,
         }
     }
 }

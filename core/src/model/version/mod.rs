@@ -4,12 +4,14 @@
 //!   causal keyspaces    { seen: dots,  siblings: dot → version }      siblings
 //!   lww keyspaces       the version with the highest (stamp, dot)     register
 //!   lattice keyspaces   { removed: dots,  claim → joined value … }    fragments
+//!   atomic keyspaces    two ballots, and the accepted version         acceptor
 //! ```
 //!
 //! A causal state is a multi-value register with explicit dots, as in a dotted version vector set (Almeida,
 //! Baquero, Gonçalves, Preguiça, Fonte, DAIS 2014). Two states of any kind merge into their least upper bound
 //! without calling a plugin.
 
+pub mod acceptor;
 mod antichain;
 mod checkpoint;
 pub mod clock;
@@ -31,6 +33,7 @@ mod stamp;
 mod state;
 mod validation;
 
+pub use acceptor::{Acceptor, Ballot};
 pub use checkpoint::Departure;
 pub use clock::{DotSet, Span};
 pub(crate) use context::BadToken;

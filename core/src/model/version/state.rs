@@ -1,8 +1,9 @@
-//! [`KeyState`], which dispatches to the three kinds of state, and the types that states are built from.
+//! [`KeyState`], which dispatches to the four kinds of state, and the types that states are built from.
 
-use super::{Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
+use super::{Acceptor, Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
 use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::limits::RECORD_BYTES_MAX;
+use crate::base::mutant::{Mutant, mutant};
 use bytes::Bytes;
 
 /// The kind of state that a keyspace's keys hold. It follows from the policy and never changes.
@@ -14,6 +15,8 @@ pub enum Kind {
     Lww,
     /// Used by the `lattice` policy.
     Lattice,
+    /// Used by the `atomic` policy.
+    Atomic,
 }
 
 /// A value or a delete.
@@ -86,6 +89,8 @@ pub enum KeyState {
     Lww(Register),
     /// The state in a lattice keyspace.
     Lattice(Fragments),
+    /// The state in an atomic keyspace.
+    Atomic(Acceptor),
 }
 
 impl KeyState {
@@ -95,6 +100,7 @@ impl KeyState {
             Kind::Causal => KeyState::Causal(Siblings::default()),
             Kind::Lww => KeyState::Lww(Register::default()),
             Kind::Lattice => KeyState::Lattice(Fragments::default()),
+            Kind::Atomic => KeyState::Atomic(Acceptor::default()),
         }
     }
 
@@ -104,6 +110,17 @@ impl KeyState {
             KeyState::Causal(_) => Kind::Causal,
             KeyState::Lww(_) => Kind::Lww,
             KeyState::Lattice(_) => Kind::Lattice,
+            KeyState::Atomic(_) => Kind::Atomic,
+        }
+    }
+
+    /// Returns the state as a backup stores it.
+    pub(crate) fn for_backup(self, mutant: Option<Mutant>) -> KeyState {
+        match self {
+            KeyState::Atomic(acceptor) if !mutant!(mutant, RestoreKeepsBallots) => {
+                KeyState::Atomic(acceptor.for_backup())
+            }
+            other => other,
         }
     }
 
@@ -123,6 +140,10 @@ impl KeyState {
                 mine.sync(theirs);
                 Vec::new()
             }
+            (KeyState::Atomic(mine), KeyState::Atomic(theirs)) => {
+                mine.sync(theirs);
+                Vec::new()
+            }
             _ => Vec::new(),
         }
     }
@@ -133,6 +154,7 @@ impl KeyState {
             KeyState::Causal(siblings) => siblings.seen().contains(dot),
             KeyState::Lww(register) => register.covers(dot, stamp),
             KeyState::Lattice(fragments) => fragments.covers(dot),
+            KeyState::Atomic(acceptor) => acceptor.accepted.dot() >= dot,
         }
     }
 
@@ -140,7 +162,7 @@ impl KeyState {
     pub fn seen(&self) -> DotSet {
         match self {
             KeyState::Causal(siblings) => siblings.seen().clone(),
-            KeyState::Lww(register) => register.seen(),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => register.seen(),
             KeyState::Lattice(fragments) => fragments.seen(),
         }
     }
@@ -151,7 +173,7 @@ impl KeyState {
             KeyState::Causal(siblings) => {
                 siblings.iter().map(|(_, version)| version.stamp).max().unwrap_or_default()
             }
-            KeyState::Lww(register) => register.stamp(),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => register.stamp(),
             KeyState::Lattice(fragments) => fragments.stamp,
         }
     }
@@ -168,7 +190,9 @@ impl KeyState {
                 }
                 (siblings.len(), (siblings.len() > 1).then_some(Millis(second)))
             }
-            KeyState::Lww(register) => (usize::from(register.winner.is_some()), None),
+            KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+                (usize::from(register.winner.is_some()), None)
+            }
             KeyState::Lattice(fragments) => {
                 (usize::from(fragments.valid().next().is_some()) + fragments.unjoined().count(), None)
             }
@@ -181,6 +205,7 @@ impl KeyState {
             KeyState::Causal(siblings) => siblings.seen().is_empty(),
             KeyState::Lww(register) => register.is_empty(),
             KeyState::Lattice(fragments) => fragments.is_unwritten(),
+            KeyState::Atomic(acceptor) => acceptor.is_empty(),
         }
     }
 
@@ -190,7 +215,7 @@ impl KeyState {
             KeyState::Causal(siblings) => {
                 siblings.iter().map(|(_, version)| version.content.size_bytes() + version.past().len()).sum()
             }
-            KeyState::Lww(_) => 0,
+            KeyState::Lww(_) | KeyState::Atomic(_) => 0,
             KeyState::Lattice(fragments) => fragments.iter().map(|fragment| fragment.value.len()).sum(),
         };
         size_bytes > RECORD_BYTES_MAX / 4

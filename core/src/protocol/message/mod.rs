@@ -14,6 +14,7 @@ use crate::model::request::{
 };
 use crate::model::storage_key;
 use crate::model::version::{Digest, codec};
+use atomic::AtomicMessage;
 use bytes::{BufMut, Bytes, BytesMut};
 use census::{CountReply, CountRequest};
 use exchange::Exchange;
@@ -139,6 +140,8 @@ pub enum Message {
         /// The outcome for the client.
         outcome: Outcome,
     },
+    /// Paxos on a key of an atomic keyspace.
+    Atomic(PlanVersion, AtomicMessage),
     /// Anti-entropy: compares Merkle trees and repairs differences.
     Tree(PlanVersion, Exchange),
     /// Requests or returns a page of a scan.
@@ -355,6 +358,10 @@ impl Message {
                 b.bytes(key);
                 codec::put_record(b, record);
             }
+            Message::Atomic(_, message) => {
+                b.put_u8(16);
+                message.put(b);
+            }
             Message::Tree(_, exchange) => {
                 b.put_u8(11);
                 exchange.put(b);
@@ -469,6 +476,7 @@ impl Message {
                 key: r.bytes("key")?,
                 record: codec::read_record(&mut r)?,
             },
+            16 => Message::Atomic(first, AtomicMessage::read(&mut r)?),
             11 => Message::Tree(first, Exchange::read(&mut r)?),
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
             33 => Message::Count(first, CountRequest::read(&mut r)?),
@@ -478,6 +486,7 @@ impl Message {
         };
         if let Message::Replicated { plan, .. }
         | Message::ReadReply { plan, .. }
+        | Message::Atomic(plan, _)
         | Message::Tree(plan, _)
         | Message::Pages(plan, _)
         | Message::Count(plan, _)
@@ -512,6 +521,7 @@ impl Message {
         match self {
             Message::Replicated { plan, .. }
             | Message::ReadReply { plan, .. }
+            | Message::Atomic(plan, _)
             | Message::Tree(plan, _)
             | Message::Pages(plan, _)
             | Message::Count(plan, _)
@@ -599,6 +609,7 @@ impl Message {
             } => record.head.len() + record.body.len(),
             Message::PluginChunk { bytes, .. } => bytes.len(),
             Message::Forwarded { outcome, .. } => outcome.size_bytes(),
+            Message::Atomic(_, message) => message.size_bytes(),
             Message::Tree(_, exchange) => exchange.size_bytes(),
             Message::Pages(_, pages) => pages.size_bytes(),
             Message::Scrub(_, check) => check.size_bytes(),
@@ -653,6 +664,7 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
 }
 
 pub(crate) mod agreement;
+pub mod atomic;
 pub(crate) mod census;
 pub(crate) mod exchange;
 pub(crate) mod gossip;

@@ -82,8 +82,8 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.varint(missing.len() as u64);
             missing.iter().for_each(|dot| put_dot(b, *dot));
         }
-        Problem::Changed { context } => {
-            b.put_u8(25);
+        Problem::Changed { context, is_conclusive } => {
+            b.put_u8(if *is_conclusive { 29 } else { 25 });
             b.bytes(context);
         }
         Problem::DiskFull { node } => {
@@ -180,7 +180,8 @@ pub(super) fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
             context: r.bytes("context")?,
         },
         21 => Problem::Stale { missing: read_dots(r)? },
-        25 => Problem::Changed { context: r.bytes("context")? },
+        25 => Problem::Changed { context: r.bytes("context")?, is_conclusive: false },
+        29 => Problem::Changed { context: r.bytes("context")?, is_conclusive: true },
         22 => Problem::DiskFull { node: r.string("node")? },
         23 => Problem::NotServing { node: r.string("node")? },
         24 => {

@@ -9,8 +9,9 @@ use crate::base::mutant::mutant;
 use crate::base::record::Durability;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::MemberState;
+use crate::model::catalog::Policy;
 use crate::model::quorum::Requirement;
-use crate::model::request::{Acks, Outcome, Problem, Request};
+use crate::model::request::{Acks, Operation, Outcome, Problem, Request};
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
@@ -25,6 +26,8 @@ const RETURN_MS_MAX: u64 = 200;
 /// A request that another node coordinates.
 pub(super) struct Forwarding {
     origin: Origin,
+    /// The node, if the key has one coordinator. Another then takes over as soon as the link to it breaks.
+    sole_coordinator: Option<NodeId>,
     deadline: Millis,
     is_write: bool,
     needed: u32,
@@ -34,17 +37,34 @@ pub(super) struct Forwarding {
     fallback: Option<Box<Request>>,
 }
 
-/// Which primary coordinates a write to a keyspace that merges at write.
+/// Which primary coordinates a request that [`needs_one_coordinator`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Routing {
+    /// The first one for a write, and any for a get.
     FirstPrimary,
+    /// The first one, even for a get.
+    ToProposer,
     AnyPrimary,
 }
 
-/// Returns the primary to which this one should leave a write, if any.
+/// Returns whether the concurrent requests of a key should meet at one node.
 ///
-/// One coordinator for a key in each datacenter means that concurrent puts are merged before their clients are
-/// answered. It is an optimization: the versions of two coordinators are joined later (R23).
+/// Puts are then merged before their clients are answered, one of two conditional writes fails, and the rounds of an
+/// atomic key do not outbid each other. Nothing is lost with two coordinators: their versions are joined later (R23)
+/// or become siblings, and Paxos orders their rounds (R24).
+fn needs_one_coordinator(cluster_view: &ClusterView, admitted: &Admitted, operation: &Operation) -> bool {
+    let entry = &admitted.target.entry;
+    let is_conditional = matches!(
+        operation,
+        Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
+    );
+    entry.settings.policy == Policy::Atomic
+        || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere))
+        || (operation.is_write() && cluster_view.merges_at_write(entry))
+}
+
+/// Returns the primary to which this one should leave a request, if any. Each datacenter has its own, except for an
+/// atomic key.
 pub(super) fn first_primary(
     ctx: &StepContext,
     cluster_view: &ClusterView,
@@ -53,9 +73,8 @@ pub(super) fn first_primary(
     routing: Routing,
 ) -> Option<NodeId> {
     if routing == Routing::AnyPrimary
-        || !request.operation.is_write()
-        || !matches!(admitted.origin, Origin::Client { .. })
-        || !cluster_view.merges_at_write(&admitted.target.entry)
+        || !matches!(admitted.origin, Origin::Client { .. } | Origin::Scan { .. } | Origin::Watch { .. })
+        || !needs_one_coordinator(cluster_view, admitted, &request.operation)
     {
         return None;
     }
@@ -67,7 +86,7 @@ pub(super) fn first_primary(
     let mut earlier = admitted.required.primaries.iter().copied().take_while(|node| *node != ctx.config.node);
     earlier.find(|node| {
         cluster_view.is_up(*node)
-            && !cluster_view.is_remote(*node)
+            && (!cluster_view.is_remote(*node) || admitted.target.entry.settings.policy == Policy::Atomic)
             && cluster_view.speaks(*node, request.operation.protocol())
             && cluster_view.membership.uptime_at(*node, until_ms).is_some()
     })
@@ -131,10 +150,23 @@ pub(super) fn candidates(
     // One with a full disk refuses puts, which the others may still have a quorum for.
     candidates.sort_by_key(|node| {
         let is_full = is_write && cluster_view.membership.full_disks.contains(node);
-        (cluster_view.membership.state_of(*node) != MemberState::Up, cluster_view.is_remote(*node), is_full)
+        let is_far = cluster_view.is_remote(*node) && target.entry.settings.policy != Policy::Atomic;
+        (cluster_view.membership.state_of(*node) != MemberState::Up, is_far, is_full)
     });
     candidates.extend(fallbacks);
     Ok(Some(candidates))
+}
+
+impl Forwarding {
+    /// Returns the error for a request whose coordinator has not replied.
+    fn unanswered(&self, ctx: &mut StepContext) -> Problem {
+        let needed = self.needed;
+        if !self.is_write {
+            return Problem::NotEnoughReplicas { needed, reachable: 0, rebuilding: 0 };
+        }
+        ctx.counters.uncertain += 1;
+        Problem::Uncertain { dot: None, context: Bytes::new(), acks: Acks { needed, ..Acks::default() } }
+    }
 }
 
 impl Coordinator {
@@ -165,6 +197,7 @@ impl Coordinator {
         let (
             Origin::Client { .. }
             | Origin::Scan { .. }
+            | Origin::Watch { .. }
             | Origin::ConflictLog(_)
             | Origin::Peer { is_behind: true, .. },
             Some((to, until)),
@@ -184,7 +217,11 @@ impl Coordinator {
             request.timeout_ms = Some(left_ms - (left_ms / RETURN_ONE_IN).min(RETURN_MS_MAX));
         }
         let durability = admitted.target.entry.settings.durability;
-        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability, fallback });
+        let sole_coordinator =
+            needs_one_coordinator(cluster_view, admitted, &request.operation).then_some(to);
+        let forwarding =
+            Forwarding { origin, sole_coordinator, deadline, is_write, needed, durability, fallback };
+        self.forwarding.insert(op, forwarding);
         ctx.set_timer(deadline, Timer::Forward(op));
         ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
         Ok(())
@@ -242,14 +279,26 @@ impl Coordinator {
     }
 
     pub(crate) fn forward_timed_out(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
-        let Some(Forwarding { origin, needed, is_write, .. }) = self.forwarding.remove(&op) else { return };
-        let problem = if is_write {
-            ctx.counters.uncertain += 1;
-            Problem::Uncertain { dot: None, context: Bytes::new(), acks: Acks { needed, ..Acks::default() } }
-        } else {
-            Problem::NotEnoughReplicas { needed, reachable: 0, rebuilding: 0 }
-        };
-        self.refuse(ctx, cluster_view, origin, problem);
+        let Some(forwarding) = self.forwarding.remove(&op) else { return };
+        let problem = forwarding.unanswered(ctx);
+        self.refuse(ctx, cluster_view, forwarding.origin, problem);
+    }
+
+    /// Stops waiting for the sole coordinator of a key once its link has changed, because its replies may be lost.
+    /// Clients then retry at once, instead of after their timeout.
+    pub(crate) fn forward_link_changed(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        peer: NodeId,
+    ) {
+        let mut lost = Vec::new();
+        for (op, forwarding) in self.forwarding.iter().filter(|(_, it)| it.sole_coordinator == Some(peer)) {
+            lost.push((*op, forwarding.unanswered(ctx)));
+        }
+        for (op, problem) in lost {
+            self.on_forward_reply(ctx, cluster_view, op, Outcome::Failed(problem));
+        }
     }
 
     /// Returns the number of requests that wait for other nodes, apart from watches.

@@ -8,10 +8,11 @@
 //! ```
 //!
 //! A request is always coordinated by a primary of its key, or by a fallback replica that uses its own actor.
-//! `reads` and `writes` execute admitted requests. This component also builds on their results: it assembles
+//! `reads`, `writes` and `atomic` execute admitted requests. This component also builds on their results: it assembles
 //! the pages of scans, serves watches and writes conflict logs.
 
 mod all_copies;
+mod atomic;
 mod check;
 mod conflict_log;
 #[cfg(test)]
@@ -27,7 +28,7 @@ use crate::base::key;
 use crate::base::mutant::mutant;
 use crate::base::ring::ReplicationFactor;
 use crate::cluster::conflict::EntryId;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Scope};
@@ -55,6 +56,8 @@ pub(crate) enum Action {
     Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
     /// Write a key.
     Write { admitted: Admitted, request: Request },
+    /// Read or write an atomic key. A get that `has_other_proposer` comes back if it needs a round.
+    Propose { admitted: Admitted, request: Request, has_other_proposer: bool },
     /// Find the keys of a page, for [`Coordinator::page_found`].
     Scan(OpId, ScanRequest),
     /// Call [`Coordinator::coordinate`] for an internal request, after the earlier ones have started.
@@ -154,6 +157,9 @@ impl Coordinator {
         }
         check_local_level(cluster_view, &entry, request.level)?;
         let mut need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
+        if entry.settings.policy == Policy::Atomic {
+            need = atomic::need(&entry.settings, &request, need)?;
+        }
         if matches!(origin, Origin::Peer { node, .. } if cluster_view.is_remote(node))
             && need.scope == Scope::Local
             && request.operation.is_write()
@@ -197,15 +203,16 @@ impl Coordinator {
             Operation::Import { record } => return self.import(ctx, cluster_view, admitted, record),
             _ => {}
         }
-        match forward::candidates(cluster_view, &admitted, request.operation.is_write())? {
-            Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates, None),
-            None => match forward::first_primary(ctx, cluster_view, &admitted, &request, routing) {
-                Some(first) => {
-                    let fallback = Some(Box::new(request.clone()));
-                    self.forward(ctx, cluster_view, &admitted, request, &[first], fallback)
-                }
-                None => self.admit(ctx, cluster_view, admitted, request),
-            },
+        let is_write = request.operation.is_write();
+        if let Some(candidates) = forward::candidates(cluster_view, &admitted, is_write)? {
+            return self.forward(ctx, cluster_view, &admitted, request, &candidates, None);
+        }
+        match forward::first_primary(ctx, cluster_view, &admitted, &request, routing) {
+            Some(first) if is_write || routing == Routing::ToProposer => {
+                let fallback = Some(Box::new(request.clone()));
+                self.forward(ctx, cluster_view, &admitted, request, &[first], fallback)
+            }
+            first => self.admit(ctx, cluster_view, admitted, request, first.is_some()),
         }
     }
 
@@ -216,19 +223,24 @@ impl Coordinator {
         cluster_view: &ClusterView,
         admitted: Admitted,
         request: Request,
+        has_other_proposer: bool,
     ) -> Result<(), Problem> {
         let target = &admitted.target;
         debug_assert!(
             admitted.sloppy || admitted.required.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict request"
         );
-        let is_internal = matches!(admitted.origin, Origin::Watch { .. })
+        let is_internal = matches!(admitted.origin, Origin::Watch { .. } | Origin::Collection)
             || !target.entry.is_visible()
             || matches!(request.operation, Operation::Get { want: Want::State, .. });
         if !is_internal {
             self.hot_keys
                 .note(ctx.now, target, request.operation.is_write())
                 .inspect_err(|_| ctx.counters.too_hot += 1)?;
+        }
+        if target.entry.settings.policy == Policy::Atomic {
+            self.actions.push(Action::Propose { admitted, request, has_other_proposer });
+            return Ok(());
         }
         let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),

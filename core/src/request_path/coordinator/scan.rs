@@ -59,6 +59,7 @@ pub(crate) struct Page {
     /// The part of the scan that remained when this page started.
     range: Range,
     is_bare: bool,
+    has_values: bool,
     level: Level,
     wall: Millis,
     deadline: Millis,
@@ -187,6 +188,7 @@ impl Coordinator {
             partition_start,
             range,
             is_bare: scan.is_bare,
+            has_values: scan.show != Show::Keys,
             level,
             wall,
             deadline,
@@ -351,6 +353,14 @@ impl Coordinator {
         let Some(mut page) = self.pages.remove(&op) else { return };
         let mut pieces = std::mem::take(&mut page.pieces);
         pieces.retain(|piece| !matches!(piece, Piece::Item(item) if item.is_gone()));
+        if !page.has_values {
+            // The get of an atomic key was only needed to learn whether it exists.
+            for piece in &mut pieces {
+                if let Piece::Item(item) = piece {
+                    item.got.take_if(|got| got.is_ok());
+                }
+            }
+        }
         let (mut bytes, mut fitting) = (0, 0);
         for piece in &mut pieces {
             let size = piece.size_bytes();

@@ -4,14 +4,14 @@
 
 use crate::base::id::{Dot, Millis};
 use crate::model::request::{WriteEffect, WriteId};
-use crate::model::version::{KeyState, RequestMark, Version};
+use crate::model::version::{Acceptor, KeyState, RequestMark, Version};
 
 /// Looks up a write in the joined state of R replicas. Expiry is evaluated at `now`.
 pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
     let dot = match (write, state) {
         (WriteId::Dot(dot), _) => Some(dot).filter(|dot| state.seen().contains(*dot)),
         (WriteId::Request(id), KeyState::Causal(siblings)) => siblings.of_request(id).map(|done| done.dot),
-        (WriteId::Request(id), KeyState::Lww(register)) => {
+        (WriteId::Request(id), KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. })) => {
             let is_of_it = |version: &Version| version.request.as_ref().is_some_and(RequestMark::with_id(id));
             register.winner.iter().find(|(_, version)| is_of_it(version)).map(|(dot, _)| *dot)
         }
@@ -21,7 +21,9 @@ pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
     let is_it = |(own, version): &(Dot, Version)| *own == dot && !version.is_expired(now);
     let is_live = match state {
         KeyState::Causal(siblings) => siblings.iter().any(is_it),
-        KeyState::Lww(register) => register.winner.iter().any(is_it),
+        KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
+            register.winner.iter().any(is_it)
+        }
         KeyState::Lattice(fragments) => fragments.iter().any(|fragment| fragment.claim.contains(dot)),
     };
     if is_live { WriteEffect::Live(dot) } else { WriteEffect::Replaced(dot) }

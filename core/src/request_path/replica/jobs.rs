@@ -7,9 +7,11 @@
 //! Pending acknowledgements are bounded by dropping the oldest peer requests. Omitting an acknowledgement is
 //! always safe, and a peer that has waited that long has timed out.
 
+use super::VoteRequest;
 use crate::base::id::{ActorId, Dot, NodeId, OpId};
 use crate::model::version::KeyState;
 use crate::protocol::event::Record;
+use crate::protocol::message::atomic::Vote;
 use crate::services::handoff::Kept;
 use std::collections::VecDeque;
 
@@ -26,6 +28,10 @@ pub(super) enum Job {
     Replace { state: KeyState, record: Record },
     /// Apply a locally coordinated write.
     Write(OpId),
+    /// Show an atomic key to this node's proposer, which then begins a round.
+    BeginRound(OpId),
+    /// Vote on an atomic key.
+    Vote(VoteRequest),
     /// Check whether operands can be validated or joined.
     ProcessOperands,
     /// Remove what all members have agreed to garbage collect.
@@ -36,6 +42,8 @@ pub(super) enum Job {
 pub(crate) enum Completion {
     /// A coordinator on another node.
     Peer { to: NodeId, op: OpId },
+    /// The proposer of an atomic key, which may be this node.
+    Vote { to: NodeId, op: OpId, vote: Vote },
     /// The replication of locally coordinated writes, and the actor that issued their dots.
     Own { replication: OpId, actor: ActorId },
     /// Hinted handoff, which counts the hints for each target.
@@ -94,7 +102,7 @@ impl Jobs {
         self.first.is_none()
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         usize::from(self.first.is_some()) + self.behind.len()
     }
 }
@@ -109,7 +117,7 @@ pub(super) fn extend(completions: &mut Vec<Completion>, more: Vec<Completion>) {
     let mut over = completions.len().saturating_sub(COMPLETIONS_MAX);
     if over > 0 {
         completions.retain(|completion| match completion {
-            Completion::Peer { .. } if over > 0 => {
+            Completion::Peer { .. } | Completion::Vote { .. } if over > 0 => {
                 over -= 1;
                 false
             }

@@ -31,11 +31,13 @@ mod pass_on_test;
 mod read;
 mod receive;
 mod store;
+mod vote;
 
 pub(crate) use jobs::Completion;
 pub(crate) use neighbours::Neighbours;
 pub(crate) use read::PeerRead;
 pub(crate) use receive::PeerState;
+pub(crate) use vote::VoteRequest;
 
 use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
@@ -238,6 +240,8 @@ impl Replica {
                         return active.jobs.push_front(job);
                     }
                 },
+                Job::BeginRound(round) => active.begin_round(ctx, components, round),
+                Job::Vote(request) => active.vote(ctx, components, request),
                 // Operands are always processed after the last job.
                 Job::ProcessOperands => {}
                 // The plugin's result would bring back the state that is being collected.

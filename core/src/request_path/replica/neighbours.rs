@@ -12,9 +12,10 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::KeyState;
+use crate::model::version::{Acceptor, KeyState};
 use crate::protocol::event::{Record, WriteOp};
 use crate::protocol::message::Refusal;
+use crate::protocol::message::atomic::Phase;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
 use crate::runtime::step::StepContext;
@@ -74,6 +75,16 @@ pub(crate) trait Neighbours {
 
     /// Abandons a write whose draft was lost before it was replicated.
     fn give_up(&mut self, ctx: &mut StepContext, op: OpId);
+
+    // Provided by the proposer of atomic keys:
+
+    /// Begins a round from the local copy, which is `None` if it is unreadable. Returns the phase to vote on.
+    fn own_copy_loaded(
+        &mut self,
+        ctx: &mut StepContext,
+        round: OpId,
+        own: Option<&Acceptor>,
+    ) -> Option<Phase>;
 
     // Provided by tombstone GC:
 

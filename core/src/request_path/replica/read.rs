@@ -99,6 +99,8 @@ impl Replica {
                 Job::Write(op) => components.refuse(ctx, op, Problem::Storage { reason: reason.to_owned() }),
                 Job::Close(completion) => components.complete(ctx, vec![completion], Err(Refusal::Storage)),
                 Job::Sync { completions, .. } => components.complete(ctx, completions, Err(Refusal::Storage)),
+                Job::BeginRound(round) => drop(components.own_copy_loaded(ctx, round, None)),
+                Job::Vote(request) => request.refuse(ctx),
                 Job::Replace { .. } | Job::ProcessOperands => {}
             }
         }

@@ -225,11 +225,16 @@ impl ActiveKey {
             KeyState::Lattice(_) => mutant!(ctx, LatticeOverwrite),
             _ => mutant!(ctx, OverwriteInsteadOfSync),
         };
-        if overwrite || state.is_empty() {
+        if overwrite || (state.is_empty() && !mutant!(ctx, RepairDropsPromise)) {
             self.draft.replace(incoming, record);
         } else {
             let before = state.clone();
             let reused = state.sync(&incoming);
+            if let (KeyState::Atomic(joined), KeyState::Atomic(own)) = (&mut *state, &before)
+                && mutant!(ctx, RepairDropsPromise)
+            {
+                joined.promised = own.promised.max(joined.accepted);
+            }
             if *state != before {
                 let mut record = record.filter(|_| *state == incoming);
                 if state.may_be_too_large() {

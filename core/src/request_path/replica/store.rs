@@ -8,7 +8,7 @@ use crate::base::id::{Millis, NodeId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::leaf::Share;
 use crate::model::target::Target;
-use crate::model::version::KeyState;
+use crate::model::version::{Acceptor, KeyState, codec};
 use crate::protocol::event::{Durability, Effect, Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::request_path::cluster_view::ClusterView;
@@ -23,6 +23,8 @@ pub(super) struct Batch {
     busy_key: BusyKey,
     pub(super) completions: Vec<Completion>,
     leaf: Option<TreeWrite>,
+    /// Whether the batch holds only a promise, which changes nothing for watchers.
+    is_promise: bool,
 }
 
 /// The key that a batch keeps busy.
@@ -42,6 +44,7 @@ impl Batch {
             busy_key: BusyKey::Nobody,
             completions: kept.into_iter().map(Completion::HintStored).collect(),
             leaf: None,
+            is_promise: false,
         }
     }
 }
@@ -135,10 +138,11 @@ impl Replica {
         if mutant!(ctx, WatchNotifiesEarly) {
             self.actions.push(Action::Stored(active.draft.target.storage_key.clone()));
         }
+        let is_promise = active.draft.only_promise().is_some();
         active.draft.submitted();
         active.batches += 1;
         active.last_batch =
-            Some(self.send_to_disk(ctx, Batch { busy_key, completions, leaf }, ops, durability));
+            Some(self.send_to_disk(ctx, Batch { busy_key, completions, leaf, is_promise }, ops, durability));
     }
 
     /// Overwrites a local copy without reading it.
@@ -156,7 +160,12 @@ impl Replica {
             [WriteOp::Put { key: target.storage_key.clone(), record }].into_iter().chain(leaf_op).collect();
         self.send_to_disk(
             ctx,
-            Batch { busy_key: BusyKey::Replaced(target.storage_key.clone()), completions, leaf: Some(leaf) },
+            Batch {
+                busy_key: BusyKey::Replaced(target.storage_key.clone()),
+                completions,
+                leaf: Some(leaf),
+                is_promise: false,
+            },
             ops,
             durability,
         );
@@ -183,13 +192,15 @@ impl Replica {
         ticket: Ticket,
         is_ok: bool,
     ) {
-        let Some(Task::Store(Batch { busy_key, completions, leaf })) = self.tasks.remove(ticket) else {
+        let Some(Task::Store(Batch { busy_key, completions, leaf, is_promise })) = self.tasks.remove(ticket)
+        else {
             return;
         };
         components.membership().state_stored();
         if let Some(leaf) = leaf {
             components.leaf_written(leaf, is_ok);
             if let BusyKey::Active(key) | BusyKey::Unread(key) | BusyKey::Replaced(key) = &busy_key
+                && !is_promise
                 && !mutant!(ctx, WatchNotifiesEarly)
             {
                 self.actions.push(Action::Stored(key.clone()));
@@ -270,7 +281,15 @@ impl ActiveKey {
         let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share));
         let (op, bound) = match (state, before) {
             (None, _) => (WriteOp::Remove { key }, None),
-            (Some(_), Some(_)) => (WriteOp::Put { key, record }, None),
+            // A promise is merged, so that the value is not written again. That relies on the stored state, which an
+            // earlier batch could still fail to write.
+            (Some(_), Some(_)) => match self.draft.only_promise().filter(|_| self.batches == 0) {
+                Some(ballot) => {
+                    let record = codec::record(&KeyState::Atomic(Acceptor::of_promise(ballot)));
+                    (WriteOp::Merge { key, record }, None)
+                }
+                None => (WriteOp::Put { key, record }, None),
+            },
             (Some(KeyState::Lww(register)), None) => {
                 let bound = components.membership().register_stamped(register.stamp());
                 match mutant!(ctx, LastArrivalWins) {

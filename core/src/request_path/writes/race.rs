@@ -74,7 +74,10 @@ impl LocalRegisters {
         if Condition::Unchanged.holds(now, context, &newest) || condition.holds(now, context, &newest) {
             return Ok(());
         }
-        Err(Problem::Changed { context: cluster_view.context_token_for_state(&write.target, &newest, now) })
+        Err(Problem::Changed {
+            is_conclusive: false,
+            context: cluster_view.context_token_for_state(&write.target, &newest, now),
+        })
     }
 }
 

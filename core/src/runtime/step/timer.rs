@@ -71,6 +71,10 @@ pub(crate) enum Timer {
     WatchQueue,
     /// Check watched keys for expiry, and drop unused subscriptions.
     Subscriptions,
+    /// A request for an atomic key timed out.
+    AtomicRequest(OpId),
+    /// Votes on an atomic key are late, or a backoff is over.
+    AtomicRound(OpId),
 }
 
 /// The pending timers.

@@ -154,7 +154,9 @@ impl AntiEntropy {
         // disk is sent again.
         let awaits_listing =
             place.metadata_service.layout().moving.is_some() && !place.metadata_service.is_listed(place.own);
-        let is_proven = !awaits_listing && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
+        let is_fenced = place.metadata_service.is_fenced();
+        let is_proven =
+            !awaits_listing && is_fenced && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
         if is_proven {
             self.actions.push(Action::Rebuilt);
         } else if !awaits_listing && place.ring.datacenters().len() > 1 && self.is_proven_locally(place) {

@@ -3,10 +3,12 @@
 //! This yields the keys or counts, the keys that need repair, and the rest of the range.
 
 use super::join::{Copies, Joined};
-use super::{Ended, Found, Held, Leg, RECORDS_MAX};
-use crate::base::mutant::mutant;
+use super::{Ended, Found, Held, Leg, RECORDS_MAX, ScanRequest};
+use crate::base::mutant::{MutantSource, mutant};
 use crate::base::rows::Row;
-use crate::model::request::{LoneValues, Show};
+use crate::cluster::placement::Placement;
+use crate::model::catalog::Policy;
+use crate::model::request::{KeyExport, LoneValues, Show};
 use crate::model::storage_key;
 use crate::model::version::codec::Lone;
 use crate::runtime::step::StepContext;
@@ -24,7 +26,7 @@ impl<W> Leg<W> {
     }
 
     /// Adds the joined replies to the page. Returns whether the page is complete.
-    pub(super) fn merge_replies(&mut self, ctx: &StepContext) -> bool {
+    pub(super) fn merge_replies(&mut self, ctx: &StepContext, place: &Placement) -> bool {
         // Stop where the shortest reply ends, because that replica may hold keys beyond it.
         let mut upto = self.part.end().clone();
         for answer in &self.answers {
@@ -64,7 +66,11 @@ impl<W> Leg<W> {
                 }
                 continue;
             }
-            self.take_key(storage_key, copies, answers.len());
+            if self.needs_round(ctx, place, &storage_key, &copies, answers.len()) {
+                self.take_unsettled(storage_key, &copies);
+            } else {
+                self.take_key(ctx, storage_key, copies, answers.len());
+            }
             taken += 1;
         }
         self.wanted.range.advance_to(upto);
@@ -120,8 +126,9 @@ impl<W> Leg<W> {
                 self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::NotRequested)))
             }
             Show::Digests | Show::States { .. } => {
-                let export =
-                    |row: Row| Copies::of(rows.record(row)).export(&rows.share(row.key), wall, with_values);
+                let export = |row: Row| {
+                    Copies::of(rows.record(row)).export(&rows.share(row.key), wall, with_values, None)
+                };
                 self.found.extend(rows.iter().filter_map(export).map(Found::Export))
             }
             Show::Conflicts => {}
@@ -134,8 +141,43 @@ impl<W> Leg<W> {
         keys
     }
 
+    /// Returns whether only a get can tell what an atomic key holds. `replicas` is the number of replies.
+    fn needs_round(
+        &self,
+        ctx: &StepContext,
+        place: &Placement,
+        storage_key: &Bytes,
+        copies: &Copies,
+        replicas: usize,
+    ) -> bool {
+        let ScanRequest { entry, show, wall, .. } = &self.wanted;
+        if entry.settings.policy != Policy::Atomic
+            || entry.settings.is_restoring()
+            || matches!(show, Show::Counts | Show::Conflicts)
+            || mutant!(ctx, ScanShowsUnchosen)
+        {
+            return false;
+        }
+        // A scan reads one set of primaries, and a moving key needs a majority of two.
+        let token = storage_key::token_of(storage_key);
+        let is_moving = token.is_some_and(|token| place.replica_map(entry).second_set(token).is_some());
+        is_moving || !copies.are_equal(replicas) || !copies.is_quiescent(*wall)
+    }
+
+    /// Adds a key that must be read with a get.
+    fn take_unsettled(&mut self, storage_key: Bytes, copies: &Copies) {
+        self.found_keys += 1;
+        self.found_bytes += storage_key.len() + copies.size_bytes();
+        match self.wanted.show {
+            Show::Digests | Show::States { .. } => self
+                .found
+                .extend(storage_key::into_key(storage_key).map(KeyExport::unread).map(Found::Export)),
+            _ => self.found.push(Found::Key(storage_key, Held::NeedsGet)),
+        }
+    }
+
     /// Adds an arbitrary key. `replicas` is the number of replies.
-    fn take_key(&mut self, storage_key: Bytes, copies: Copies, replicas: usize) {
+    fn take_key(&mut self, ctx: &StepContext, storage_key: Bytes, copies: Copies, replicas: usize) {
         let (wall, show) = (self.wanted.wall, self.wanted.show);
         if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {
             self.differing.push(storage_key.clone());
@@ -148,7 +190,7 @@ impl<W> Leg<W> {
         let found = match show {
             Show::Conflicts => copies.conflict(&storage_key, wall).map(Found::Conflict),
             Show::Digests | Show::States { .. } => {
-                copies.export(&storage_key, wall, with_values).map(Found::Export)
+                copies.export(&storage_key, wall, with_values, ctx.active_mutant()).map(Found::Export)
             }
             _ => copies.joined(wall, with_values).map(|held| Found::Key(storage_key, held)),
         };

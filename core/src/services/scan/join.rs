@@ -5,11 +5,12 @@
 
 use super::{Answer, Held, Range};
 use crate::base::id::Millis;
+use crate::base::mutant::Mutant;
 use crate::base::rows::{Cursor, Row, Rows};
 use crate::model::request::{Counts, KeyExport, LoneValues, OpenConflict};
 use crate::model::storage_key;
 use crate::model::version::codec;
-use crate::model::version::{Digest, KeyState};
+use crate::model::version::{KeyState, Kind};
 use crate::protocol::event::Record;
 use bytes::Bytes;
 
@@ -54,6 +55,11 @@ impl Copies {
             && self.other_heads.iter().all(|head| digest(head) == digest(&self.record.head))
     }
 
+    /// Returns whether an atomic key has no round in progress, and needs none for its expiry.
+    pub(super) fn is_quiescent(&self, wall: Millis) -> bool {
+        matches!(codec::outline(&self.record.head), Ok(KeyState::Atomic(it)) if it.is_quiescent() && !it.has_expired(wall))
+    }
+
     /// Returns the join of the copies, or `None` if nothing is live.
     #[inline]
     pub(super) fn joined(self, wall: Millis, with_values: bool) -> Option<Held> {
@@ -82,7 +88,13 @@ impl Copies {
     }
 
     /// Returns the key for a backup, or `None` if nothing is live.
-    pub(super) fn export(self, storage_key: &Bytes, wall: Millis, with_values: bool) -> Option<KeyExport> {
+    pub(super) fn export(
+        self,
+        storage_key: &Bytes,
+        wall: Millis,
+        with_values: bool,
+        mutant: Option<Mutant>,
+    ) -> Option<KeyExport> {
         let key = storage_key::into_key(storage_key.clone())?;
         let mut others = self.other_heads.iter().map(codec::outline);
         let decoded = codec::outline_with_size(&self.record.head).and_then(|(mut state, body_bytes)| {
@@ -90,13 +102,18 @@ impl Copies {
             others.try_for_each(|other| other.map(|other| drop(state.sync(&other))))?;
             Ok((state, sent, body_bytes))
         });
-        // An undecodable key must not pass for deleted. No backup has this digest, so a get follows.
+        // An undecodable key must not pass for deleted.
         let Ok((state, sent, body_bytes)) = decoded else {
-            return Some(KeyExport { key, digest: Digest([0; 16]), expires_at: None, record: None });
+            return Some(KeyExport::unread(key));
         };
-        let digest = if self.other_heads.is_empty() { sent } else { state.digest() };
+        let mut digest = if self.other_heads.is_empty() { sent } else { state.digest() };
         let is_whole = with_values && digest == sent && body_bytes == self.record.body.len();
-        let record = (is_whole && self.size_bytes() <= LoneValues::ROW_BYTES_MAX).then_some(self.record);
+        let mut record = (is_whole && self.size_bytes() <= LoneValues::ROW_BYTES_MAX).then_some(self.record);
+        if state.kind() == Kind::Atomic {
+            let whole = record.and_then(|record| codec::state(&record).ok());
+            record = whole.map(|whole| codec::record(&whole.for_backup(mutant)));
+            digest = state.clone().for_backup(mutant).digest();
+        }
         state.is_live(wall).then_some(KeyExport { key, digest, expires_at: state.values_expire_at(), record })
     }
 

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! One replica is asked for values, and the others only for heads. A key is returned with its state if R
-//! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get.
+//! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get,
+//! as does an atomic key whose state may not be chosen.
 //!
 //! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
 //! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
@@ -438,7 +439,7 @@ impl<W: Copy> Scans<W> {
             return;
         }
         ctx.clear_timer(round.due, Timer::Scan(op));
-        if round.merge_replies(ctx) {
+        if round.merge_replies(ctx, place) {
             return self.ended.push((round.requester, round.into_page()));
         }
         self.advance(ctx, place, round);

@@ -73,6 +73,8 @@ pub(crate) struct Scrub {
     seen: ScrubCounters,
     /// The latest damage number at the time this node last took a new actor because of damage.
     renewed_at: Option<u64>,
+    /// The latest damage number for which this node has asked for a new plan.
+    fenced_at: Option<u64>,
     /// Pending storage operations.
     tasks: Tasks<Task>,
     actions: Vec<Action>,
@@ -111,6 +113,8 @@ pub(crate) enum Action {
     /// Durably merge a record into a range that is being rebuilt. Call [`Scrub::write_begun`] first, and
     /// [`Scrub::written`] on completion.
     Merge { target: Target, record: Record },
+    /// Ask for a new plan, because votes on atomic keys may have been lost.
+    Fence,
     /// Rewrite this node's internal records in a range, with the same calls as for `Merge`.
     RewriteOwn { from: Bytes, to: Bytes },
     /// Mark the leaves of these slots as stale, with the same calls as for `Merge`. Then call

@@ -35,7 +35,7 @@ use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::codec;
+use crate::model::version::{Kind, codec};
 use crate::protocol::event::{Effect, Notice, Record, ScanPage, StorageFailure};
 use crate::protocol::message::scrub::Found;
 use crate::runtime::step::{Component, PageSize, StepContext};
@@ -168,6 +168,17 @@ impl Scrub {
             return self.end_rebuild(ctx, place);
         }
         let (keyspace, from, to) = (rebuild.keyspace, rebuild.cursor.clone(), rebuild.to.clone());
+        let kind = place.metadata_service.by_id(keyspace).map(|entry| entry.settings.policy.kind());
+        if kind == Some(Kind::Atomic) && !mutant!(ctx, ScrubWithoutFence) {
+            if self.fenced_at < rebuild.seen {
+                self.fenced_at = rebuild.seen;
+                self.actions.push(Action::Fence);
+                return self.postpone_rebuild(ctx);
+            }
+            if !place.metadata_service.is_fenced() {
+                return self.postpone_rebuild(ctx);
+            }
+        }
         if keyspace.0 == 0 && from < to {
             if let Some(rebuild) = &mut self.rebuild {
                 rebuild.cursor = to.clone();

@@ -7,14 +7,14 @@
 use super::batch::Batch;
 use super::gc_coordinator::Stage;
 use super::index::{KeyRange, Note};
-use super::{GcView, Task, TombstoneGc, to_retire};
+use super::{Action, GcView, Task, TombstoneGc, to_retire};
 use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Scope;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::codec;
+use crate::model::version::{KeyState, codec};
 use crate::protocol::event::{ScanPage, StorageFailure};
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, KEYS_MAX};
 use crate::runtime::step::{PageSize, StepContext};
@@ -35,6 +35,8 @@ const SKIPPED_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 48 << 10;
 /// The extra size charged for a key that still has a value, because every replica reads it once.
 const VALUE_WEIGHT_BYTES: usize = 2 << 10;
+/// The size charged for an atomic key that needs a round, which bounds how many run at once.
+const ROUND_WEIGHT_BYTES: usize = 256;
 /// The number of periods after which a range that had a round is scanned again.
 const RESCAN_PERIODS: u64 = 5;
 
@@ -168,7 +170,7 @@ impl TombstoneGc {
     /// Adds a key to the batch if it can be collected now. Returns a note if the key must be scanned again
     /// later.
     fn consider(
-        &self,
+        &mut self,
         ctx: &mut StepContext,
         cluster_view: &GcView,
         entry: &std::sync::Arc<KeyspaceEntry>,
@@ -182,6 +184,11 @@ impl TombstoneGc {
             return None;
         }
         let (action, noted) = match state.collectable_at() {
+            Some(at) if at <= ctx.now && matches!(&state, KeyState::Atomic(it) if !it.is_removable()) => {
+                gathering.bytes += ROUND_WEIGHT_BYTES;
+                self.actions.push(Action::GetAtomic(target));
+                return Some(Note::of(storage_key, self.rescan_time(ctx), Some(at)));
+            }
             Some(at) if at <= ctx.now => {
                 let since = at.max(Millis(state.stamp().millis));
                 (GcAction::Remove, Note::of(storage_key, self.rescan_time(ctx), Some(since)))

@@ -93,7 +93,11 @@ impl GcMarkers {
     /// Returns `state`, or what the GC marker remembers if the key was reaped and storage has nothing.
     pub(crate) fn or_reaped_state(&self, storage_key: &Bytes, state: KeyState) -> KeyState {
         match self.in_force(storage_key).filter(|gc_marker| gc_marker.is_reaped()) {
-            Some(gc_marker) if state.is_empty() && !matches!(state, KeyState::Lww(_)) => gc_marker.remains(),
+            Some(gc_marker)
+                if state.is_empty() && !matches!(state, KeyState::Lww(_) | KeyState::Atomic(_)) =>
+            {
+                gc_marker.remains()
+            }
             _ => state,
         }
     }

@@ -153,6 +153,9 @@ impl TombstoneGc {
                 cluster_view.scope(&target.entry, target.token).iter().all(|node| members.contains(node));
             confirmed[index] =
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
+            if let Some(KeyState::Atomic(acceptor)) = outline.as_ref().filter(|_| confirmed[index]) {
+                self.actions.push(Action::RaiseBallotFloor(acceptor.promised));
+            }
             self.gc_markers.watch(target.storage_key.clone(), round);
             known.push((target, outline.unwrap_or_else(|| KeyState::empty(kind)), subject));
         }
@@ -415,7 +418,7 @@ impl TombstoneGc {
         }
         let upto = state.seen().last(own);
         let remains = match state {
-            KeyState::Lww(_) => KeyState::empty(state.kind()),
+            KeyState::Lww(_) | KeyState::Atomic(_) => KeyState::empty(state.kind()),
             _ => gc_marker.remains(),
         };
         self.member.counts.reaped += 1;

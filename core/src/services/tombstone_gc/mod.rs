@@ -42,7 +42,7 @@ use crate::cluster::placement::Placement;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::target::Target;
-use crate::model::version::{DotSet, KeyState};
+use crate::model::version::{Ballot, DotSet, KeyState};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
 use crate::runtime::step::{self, Component, StepContext, Tasks, Timer};
 use crate::services::handoff::Hints;
@@ -101,10 +101,14 @@ pub(crate) enum Action {
     Close(Target, RoundId),
     /// Checkpoint a lattice: store the contributions of its dead actors again, under a new dot.
     Checkpoint { target: Target, actors: Vec<ActorId>, did: DotSet },
+    /// Refuse votes up to this ballot, because an atomic key that promised it may be removed.
+    RaiseBallotFloor(Ballot),
+    /// Get an atomic key, which completes its last round or has its expiry chosen.
+    GetAtomic(Target),
     /// Report ranges of the disk that cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
     /// Report a key that was found on disk with this state, and that may not be tracked in memory.
-    Found(Target, KeyState),
+    Found(Target, Box<KeyState>),
     /// Forget former actors of this node that no context names any more.
     Forget(BTreeSet<ActorId>),
 }
@@ -348,7 +352,7 @@ impl TombstoneGc {
         let actors = match state {
             KeyState::Causal(siblings) => siblings.seen().actors(),
             KeyState::Lattice(fragments) => fragments.seen().actors(),
-            KeyState::Lww(_) => 0,
+            KeyState::Lww(_) | KeyState::Atomic(_) => 0,
         };
         self.largest[0] = self.largest[0].max(actors);
         let gone_at = state.collectable_at();

@@ -75,8 +75,8 @@ impl RollCalls {
     pub(super) fn walked(&mut self, state: Option<&KeyState>) {
         for call in self.calls.values_mut().filter(|call| call.is_walked) {
             match state {
-                // Actors are never retired from an `lww` register.
-                Some(KeyState::Lww(_)) => {}
+                // Actors are never retired from an `lww` or atomic key.
+                Some(KeyState::Lww(_) | KeyState::Atomic(_)) => {}
                 Some(state) => {
                     let seen = state.seen();
                     let actors = seen.spans().iter().map(|span| span.actor);

@@ -138,7 +138,7 @@ impl TombstoneGc {
                 continue;
             };
             self.roll_call.walked(Some(&state));
-            self.actions.push(Action::Found(Target::new(entry, &key), state));
+            self.actions.push(Action::Found(Target::new(entry, &key), Box::new(state)));
         }
         if let Some((at, _)) = self.walk.ranges.last_mut() {
             *at = page.next.unwrap_or(to);

@@ -102,6 +102,7 @@ fn without_conflict(
         ([(value, version), ..], policy) => {
             let reason = match policy {
                 Policy::Lww => "the version with the highest timestamp wins, and no other is kept",
+                Policy::Atomic => "this is the highest accepted version; a get confirms it with a majority",
                 Policy::Lattice(_) => "all valid operands are merged into one state",
                 _ if version.receipt.is_some() => "the only version is a stored resolution",
                 _ => "there is only one version",
@@ -148,6 +149,7 @@ fn dots(state: &KeyState) -> Vec<Dot> {
     match state {
         KeyState::Causal(siblings) => siblings.iter().map(|(dot, _)| *dot).collect(),
         KeyState::Lww(register) => register.winner.iter().map(|(dot, _)| *dot).collect(),
+        KeyState::Atomic(_) => state.live_dots(),
         KeyState::Lattice(_) => Vec::new(),
     }
 }

@@ -44,6 +44,7 @@ pub(super) fn why_none(entry: &KeyspaceEntry) -> Option<&'static str> {
         Policy::Lww => Some(
             "the lww policy has no conflict log, because it does not detect concurrent writes; resolver:lww does",
         ),
+        Policy::Atomic => Some("an atomic keyspace has no conflict log, because it has no conflicts"),
         Policy::Lattice(_) => Some("a lattice has no conflict log, because it merges every write"),
         _ => Some(
             "the conflict log is off; turn it on with `merganser keyspace set KEYSPACE --conflict-log 7d`",

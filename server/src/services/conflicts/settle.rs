@@ -260,7 +260,9 @@ impl Write<'_> {
 }
 
 fn changed(keyspace: &Keyspace<'_>, found: &Inspection, message: &str) -> Status {
-    let problem =
-        problem::of(&Problem::Changed { context: found.context.clone() }, &keyspace.shared().directory);
+    let problem = problem::of(
+        &Problem::Changed { context: found.context.clone(), is_conclusive: false },
+        &keyspace.shared().directory,
+    );
     problem::status(v1::Problem { message: message.into(), ..problem })
 }

@@ -140,12 +140,12 @@ impl KeyspacesService {
     /// Returns the complete settings of a new keyspace.
     pub(super) async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
         let mut change = self.change(given).await?;
-        let mut base = Settings::new(Policy::Siblings);
+        let mut base = Settings::new(change.policy.clone().unwrap_or(Policy::Siblings));
         if let Some(n) = change.copies.as_ref().map(ReplicationFactor::most).or(change.n) {
             // R and W that were not given follow N.
             (base.n, base.r, base.w) = (n, n / 2 + 1, n / 2 + 1);
         }
-        if self.is_three_way(change.policy.as_ref().unwrap_or(&base.policy)).await? {
+        if self.is_three_way(&base.policy).await? {
             base.ancestors = ANCESTORS_DEFAULT;
             // Whoever configures write-back expects siblings to be stored.
             if change.write_back_delay_ms.is_none() && self.has_protocol_8().await? {
@@ -222,6 +222,7 @@ pub(super) fn policy_text(policy: &Policy) -> String {
     match policy {
         Policy::Siblings => "siblings".into(),
         Policy::Lww => "lww".into(),
+        Policy::Atomic => "atomic".into(),
         Policy::Resolver(plugin) => format!("resolver:{}", plugin.name),
         Policy::Lattice(plugin) => format!("lattice:{}", plugin.name),
     }
@@ -312,7 +313,7 @@ pub(super) fn may_set(
         requester.must(Right::Operator, name)?;
     }
     match settings.policy.trim().to_ascii_lowercase().as_str() {
-        "" | "siblings" | "lww" => Ok(()),
+        "" | "siblings" | "lww" | "atomic" => Ok(()),
         _ => requester.must(Right::Attach, name),
     }
 }

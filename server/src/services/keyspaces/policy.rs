@@ -24,17 +24,18 @@ impl KeyspacesService {
         }
     }
 
-    /// Parses a policy, in any letter case: `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, or a
+    /// Parses a policy, in any letter case: `siblings`, `lww`, `atomic`, `resolver:<plugin>`, `lattice:<plugin>`, or a
     /// plugin's name. The name of its world may also precede a plugin.
     pub(super) async fn policy(&self, text: &str) -> Result<Policy, Status> {
         let lower = text.to_ascii_lowercase();
         let unknown = || {
-            let known = "siblings, lww, a plugin's name, resolver:<plugin> or lattice:<plugin>";
+            let known = "siblings, lww, atomic, a plugin's name, resolver:<plugin> or lattice:<plugin>";
             problem::invalid("policy", format!("{text:?} is not a policy; use {known}"))
         };
         let (resolves, entry) = match lower.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())) {
             None if lower.trim() == "siblings" => return Ok(Policy::Siblings),
             None if lower.trim() == "lww" => return Ok(Policy::Lww),
+            None if lower.trim() == "atomic" => return Ok(Policy::Atomic),
             None => {
                 let entry = self.plugin(lower.trim()).await.map_err(|_| unknown())?.entry;
                 (entry.world.resolves(), entry)

@@ -17,7 +17,7 @@ use merganser_core::model::request::{
     Presence, Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView,
     Sloppiness, Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
-use merganser_core::model::version::{Context, Stamp};
+use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::scan_reply::{self, EncodedItems};
 use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
@@ -296,6 +296,10 @@ pub(crate) fn got(reply: GetReply, directory: &Directory) -> v1::GetReply {
 fn got_of(reply: GetReply) -> v1::GetReply {
     v1::GetReply {
         state: state(reply.presence),
+        revision: revision(
+            &reply.context,
+            reply.siblings.first().and_then(|value| value.dots.first().copied()),
+        ),
         siblings: reply.siblings.into_iter().map(sibling).collect(),
         accepts_base: Context::names_value(&reply.context),
         merges_at_write: Context::is_of_merging_keyspace(&reply.context),
@@ -303,6 +307,16 @@ fn got_of(reply: GetReply) -> v1::GetReply {
         resolution: Some(resolution(reply.resolution)),
         acks: None,
         heeds_at_least: true,
+    }
+}
+
+/// Returns the fencing token of a write to an atomic key, and nothing in other keyspaces.
+fn revision(context: &Bytes, write: Option<Dot>) -> Bytes {
+    match write {
+        Some(dot) if Context::is_of_atomic_keyspace(context) => {
+            Bytes::copy_from_slice(&Ballot::of_dot(dot).to_bytes())
+        }
+        _ => Bytes::new(),
     }
 }
 
@@ -361,6 +375,7 @@ pub(crate) fn report(MergeReport { discarded, coincided, is_unknown }: MergeRepo
 pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply {
     v1::WriteReply {
         dot: Some(dot(reply.dot)),
+        revision: revision(&reply.context, Some(reply.dot)),
         accepts_base: Context::names_value(&reply.context),
         merge: reply.merge.map(|merge| v1::WriteMerge {
             report: Some(report(merge.report)),

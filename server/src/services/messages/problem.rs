@@ -79,9 +79,10 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
             (Code::Unavailable, Some(Detail::NotServing(v1::NotServing { node: node.clone() })))
         }
         // gRPC lists a failed test-and-set as a use of this code.
-        Problem::Changed { context } => {
-            (Code::Aborted, Some(Detail::Changed(v1::Changed { context: context.clone() })))
-        }
+        Problem::Changed { context, is_conclusive } => (
+            Code::Aborted,
+            Some(Detail::Changed(v1::Changed { context: context.clone(), conclusive: *is_conclusive })),
+        ),
         Problem::Stale { missing } => {
             let missing = missing.iter().copied().map(convert::dot).collect();
             (Code::Unavailable, Some(Detail::Stale(v1::Stale { missing })))

@@ -52,7 +52,7 @@ pub(crate) fn omit_context(problem: &mut v1::Problem) {
         Detail::Uncertain(v1::Uncertain { context, .. })
         | Detail::SiblingLimit(v1::SiblingLimit { context, .. })
         | Detail::OperandLimit(v1::OperandLimit { context, .. })
-        | Detail::Changed(v1::Changed { context }),
+        | Detail::Changed(v1::Changed { context, .. }),
     ) = &mut problem.detail
     {
         problem.context_omitted |= !std::mem::take(context).is_empty();

@@ -129,7 +129,9 @@ mod tests {
             (10_000, TONIC_STATUS_BYTES_MAX, true),
             (64 << 10, TONIC_STATUS_BYTES_MAX, false),
         ] {
-            let changed = |bytes| Some(Detail::Changed(v1::Changed { context: vec![7; bytes].into() }));
+            let changed = |bytes| {
+                Some(Detail::Changed(v1::Changed { context: vec![7; bytes].into(), conclusive: false }))
+            };
             let refusal = problem::new(Code::Aborted, "m".repeat(2_000), changed(context_bytes));
             let (problem, _) = sent(problem::status(refusal), bytes_max);
             assert_eq!(problem.detail, changed(if is_sent { context_bytes } else { 0 }));

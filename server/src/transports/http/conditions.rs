@@ -23,7 +23,7 @@ pub(super) const IF_MATCH: &Param = &header(
     "If-Match",
     Kind::Tags,
     "`ETag`s of this key, or `*` for any value. The request fails with 412 if the key has none of them. This \
-     is not a lock.",
+     is exact in an atomic keyspace, and elsewhere only without failures.",
 );
 pub(super) const IF_NONE_MATCH: &Param = &header(
     "If-None-Match",
@@ -91,7 +91,7 @@ pub(super) fn failed(context: Bytes) -> Status {
     problem::status(problem::new(
         Code::Aborted,
         message.into(),
-        Some(Detail::Changed(v1::Changed { context })),
+        Some(Detail::Changed(v1::Changed { context, conclusive: false })),
     ))
 }
 

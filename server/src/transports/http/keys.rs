@@ -79,7 +79,8 @@ pub(super) const EXPIRES_AT: &Param = &query(
 pub(super) const RETRY_OF: &Param = &query(
     "retry_of_ms_ago",
     Kind::I64,
-    "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win.",
+    "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win. \
+     An atomic keyspace needs it to rule out a second effect.",
 );
 pub(super) const CONTEXT: &Param =
     &header("Merganser-Context", Kind::Hex, "The context of the read or write that this write is based on.");
@@ -244,6 +245,7 @@ async fn get(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<B
         *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
     }
     documents::describe(response.headers_mut(), &reply);
+    add_revision(response.headers_mut(), &reply.revision);
     add_context(response.headers_mut(), &reply.context);
     add_caveats(response.headers_mut(), reply.acks.as_ref(), reply.resolution.as_ref());
     conditions::read(&args, &reply.context, reply.resolution.as_ref(), response)
@@ -323,6 +325,12 @@ async fn write(kind: Write, kv: &KvService, ids: &Ids, call: Call) -> Result<Res
         }
     }
     Ok(response)
+}
+
+fn add_revision(headers: &mut HeaderMap, revision: &[u8]) {
+    if !revision.is_empty() {
+        headers.insert("merganser-revision", unique_value(hex::encode(revision).into()));
+    }
 }
 
 /// Returns whether a key that merges at write may now read as something that this write's client did not send.
@@ -480,6 +488,7 @@ pub(super) fn write_response(
     })?;
     let mut response = json::response("WriteReply", written.get_ref());
     add_context(response.headers_mut(), &written.get_ref().context);
+    add_revision(response.headers_mut(), &written.get_ref().revision);
     response.headers_mut().insert(&ids::HEADER, id);
     if let Some(warning) = written.metadata().as_ref().get(metadata::WARNING) {
         response.headers_mut().insert(metadata::WARNING, warning.clone());

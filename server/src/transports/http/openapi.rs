@@ -152,6 +152,7 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
             value["Merganser-Discarded"] =
                 header("What the merge for this read discarded: a JSON array of paths, or `unknown`.");
             value["Merganser-Accepts-Base"] = header("`true` if a write may send this value as its base.");
+            value["Merganser-Revision"] = header("In an atomic keyspace, the fencing token of the value.");
             value["Accept-Patch"] = header("The patch formats, if the keyspace merges at write.");
             value["Merganser-Expires-At-Ms"] = header("The Unix time, in milliseconds, at which it expires.");
             json!({
@@ -180,6 +181,7 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
             let mut written = context;
             written["ETag"] =
                 header("The context in quotes, for `If-Match`. Absent after a merge or a patch.");
+            written["Merganser-Revision"] = header("In an atomic keyspace, the fencing token of the write.");
             written["Merganser-Request-Id"] = header("The id of the write.");
             written["Merganser-Warning"] =
                 header("The write succeeded, but the client should change something.");

@@ -7,6 +7,7 @@ use super::{Action, BootInfo, Membership, Task};
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::mutant;
 use crate::model::boot;
+use crate::model::version::Ballot;
 use crate::model::version::DotSet;
 use crate::protocol::event::{Durability, Effect, Notice, WriteOp};
 use crate::runtime::step::StepContext;
@@ -103,6 +104,16 @@ impl Membership {
     /// [`boot::Identity::collected`].
     pub(crate) fn record_collected(&mut self, counter: u64) {
         self.identity.now.collected = self.identity.now.collected.max(counter);
+    }
+
+    /// Returns the ballot at or below which this node refuses to vote on any atomic key (R24).
+    pub(crate) fn ballot_floor(&self) -> Ballot {
+        self.identity.now.ballot_floor
+    }
+
+    /// Raises the floor before a key with this ballot is collected. It is durable with the next tick.
+    pub(crate) fn raise_ballot_floor(&mut self, ballot: Ballot) {
+        self.identity.now.ballot_floor = self.identity.now.ballot_floor.max(ballot);
     }
 
     /// Issues a dot for a key that has a context. Returns `None` until it is durable that contexts may name

@@ -61,6 +61,7 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
     let needs_v6 = entries.keyspaces.values().any(KeyspaceEntry::needs_v6);
     let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
     let needs_v8 = entries.keyspaces.values().any(|entry| entry.settings.merge_at_write);
+    let is_atomic = entries.keyspaces.values().any(|entry| entry.settings.policy == Policy::Atomic);
     let lacking = if needs_v7 && protocol < Protocol::V7 {
         "datacenters need protocol 7"
     } else if needs_v5 && protocol < Protocol::V5 {
@@ -69,6 +70,8 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
         "conflict logs, leveled compaction and restores need protocol 6"
     } else if needs_v8 && protocol < Protocol::V8 {
         "merging at write needs protocol 8"
+    } else if is_atomic && protocol < Protocol::V8 {
+        "atomic keyspaces need protocol 8"
     } else {
         return Ok(());
     };

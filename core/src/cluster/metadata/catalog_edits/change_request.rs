@@ -105,6 +105,8 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
     Inherit,
     /// Automatic: lists this node's disk, so that its votes count.
     Admit,
+    /// Automatic: raises the plan, because this node may have lost votes. The number identifies the latest loss.
+    Fence(u64),
     /// Automatic: closes the restore windows that have passed at this time, so that their keys are purged.
     Expire {
         at: Millis,
@@ -196,6 +198,7 @@ impl MetadataService {
             ChangeRequest::Forget => self.plan_forgetting(config, membership, now),
             ChangeRequest::Inherit => Ok(self.plan_inheritance(membership)),
             ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
+            ChangeRequest::Fence(_) => Ok(self.plan_fence(membership, revision.counter)),
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
         self.plan_settled_copies(config, &mut plan, revision);
@@ -244,7 +247,7 @@ impl MetadataService {
         let id = self.new_id(name, revision);
         within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
-        let settings = self.with_datacenters(settings)?;
+        let settings = self.with_datacenters(config, settings)?;
         self.check_plugin(&settings)?;
         within(
             "bytes of the catalog",
@@ -280,12 +283,12 @@ impl MetadataService {
         if change.ancestors.is_none() && settings.ancestors == 0 && self.is_three_way(&settings.policy) {
             settings.ancestors = ANCESTORS_DEFAULT;
         }
-        settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         if settings.policy.kind() != before.policy.kind() {
-            let reason = "cannot change between siblings/resolver, lww and lattice: the stored states differ; create \
-                another keyspace";
+            let reason = "cannot change between siblings/resolver, lww, lattice and atomic: the stored states differ; \
+                create another keyspace";
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
+        settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
         if change.policy.is_some() || change.rollback || self.is_three_way(&settings.policy) {
             self.check_plugin(&settings)?;

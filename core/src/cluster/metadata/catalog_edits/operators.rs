@@ -244,8 +244,10 @@ impl MetadataService {
         change_request: &ChangeRequest,
         entries: &Catalog,
     ) {
-        if let ChangeRequest::Inherit = change_request {
-            self.inheritance_chosen(ctx);
+        match change_request {
+            ChangeRequest::Inherit => self.inheritance_chosen(ctx),
+            ChangeRequest::Fence(requested) => self.on_fence_chosen(*requested),
+            _ => {}
         }
         let Some(ticket) = ticket else { return };
         let dropped = entries.dropped.values().map(|dropped| &dropped.entry);

@@ -6,7 +6,7 @@ use crate::base::mutant::mutant;
 use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::Plan;
-use crate::model::catalog::{Dropped, KeyspaceEntry, Revision, Settings};
+use crate::model::catalog::{Dropped, KeyspaceEntry, Policy, Revision, Settings};
 use crate::model::config::Config;
 use crate::model::layout::{Edit, Holders, Layout, Move, Phase, QUEUED_EDITS_MAX};
 use crate::protocol::admin::{AdminProblem, CopiesChange};
@@ -68,11 +68,19 @@ impl MetadataService {
     /// Returns a new keyspace's settings with their datacenters, which by default are all that hold keys.
     pub(in crate::cluster::metadata) fn with_datacenters(
         &self,
+        config: &Config,
         settings: Settings,
     ) -> Result<Settings, AdminProblem> {
         let holders = self.layout().lasting_holders();
         let factor = match &settings.copies {
             Some(factor) => check_holders(self.layout(), &holders, factor, None).map(|()| factor.clone())?,
+            // A majority of several datacenters would make every request cross between them.
+            None if settings.policy == Policy::Atomic => {
+                let own = self.ring().datacenter_of(config.node).filter(|own| holders.contains_key(own));
+                let home = own.or(holders.keys().next().copied());
+                in_each(home.into_iter(), settings.n)
+                    .map_err(|_| invalid_copies("no datacenter holds keys".into()))?
+            }
             None => in_each(holders.keys().copied(), settings.n).map_err(|_| {
                 invalid_copies(format!(
                     "{} datacenters hold keys, so choose among them with --copies DATACENTER=N,…",

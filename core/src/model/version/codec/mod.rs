@@ -6,6 +6,7 @@
 //!     lww      0 or 1 │ dot, version-head
 //!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, validation status,
 //!              length, value digest
+//!     atomic   promised ballot │ accepted ballot │ as for lww │ history
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
 //!                 │ expires at? │ lineage? │ length and digest of the past?
 //!   requests done  count │ per request of a replaced version: stamp, dot, request
@@ -19,8 +20,8 @@
 use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
-    Ancestry, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage, Receipt, Register,
-    RequestMark, Siblings, Stamp, ValidationStatus, Version,
+    Acceptor, Ancestry, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage, Receipt,
+    Register, RequestMark, Siblings, Stamp, ValidationStatus, Version,
 };
 use crate::base::id::{ActorId, Dot, Millis, PluginHash};
 use crate::base::record::Record;
@@ -28,8 +29,10 @@ use crate::base::wire::{Fields, Malformed, Reader, VARINT_BYTES_MAX, Writer, tak
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+mod acceptor;
 mod lone;
 
+pub(crate) use acceptor::{put_ballot, read_ballot};
 pub(crate) use lone::Lone;
 
 const FORMAT: u8 = 1;
@@ -38,6 +41,8 @@ const LWW: u8 = 2;
 /// An older format, whose fragments have no hollow dots or validation status. It is read but never written.
 const OLD_LATTICE: u8 = 3;
 const LATTICE: u8 = 4;
+/// Since protocol 8.
+const ATOMIC: u8 = 5;
 
 const TOMBSTONE: u8 = 1;
 const SHARED: u8 = 2;
@@ -84,10 +89,14 @@ pub fn record(state: &KeyState) -> Record {
         }
         KeyState::Lww(register) => {
             head.put_u8(LWW);
-            head.put_u8(u8::from(register.winner.is_some()));
-            if let Some((dot, version)) = &register.winner {
-                put_version(&mut head, &mut values, *dot, version, None);
-            }
+            put_register(&mut head, &mut values, register);
+        }
+        KeyState::Atomic(state) => {
+            head.put_u8(ATOMIC);
+            put_ballot(&mut head, state.promised);
+            put_ballot(&mut head, state.accepted);
+            put_register(&mut head, &mut values, &state.register);
+            acceptor::put_history(&mut head, &state.history);
         }
         KeyState::Lattice(fragments) => {
             head.put_u8(LATTICE);
@@ -165,7 +174,7 @@ pub fn sized_bytes(state: &KeyState) -> u64 {
             let pasts = siblings.iter().map(|(_, version)| version.past()).filter(|past| !past.is_empty());
             values.into_iter().chain(pasts).map(size).sum()
         }
-        KeyState::Lww(register) => {
+        KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
             register.winner.iter().filter_map(|(_, version)| version.content.value()).map(size).sum()
         }
         KeyState::Lattice(fragments) => fragments.iter().map(|fragment| size(&fragment.value)).sum(),
@@ -199,6 +208,7 @@ pub fn content_digest(head: &Bytes) -> Result<Option<Digest>, Malformed> {
         KeyState::Causal(siblings) => siblings.iter().all(|(_, version)| version.expires_at.is_none()),
         KeyState::Lww(register) => register.winner.iter().all(|(_, version)| version.expires_at.is_none()),
         KeyState::Lattice(fragments) => fragments.len() == 1 && fragments.unjoined().next().is_none(),
+        KeyState::Atomic(_) => true,
     };
     if !comparable {
         return Ok(None);
@@ -214,7 +224,7 @@ pub fn content_digest(head: &Bytes) -> Result<Option<Digest>, Malformed> {
             put_done(&mut done, siblings.done());
             &head[..head.len() - done.len()]
         }
-        KeyState::Lww(_) => &head[..],
+        KeyState::Lww(_) | KeyState::Atomic(_) => &head[..],
     };
     let mut digest = [0; 16];
     digest.copy_from_slice(&blake3::hash(said).as_bytes()[..16]);
@@ -238,11 +248,20 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
             let siblings = Siblings::from_parts(seen, versions).ok_or(Malformed("sibling order"))?;
             KeyState::Causal(siblings.with_done(read_done(&mut head)?))
         }
-        LWW => KeyState::Lww(match head.u8("register")? {
-            0 => Register::default(),
-            1 => Register { winner: Some(read_version(&mut head, values, &[])?) },
-            _ => return Err(Malformed("register")),
-        }),
+        LWW => KeyState::Lww(read_register(&mut head, values)?),
+        ATOMIC => {
+            let (promised, accepted) = (read_ballot(&mut head)?, read_ballot(&mut head)?);
+            if promised < accepted {
+                return Err(Malformed("order of ballots"));
+            }
+            let register = read_register(&mut head, values)?;
+            KeyState::Atomic(Acceptor {
+                promised,
+                accepted,
+                register,
+                history: Box::new(acceptor::read_history(&mut head)?),
+            })
+        }
         kind @ (LATTICE | OLD_LATTICE) => {
             let epoch = head.varint("epoch")?;
             let removed = read_dots(&mut head)?;
@@ -273,6 +292,7 @@ pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
     match head {
         [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
         [FORMAT, LWW, ..] => Ok(Kind::Lww),
+        [FORMAT, ATOMIC, ..] => Ok(Kind::Atomic),
         [FORMAT, LATTICE | OLD_LATTICE, ..] => Ok(Kind::Lattice),
         _ => Err(Malformed("state kind")),
     }
@@ -305,7 +325,7 @@ pub fn read_record(reader: &mut Reader) -> Result<Record, Malformed> {
 }
 
 /// Returns the [`Digest`] of a state: its context, live dots and the kind of each version. It excludes
-/// values, and timestamps except in an `lww` key.
+/// values, and timestamps except in an `lww` or atomic key.
 pub fn digest(state: &KeyState) -> Digest {
     let mut buffer = BytesMut::with_capacity(128);
     match state {
@@ -319,11 +339,13 @@ pub fn digest(state: &KeyState) -> Digest {
         }
         KeyState::Lww(register) => {
             buffer.put_u8(LWW);
-            if let Some((dot, version)) = &register.winner {
-                put_dot(&mut buffer, *dot);
-                put_stamp(&mut buffer, version.stamp);
-                put_causality(&mut buffer, version);
-            }
+            put_register_causality(&mut buffer, register);
+        }
+        KeyState::Atomic(state) => {
+            buffer.put_u8(ATOMIC);
+            put_ballot(&mut buffer, state.promised);
+            put_ballot(&mut buffer, state.accepted);
+            put_register_causality(&mut buffer, &state.register);
         }
         // Only the seen and removed dots count, so a joined value equals its unjoined valid fragments.
         KeyState::Lattice(fragments) => {
@@ -343,6 +365,28 @@ pub fn digest(state: &KeyState) -> Digest {
     let mut digest = [0; 16];
     digest.copy_from_slice(&blake3::hash(&buffer).as_bytes()[..16]);
     Digest(digest)
+}
+
+fn put_register_causality(buffer: &mut BytesMut, register: &Register) {
+    if let Some((dot, version)) = &register.winner {
+        put_dot(buffer, *dot);
+        put_stamp(buffer, version.stamp);
+        put_causality(buffer, version);
+    }
+}
+
+fn put_register(head: &mut BytesMut, values: &mut Vec<Bytes>, register: &Register) {
+    head.put_u8(u8::from(register.winner.is_some()));
+    if let Some((dot, version)) = &register.winner {
+        put_version(head, values, *dot, version, None);
+    }
+}
+
+fn read_register(head: &mut Reader, values: &mut Values) -> Result<Register, Malformed> {
+    match head.flag("register")? {
+        false => Ok(Register::default()),
+        true => Ok(Register { winner: Some(read_version(head, values, &[])?) }),
+    }
 }
 
 /// Encodes whether a version is a delete, a value or an expiring value. For the last, it does not matter

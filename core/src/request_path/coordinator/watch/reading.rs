@@ -7,6 +7,7 @@ use super::{Poll, Stage};
 use crate::base::id::{Millis, OpId};
 use crate::base::key::{self, SortRange};
 use crate::base::mutant::mutant;
+use crate::model::catalog::Policy;
 use crate::model::request::{
     Acks, GetReply, Item, Level, Operation, Outcome, Request, SCAN_PAGE_BYTES_MAX, Scan, Show, Want,
     WatchReply,
@@ -158,6 +159,14 @@ impl Coordinator {
         let Stage::Reading(reading) = &mut poll.stage else { return };
         match (outcome, place) {
             (Outcome::Got(reply), Some(place)) => {
+                // Another node may have read an atomic key, so only the reply tells when to look again.
+                let entry = &poll.admitted.target.entry;
+                if entry.settings.policy == Policy::Atomic
+                    && let Some(at) = reply.siblings.first().and_then(|value| value.expires_at)
+                {
+                    let storage_key = storage_key::object(entry.id, &reading.items[place as usize].1.key);
+                    self.watches.subscriptions.recheck(&storage_key, at);
+                }
                 reading.items[place as usize].1.got =
                     Some(Box::new(Ok(GetReply { acks: Acks::default(), ..reply })))
             }

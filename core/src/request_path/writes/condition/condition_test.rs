@@ -19,7 +19,7 @@ fn begin(policy: &Policy) -> Cluster {
 /// Returns the context of a `Changed` error.
 fn refused(outcome: Outcome) -> Bytes {
     match outcome {
-        Outcome::Failed(Problem::Changed { context }) => context,
+        Outcome::Failed(Problem::Changed { context, .. }) => context,
         other => panic!("{other:?}"),
     }
 }

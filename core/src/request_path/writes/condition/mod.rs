@@ -12,8 +12,9 @@
 //! ```
 //!
 //! With R + W > N, the check sees every write that was acknowledged before the request. Of two concurrent
-//! writes at one coordinator, one is rejected. At different coordinators both may succeed, because replicas
-//! do not agree beforehand. They then become siblings, which a reply reports (see `race`). In an `lww`
+//! writes at one coordinator, one is rejected, and a datacenter normally has one coordinator for a key (see
+//! `coordinator::forward`). At different coordinators both may succeed, because replicas do not agree beforehand.
+//! They then become siblings, which a reply reports (see `race`). In an `lww`
 //! keyspace the later one wins.
 
 use super::Write;
@@ -63,8 +64,8 @@ impl Condition {
                     version.stamp < seen || version.stamp == seen && context.seen.contains(*dot)
                 })
             }
-            // Lattices do not support conditions.
-            (Condition::Unchanged, KeyState::Lattice(_)) => false,
+            // Lattices do not support conditions, and those of atomic keys are checked by their proposer.
+            (Condition::Unchanged, KeyState::Lattice(_) | KeyState::Atomic(_)) => false,
         }
     }
 }
@@ -94,6 +95,7 @@ impl Write {
         let is_gone = condition == Condition::Unchanged && !found.is_live(pre_read.viewed_at);
         if is_gone || !condition.holds(pre_read.viewed_at, context, found) {
             return Err(Problem::Changed {
+                is_conclusive: false,
                 context: cluster_view.context_token_for_state(&pre_read.target, found, pre_read.viewed_at),
             });
         }
@@ -125,7 +127,10 @@ impl Write {
         if condition.holds(wall, context, state) || mutant!(ctx, ConditionReadOnce) {
             return Ok(());
         }
-        Err(Problem::Changed { context: cluster_view.context_token_for_state(&self.target, state, wall) })
+        Err(Problem::Changed {
+            is_conclusive: false,
+            context: cluster_view.context_token_for_state(&self.target, state, wall),
+        })
     }
 
     /// Returns whether a state records the write's first attempt.
@@ -135,7 +140,7 @@ impl Write {
             KeyState::Lww(register) => {
                 register.winner.as_ref().is_some_and(|(_, version)| self.has_stored(version))
             }
-            KeyState::Lattice(_) => false,
+            KeyState::Lattice(_) | KeyState::Atomic(_) => false,
         }
     }
 }

@@ -71,6 +71,7 @@ impl Work {
 
     pub(super) fn changed(&self, cluster_view: &ClusterView, write: &Write) -> Problem {
         Problem::Changed {
+            is_conclusive: false,
             context: cluster_view.context_token_for_state(&write.target, &self.state, self.wall),
         }
     }

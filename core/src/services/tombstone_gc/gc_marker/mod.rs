@@ -170,6 +170,12 @@ impl GcMarker {
                     Filtered::Unchanged
                 }
             }
+            (KeyState::Atomic(covers), KeyState::Atomic(incoming))
+                if incoming.promised <= covers.promised =>
+            {
+                Filtered::Covered
+            }
+            (KeyState::Atomic(_), KeyState::Atomic(_)) => Filtered::Unchanged,
             (KeyState::Lattice(covers), KeyState::Lattice(incoming)) if !covers.is_empty() => {
                 filter_operands(covers, incoming)
             }
@@ -286,7 +292,7 @@ impl GcMarker {
         let rounds: Vec<_> = match state.kind() {
             Kind::Lattice if self.shortened(state).is_none() => Vec::new(),
             Kind::Lattice => self.all_in_force().collect(),
-            Kind::Causal | Kind::Lww => self.in_force().into_iter().collect(),
+            Kind::Causal | Kind::Lww | Kind::Atomic => self.in_force().into_iter().collect(),
         };
         let takers = rounds.into_iter().filter(|round| state.departed(&round.departure).is_some());
         let mut affecting: Vec<_> = takers.map(|round| (round.outline.clone(), round.fate.clone())).collect();

@@ -8,11 +8,12 @@ use std::sync::LazyLock;
 
 const PACKAGE: &str = "merganser.v1";
 /// The `bytes` fields that only the cluster interprets.
-const OPAQUE: [&str; 6] = ["context", "hash", "plugin_hash", "next", "page", "cursor"];
+const OPAQUE: [&str; 7] = ["context", "revision", "hash", "plugin_hash", "next", "page", "cursor"];
 /// Fields that only matter to gRPC clients.
 const HIDDEN: [&str; 2] = ["heeds_at_least", "accepts_base"];
 /// Fields that are rarely set, and are left out when they are empty.
-const SPARSE: [(&str, &str); 1] = [("ScanItem", "context")];
+const SPARSE: [(&str, &str); 3] =
+    [("ScanItem", "context"), ("GetReply", "revision"), ("WriteReply", "revision")];
 /// The numbers of `message_type` and `field` in `descriptor.proto`, by which comments are located.
 const MESSAGE_TYPE: i32 = 4;
 const FIELD: i32 = 2;

@@ -101,7 +101,7 @@ pub(super) const ROUTES: &[Route] = &[
         method: "DELETE",
         path: KEY_PATH,
         id: "delete",
-        summary: "Deletes the versions that the context covers. Only `lww` keyspaces take `blind`.",
+        summary: "Deletes the versions that the context covers. Only `lww` and atomic keyspaces take `blind`.",
         rpc: Some("/merganser.v1.Kv/Delete"),
         action: Action::Key(Key::Write(Write::Delete)),
         params: &[

@@ -1,0 +1,54 @@
+//! Raises the plan before a node recovers lost data, if there are atomic keyspaces (R24).
+//!
+//! A proposer may still count a vote that this node has lost. No other replica need know of that vote yet, so a
+//! comparison with them would not bring it back. Under a new plan they refuse the rest of that round.
+
+use super::MetadataService;
+use super::catalog_edits::change_request::{ChangeRequest, Plan};
+use crate::base::ring::PlanVersion;
+use crate::cluster::membership::Membership;
+use crate::model::layout::VoteConditions;
+use crate::model::version::Kind;
+
+/// Counts this process's losses, and how many of them a new plan has followed.
+#[derive(Default)]
+pub(super) struct Fences {
+    requested: u64,
+    chosen: u64,
+}
+
+impl MetadataService {
+    /// Asks for a new plan, because this node may have lost votes.
+    pub(crate) fn request_fence(&mut self) {
+        self.fences.requested += 1;
+    }
+
+    /// Returns whether no round can still count a vote that this node has lost.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.fences.chosen == self.fences.requested || !self.has_atomic_keyspace()
+    }
+
+    /// Returns whether a peer may rebuild from this node. With a plan that is not durable, this node could crash
+    /// and then vote in a round that the plan was meant to end.
+    pub(crate) fn may_serve_rebuild(&self) -> bool {
+        self.is_plan_durable() || !self.has_atomic_keyspace()
+    }
+
+    fn has_atomic_keyspace(&self) -> bool {
+        self.by_id.values().any(|entry| entry.settings.policy.kind() == Kind::Atomic)
+    }
+
+    pub(super) fn fence_request(&self) -> Option<ChangeRequest> {
+        (!self.is_fenced()).then_some(ChangeRequest::Fence(self.fences.requested))
+    }
+
+    pub(super) fn plan_fence(&self, membership: &Membership, version: u64) -> Plan {
+        let mut layout = self.next_layout(membership);
+        layout.plan = PlanVersion(version);
+        Plan::of_layout(layout, VoteConditions::default())
+    }
+
+    pub(super) fn on_fence_chosen(&mut self, requested: u64) {
+        self.fences.chosen = self.fences.chosen.max(requested);
+    }
+}

@@ -1,0 +1,376 @@
+//! Runs the phases of a key's round, and starts it again when it is outbid or its plan changes.
+
+use super::evaluate::{Chosen, Verdict};
+use super::tally::{Majority, Tally};
+use super::waiting::Intent;
+use super::{Action, Proposer};
+use crate::base::id::{Millis, NodeId, OpId};
+use crate::base::mutant::mutant;
+use crate::base::ring::PlanVersion;
+use crate::model::request::{Acks, Problem};
+use crate::model::target::Target;
+use crate::model::version::{Acceptor, Ballot, KeyState, codec};
+use crate::protocol::message::atomic::{Phase, Vote};
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::{StepContext, Timer};
+
+/// The longest backoff after the first failure. It doubles with each further one.
+const BACKOFF_MS: u64 = 2;
+/// How often the backoff, and the time between two requests to a silent replica, may double.
+const DOUBLINGS_MAX: u32 = 7;
+
+/// The work on one key, from its first request until its queue is empty.
+pub(super) struct Round {
+    pub(super) target: Target,
+    stage: Stage,
+    /// The requests that the current attempt serves.
+    batch: Vec<OpId>,
+    /// The request whose write the current attempt proposes.
+    writer: Option<OpId>,
+    /// Whether a read has found no quiescent majority, so that the next attempt must write.
+    must_write: bool,
+    /// The highest ballot that has outbid this round.
+    outbid_by: Ballot,
+    /// How many attempts in a row have failed.
+    failures: u32,
+    /// How often the timer of the current phase has fired.
+    waits: u32,
+    due: Millis,
+}
+
+enum Stage {
+    /// The round waits for its timer.
+    Backoff,
+    /// The round waits for the local copy.
+    Loading,
+    Voting(Box<Tally>),
+}
+
+impl Round {
+    pub(super) fn new(target: Target) -> Box<Round> {
+        Box::new(Round {
+            target,
+            stage: Stage::Backoff,
+            batch: Vec::new(),
+            writer: None,
+            must_write: false,
+            outbid_by: Ballot::ZERO,
+            failures: 0,
+            waits: 0,
+            due: Millis(0),
+        })
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        matches!(&self.stage, Stage::Voting(tally) if !matches!(tally.phase, Phase::Read { .. }))
+    }
+}
+
+impl Proposer {
+    /// Begins an attempt for the requests in the key's queue, or ends the round if there are none.
+    pub(super) fn start(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut round: Box<Round>) {
+        let (mut ops, majority) = (self.take_queue(&round.target), Majority::of(cluster_view, &round.target));
+        let exists = cluster_view.metadata_service.by_id(round.target.entry.id).is_some();
+        if !exists || !majority.is_primary(ctx.config.node) {
+            ops.drain(..).for_each(|op| self.hand_back(ctx, op));
+        } else if let Err(problem) = majority.check(|node| cluster_view.is_reachable(node)) {
+            ops.drain(..).for_each(|op| self.fail(ctx, op, problem.clone()));
+        } else if round.must_write {
+            let for_first_primary: Vec<OpId> =
+                ops.extract_if(.., |op| self.requests[op].has_other_proposer).collect();
+            for_first_primary.into_iter().for_each(|op| self.hand_back(ctx, op));
+        }
+        if ops.is_empty() {
+            self.queues.remove(&round.target.storage_key);
+            return;
+        }
+        self.requeue(&round.target, ops);
+        round.stage = Stage::Loading;
+        let op = ctx.op();
+        self.actions.push(Action::LoadOwnCopy(round.target.clone(), op));
+        self.wait(ctx, op, round, ctx.config.timeout_ms);
+    }
+
+    /// Chooses the first phase from the local copy, which is `None` if it is unreadable, and asks other replicas.
+    /// Returns the phase, on which the local replica votes too. It queues no action, because the replica calls it.
+    pub(crate) fn own_copy_loaded(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        own: Option<&Acceptor>,
+    ) -> Option<Phase> {
+        let mut round = self.take_round(ctx, op)?;
+        let (state, wall) = (own.cloned().unwrap_or_default(), cluster_view.membership.wall_time(ctx.now));
+        round.batch = self.take_queue(&round.target);
+        let applies = |op: &OpId| match &self.requests[op].intent {
+            Intent::Write(write) => write.verdict(ctx, &state, wall) == Verdict::Applies,
+            Intent::Get(_) | Intent::LookUp(_) => false,
+        };
+        // Gets that have another proposer write nothing here, whatever the local copy says.
+        let is_own_work = round.batch.iter().any(|op| !self.requests[op].has_other_proposer);
+        let is_unsettled = !state.is_quiescent() || must_expire(ctx, cluster_view, &state);
+        let known = state.accepted;
+        let phase = if is_own_work && (round.must_write || is_unsettled || round.batch.iter().any(applies)) {
+            let above = state.promised.max(round.outbid_by).max(cluster_view.membership.ballot_floor());
+            ctx.counters.atomic_rounds += 1;
+            Phase::Prepare { ballot: self.next_ballot(ctx, cluster_view, above), known }
+        } else {
+            Phase::Read { known }
+        };
+        let mut tally = Tally::new(cluster_view, &round.target, phase.clone(), state);
+        tally.expect_own_vote(ctx.config.node, own.is_some());
+        tally.ask_enough(ctx, cluster_view, (&round.target, op));
+        (round.stage, round.waits) = (Stage::Voting(Box::new(tally)), 0);
+        self.wait(ctx, op, round, ctx.config.hedge_ms);
+        Some(phase)
+    }
+
+    fn next_ballot(&mut self, ctx: &StepContext, cluster_view: &ClusterView, above: Ballot) -> Ballot {
+        let plan = if !mutant!(ctx, BallotWithoutPlan) { ctx.plan } else { PlanVersion::FIRST };
+        let term = Ballot::term_of(cluster_view.metadata_service.metadata().head.generation, plan);
+        let wall = cluster_view.membership.wall_time(ctx.now);
+        // A number that a wrong clock left far ahead is not continued, because it would delay garbage collection.
+        if self.last_number > Ballot::number_at(wall.after(ctx.config.timeout_ms)) {
+            self.last_number = 0;
+        }
+        self.last_number = Ballot::number_at(wall).max(self.last_number + 1);
+        let lowest = if above.term == term { above.number.saturating_add(1) } else { 0 };
+        Ballot { term, number: self.last_number.max(lowest) }
+    }
+
+    /// Handles a replica's vote.
+    pub(crate) fn on_vote(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (op, from): (OpId, NodeId),
+        vote: Vote,
+    ) {
+        let Some(Round { stage: Stage::Voting(tally), outbid_by, .. }) =
+            self.rounds.get_mut(&op).map(Box::as_mut)
+        else {
+            return;
+        };
+        let Some(higher) = tally.add(from, vote) else { return self.advance(ctx, cluster_view, op) };
+        *outbid_by = higher.max(*outbid_by);
+        ctx.counters.atomic_outbid += 1;
+        if let Some(round) = self.take_round(ctx, op) {
+            self.back_off(ctx, round);
+        }
+    }
+
+    /// Ends the phase if its votes decide it, and otherwise asks further replicas if necessary.
+    fn advance(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(Round { stage: Stage::Voting(tally), target, waits, .. }) =
+            self.rounds.get_mut(&op).map(Box::as_mut)
+        else {
+            return;
+        };
+        let is_read = matches!(tally.phase, Phase::Read { .. });
+        let is_decided = if is_read { tally.quiescent(ctx).is_some() } else { tally.highest().is_some() };
+        if !is_decided && tally.may_succeed(cluster_view) {
+            if tally.highest().is_none() {
+                return tally.ask_enough(ctx, cluster_view, (target, op));
+            }
+            // The replies to a read differ. The other replicas may still agree with one of them.
+            tally.ask_all(ctx, cluster_view, (target, op), false);
+            if *waits == 0 && tally.awaits_votes(cluster_view) {
+                return;
+            }
+        }
+        let Some(mut round) = self.take_round(ctx, op) else { return };
+        let Stage::Voting(tally) = std::mem::replace(&mut round.stage, Stage::Backoff) else { return };
+        let Some(highest) = tally.highest() else {
+            return self.lacks_majority(ctx, cluster_view, round, &tally);
+        };
+        match tally.phase {
+            Phase::Read { .. } => self.end_read(ctx, cluster_view, round, &tally),
+            Phase::Prepare { ballot, .. } => {
+                self.propose(ctx, cluster_view, round, (ballot, highest.clone()), tally.acks())
+            }
+            Phase::Accept(_) => self.finish(ctx, cluster_view, round, highest, tally.acks()),
+        }
+    }
+
+    fn end_read(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+        tally: &Tally,
+    ) {
+        match tally.quiescent(ctx) {
+            Some(state) if !must_expire(ctx, cluster_view, state) => {
+                self.finish(ctx, cluster_view, round, state, tally.acks())
+            }
+            Some(state) if mutant!(ctx, ExpiresLocally) => {
+                let mut state = state.clone();
+                state.expire();
+                self.finish(ctx, cluster_view, round, &state, tally.acks())
+            }
+            _ => {
+                round.must_write = true;
+                self.requeue(&round.target, std::mem::take(&mut round.batch));
+                self.start(ctx, cluster_view, round)
+            }
+        }
+    }
+
+    /// Applies the first write whose condition holds to the highest accepted state, and asks all replicas to accept
+    /// the result. An unchanged state is accepted again, which completes or cancels any earlier round.
+    fn propose(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+        (ballot, mut state): (Ballot, Acceptor),
+        acks: Acks,
+    ) {
+        if must_expire(ctx, cluster_view, &state) {
+            state.expire();
+        }
+        let (wall, running_ms) =
+            (cluster_view.membership.wall_time(ctx.now), cluster_view.membership.running_ms());
+        for op in &round.batch {
+            let Some(Intent::Write(write)) = self.requests.get_mut(op).map(|waiting| &mut waiting.intent)
+            else {
+                continue;
+            };
+            if running_ms >= write.until_ms {
+                self.fail(ctx, *op, Problem::Late);
+            } else if write.verdict(ctx, &state, wall) == Verdict::Applies {
+                write.apply(ctx, &mut state, ballot, wall);
+                round.writer = Some(*op);
+                break;
+            }
+        }
+        if round.writer.is_none() && mutant!(ctx, RefusesWithoutAccept) {
+            return self.finish(ctx, cluster_view, round, &state, acks);
+        }
+        (state.promised, state.accepted) = (ballot, ballot);
+        let phase = Phase::Accept(codec::record(&KeyState::Atomic(state.clone())));
+        let (op, mut tally) = (ctx.op(), Tally::new(cluster_view, &round.target, phase, state));
+        tally.ask_all(ctx, cluster_view, (&round.target, op), false);
+        (round.stage, round.waits) = (Stage::Voting(Box::new(tally)), 1);
+        self.wait(ctx, op, round, ctx.config.fallback_after_ms);
+    }
+
+    /// Answers the batch from a chosen state, and begins the next attempt for the requests that are left.
+    fn finish(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+        state: &Acceptor,
+        acks: Acks,
+    ) {
+        if mutant!(ctx, JoinsRunningRound) {
+            round.batch.extend(self.take_queue(&round.target));
+        }
+        let chosen = Chosen { target: &round.target, state, acks };
+        let mut left = Vec::new();
+        for op in std::mem::take(&mut round.batch) {
+            let Some(waiting) = self.requests.get(&op) else { continue };
+            let outcome = match &waiting.intent {
+                Intent::Write(write) if round.writer == Some(op) => {
+                    Some(chosen.wrote(cluster_view, write, state.accepted))
+                }
+                _ => chosen.outcome(ctx, cluster_view, waiting),
+            };
+            match outcome {
+                Some(outcome) => {
+                    self.actions.push(Action::Answer(waiting.origin, outcome));
+                    self.remove(ctx, op);
+                }
+                None => left.push(op),
+            }
+        }
+        // The local copy may be behind, and would then keep saying that these writes fail.
+        round.must_write = !left.is_empty();
+        (round.writer, round.failures, round.outbid_by) = (None, 0, Ballot::ZERO);
+        self.queue(&round.target).shortfall = None;
+        self.requeue(&round.target, left);
+        self.start(ctx, cluster_view, round);
+    }
+
+    fn lacks_majority(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+        tally: &Tally,
+    ) {
+        self.queue(&round.target).shortfall = tally.shortfall();
+        if let Some(problem) = tally.shortfall().filter(|_| !tally.is_worth_repeating(cluster_view)) {
+            round.batch.drain(..).for_each(|op| self.fail(ctx, op, problem.clone()));
+        }
+        self.back_off(ctx, round);
+    }
+
+    /// Repeats the attempt after a random time, so that two proposers do not keep outbidding each other.
+    fn back_off(&mut self, ctx: &mut StepContext, mut round: Box<Round>) {
+        self.requeue(&round.target, std::mem::take(&mut round.batch));
+        let backoff_ms = ctx.random_below(BACKOFF_MS << round.failures.min(DOUBLINGS_MAX));
+        (round.stage, round.writer, round.failures) = (Stage::Backoff, None, round.failures + 1);
+        let op = ctx.op();
+        self.wait(ctx, op, round, backoff_ms);
+    }
+
+    /// Handles the timer of a round.
+    pub(crate) fn round_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(mut round) = self.take_round(ctx, op) else { return };
+        match &mut round.stage {
+            Stage::Voting(tally) if round.batch.iter().any(|op| self.requests.contains_key(op)) => {
+                self.queue(&round.target).shortfall = tally.shortfall();
+                tally.ask_all(ctx, cluster_view, (&round.target, op), round.waits > 0);
+                let wait_ms = ctx.config.fallback_after_ms << round.waits.min(DOUBLINGS_MAX);
+                round.waits += 1;
+                self.wait(ctx, op, round, wait_ms.min(ctx.config.timeout_ms));
+                self.advance(ctx, cluster_view, op);
+            }
+            _ => self.restart(ctx, cluster_view, round),
+        }
+    }
+
+    /// Stops waiting for a replica whose link has changed, because its vote may be lost.
+    pub(crate) fn link_changed(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, peer: NodeId) {
+        let ops: Vec<OpId> = self.rounds.keys().copied().collect();
+        for op in ops {
+            self.on_vote(ctx, cluster_view, (op, peer), Vote::Unable);
+        }
+    }
+
+    /// Starts all rounds again, because their votes count only under the plan in which they began.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
+        for (op, round) in std::mem::take(&mut self.rounds) {
+            ctx.clear_timer(round.due, Timer::AtomicRound(op));
+            self.restart(ctx, cluster_view, round);
+        }
+    }
+
+    fn restart(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut round: Box<Round>) {
+        round.writer = None;
+        self.requeue(&round.target, std::mem::take(&mut round.batch));
+        self.start(ctx, cluster_view, round);
+    }
+
+    fn wait(&mut self, ctx: &mut StepContext, op: OpId, mut round: Box<Round>, wait_ms: u64) {
+        round.due = ctx.now.after(wait_ms);
+        ctx.set_timer(round.due, Timer::AtomicRound(op));
+        self.rounds.insert(op, round);
+    }
+
+    fn take_round(&mut self, ctx: &mut StepContext, op: OpId) -> Option<Box<Round>> {
+        let round = self.rounds.remove(&op)?;
+        ctx.clear_timer(round.due, Timer::AtomicRound(op));
+        Some(round)
+    }
+}
+
+/// Returns whether the value has expired by a clock that may be trusted. If one node only hid it, a node with a
+/// slower clock would show it again, so its removal must be chosen like a write.
+fn must_expire(ctx: &StepContext, cluster_view: &ClusterView, state: &Acceptor) -> bool {
+    state.has_expired(cluster_view.membership.wall_time(ctx.now))
+        && cluster_view.membership.may_order(ctx.now).is_ok()
+}
