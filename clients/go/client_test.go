@@ -29,6 +29,8 @@ type fakeNode struct {
 	value  []byte
 	onPut  func(context.Context, *pb.PutRequest) error
 	onWait func()
+
+	readRevision, putRevision []byte
 }
 
 func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
@@ -39,12 +41,12 @@ func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
 	return &pb.GetReply{
 		State: pb.State_STATE_FOUND, Siblings: []*pb.Sibling{{Content: &pb.Sibling_Value{Value: n.value}}},
 		Context: []byte("read"), Resolution: &pb.Resolution{Kind: pb.Resolution_KIND_RESOLVED},
-		AcceptsBase: true, HeedsAtLeast: true,
+		AcceptsBase: true, HeedsAtLeast: true, Revision: n.readRevision,
 	}, nil
 }
 
 func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply, error) {
-	return &pb.WriteReply{Context: put.GetRequestId()}, n.onPut(ctx, put)
+	return &pb.WriteReply{Context: put.GetRequestId(), Revision: n.putRevision}, n.onPut(ctx, put)
 }
 
 // BatchWrite refuses its one item, as a node would that has restarted.

@@ -14,8 +14,10 @@ type Entry struct {
 	Key string
 	// Siblings are the versions, with their content types and expiry. A resolved conflict has one.
 	Siblings []*pb.Sibling
-	// Context is the opaque causal context that covers the versions. It is empty if the read found nothing.
+	// Context is the opaque causal context that covers the versions. It may be empty if the read found nothing.
 	Context []byte
+	// Revision is the fencing token of the value. It is empty if there is no value or the keyspace is not atomic.
+	Revision Revision
 	// Resolution tells how the read handled a conflict. Its Report says what a merge discarded.
 	Resolution *pb.Resolution
 	// Acks lists the replicas that responded.
@@ -31,7 +33,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 	e := &Entry{
 		Key: key, Siblings: reply.GetSiblings(), Context: reply.GetContext(), Resolution: reply.GetResolution(),
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
-		mergesAtWrite: reply.GetMergesAtWrite(),
+		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -90,7 +92,7 @@ func (e *Entry) Values() [][]byte {
 func (e *Entry) Base() []byte { return e.base }
 
 // Put replaces the entry's versions with value. A concurrent write becomes a sibling, or is merged by the
-// keyspace's policy.
+// keyspace's policy. In an atomic keyspace, it makes every write through the entry fail with [ErrChanged].
 func (e *Entry) Put(ctx context.Context, value []byte) (*Written, error) {
 	return e.put(ctx, value, Replacing(e.Context))
 }
@@ -100,7 +102,7 @@ func (e *Entry) PutIfUnchanged(ctx context.Context, value []byte) (*Written, err
 	return e.put(ctx, value, IfUnchanged(e.Context))
 }
 
-// Delete deletes the entry's versions. If the read found nothing, it does nothing. Any other version stays, such as
+// Delete deletes the entry's versions. If the entry has no Context, it does nothing. Any other version stays, such as
 // the result of a merged put; Siblings in the result is then above 1.
 func (e *Entry) Delete(ctx context.Context) (*Written, error) {
 	if len(e.Context) == 0 {
@@ -109,8 +111,8 @@ func (e *Entry) Delete(ctx context.Context) (*Written, error) {
 	return e.write(ctx, e.keyspace.newDelete(e.Key, Replacing(e.Context)), nil)
 }
 
-// DeleteIfUnchanged is like [Entry.Delete], but fails with [ErrChanged] if the key has changed. If the read
-// found nothing, it fails with [ErrContextRequired].
+// DeleteIfUnchanged is like [Entry.Delete], but fails with [ErrChanged] if the key has changed. If the entry
+// has no Context, it fails with [ErrContextRequired].
 func (e *Entry) DeleteIfUnchanged(ctx context.Context) (*Written, error) {
 	return e.write(ctx, e.keyspace.newDelete(e.Key, IfUnchanged(e.Context)), nil)
 }
@@ -130,6 +132,9 @@ func (e *Entry) write(ctx context.Context, w *write, versions []*pb.Sibling) (*W
 			*e = Entry{
 				Key: e.Key, Siblings: versions, Context: written.GetContext(), Acks: written.GetAcks(),
 				keyspace: e.keyspace, found: len(versions) > 0, mergesAtWrite: e.mergesAtWrite,
+			}
+			if e.found {
+				e.Revision = RevisionOf(written)
 			}
 			if e.found && written.GetAcceptsBase() {
 				e.base = append([]byte{}, versions[0].GetValue()...)

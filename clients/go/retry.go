@@ -77,7 +77,8 @@ func (w *writeEffect) record(err *Error) {
 
 // outcome returns the error to report if the last attempt failed with last.
 func (w *writeEffect) outcome(last *Error) *Error {
-	if w.unknown == nil {
+	// An atomic keyspace can rule out that an earlier attempt took effect.
+	if w.unknown == nil || last.Problem.GetChanged().GetConclusive() {
 		return last
 	}
 	message := "the write may or may not take effect: " + w.unknown.describe()

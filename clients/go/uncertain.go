@@ -26,8 +26,8 @@ func (u *UncertainError) Error() string { return u.err.Error() }
 func (u *UncertainError) Unwrap() error { return u.err }
 
 // Retry sends the write again with the same request id, so that a node that knows of it does not apply it
-// twice. If it fails, for whatever reason, the write is still uncertain. If the write was made through an
-// [Entry], success updates that entry.
+// twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
+// no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
 	r := w.keyspace.client.newRequest(ctx, writing, w.key)

@@ -29,7 +29,7 @@ type updateRound struct {
 // If the key changed in between, it starts again. In a keyspace that merges at write, that happens only if both
 // changed the same part of the value; see [Keyspace.WithConditionalUpdates]. After 100 rounds it fails with
 // [ErrChanged]. The client's timeout applies to each request, and the deadline of ctx to all together. Like
-// [IfUnchanged], this is not a lock.
+// [IfUnchanged], it is exact only in an atomic keyspace.
 //
 // The value keeps its expiry and its content type, unless the handle sets them.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {

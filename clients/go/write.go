@@ -13,7 +13,7 @@ import (
 const maxPutBytes = 2<<20 - 1<<10
 
 // Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
-// above 1 means that the write raced with another.
+// above 1 means that the write raced with another. In an atomic keyspace, [RevisionOf] returns its fencing token.
 //
 // Merge is set if the write was merged with others, and says what that discarded. Context then stands for the value
 // that was sent, so further puts need no read. A conditional write or a delete does.
@@ -31,20 +31,21 @@ type Basis struct {
 }
 
 // Replacing replaces the versions that a causal context covers. Concurrent versions stay as siblings. An empty
-// context, from a read that found nothing, replaces none.
+// context, from a read that found nothing, replaces none. In an atomic keyspace, it is the same as [IfUnchanged].
 func Replacing(context []byte) Basis { return Basis{context: context, replacesNone: len(context) == 0} }
 
-// Blind writes without a context, so a put becomes a sibling of any existing versions. In an lww keyspace it
-// overwrites them, and only there can a delete be blind.
+// Blind writes without a context, so a put becomes a sibling of any existing versions. In lww and atomic
+// keyspaces it overwrites them, and only there can a delete be blind.
 func Blind() Basis { return Basis{blind: true} }
 
 // IfUnchanged is like [Replacing], but fails with [ErrChanged] if the key has a version that the context does
-// not cover. This is not a lock: two such writes at different nodes may both succeed.
+// not cover. That is exact in an atomic keyspace. Elsewhere, two such writes may both succeed during a failure or
+// in two datacenters.
 func IfUnchanged(context []byte) Basis {
 	return Basis{unchangedSince: context, absent: len(context) == 0}
 }
 
-// IfAbsent makes a put fail with [ErrChanged] if the key has a value. Like [IfUnchanged], it is not a lock.
+// IfAbsent makes a put fail with [ErrChanged] if the key has a value. It is as exact as [IfUnchanged].
 func IfAbsent() Basis { return Basis{absent: true} }
 
 // WithBase adds the value that was read together with the context, so that a three-way plugin has the common
@@ -195,7 +196,7 @@ func (w *write) sendOnce(a attempt) *Error {
 }
 
 // stamp sets the fields that differ between attempts. A retry tells when the first attempt was sent, so that
-// it cannot overwrite later writes in an lww keyspace.
+// it cannot overwrite later writes in an lww keyspace, or take effect twice in an atomic one.
 func (w *write) stamp(a attempt, until *pb.Moment) {
 	var agoMs uint64
 	if w.firstSent.IsZero() {

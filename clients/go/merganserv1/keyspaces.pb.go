@@ -345,7 +345,7 @@ type KeyspaceSettings struct {
 	// within one datacenter, and are scaled to the number of copies there.
 	R uint32 `protobuf:"varint,2,opt,name=r,proto3" json:"r,omitempty"`
 	W uint32 `protobuf:"varint,3,opt,name=w,proto3" json:"w,omitempty"`
-	// The conflict resolution policy: `siblings` (the default), `lww`, `resolver:<plugin>` or
+	// The conflict resolution policy: `siblings` (the default), `lww`, `atomic`, `resolver:<plugin>` or
 	// `lattice:<plugin>`. Identify the plugin by hash, by hash prefix, or by name, which selects the newest
 	// module pushed under that name so far. The plugin is pinned by its hash; pushes and changes to other
 	// settings never move the pin. A three-way plugin is a kind of resolver. A plugin's name alone, such as

@@ -1568,6 +1568,8 @@ type GetReply struct {
 	AcceptsBase bool `protobuf:"varint,7,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
 	// True if the keyspace merges at write (see `KeyspaceSettings.merge`).
 	MergesAtWrite bool `protobuf:"varint,8,opt,name=merges_at_write,json=mergesAtWrite,proto3" json:"merges_at_write,omitempty"`
+	// In an atomic keyspace, the revision of the write that stored the value. Empty if there is no value.
+	Revision      []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1656,6 +1658,13 @@ func (x *GetReply) GetMergesAtWrite() bool {
 		return x.MergesAtWrite
 	}
 	return false
+}
+
+func (x *GetReply) GetRevision() []byte {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
 }
 
 type GetFrame struct {
@@ -1790,8 +1799,10 @@ type PutRequest struct {
 	// sees every write that was acknowledged earlier, unless fallback replicas were part of its quorum. Not
 	// supported in lattice keyspaces.
 	//
-	// This is not a lock: two concurrent conditional puts may both be applied, which `siblings` in the reply
-	// reports. In `lww` keyspaces the later one wins, and nothing reports the race.
+	// In a healthy datacenter, one of two concurrent conditional puts fails. During a failure, or through two
+	// datacenters, both may be applied, which `siblings` in the reply reports. In `lww` keyspaces the later one
+	// then wins, and nothing reports the race. In an atomic keyspace the condition is always exact, and `context`
+	// means the same as this field.
 	IfUnchangedSince []byte `protobuf:"bytes,13,opt,name=if_unchanged_since,json=ifUnchangedSince,proto3" json:"if_unchanged_since,omitempty"`
 	// Set instead of `context` or `blind` for a conditional put that is applied only if R replicas have no
 	// value. Deleted and expired values count as absent. The caveats of `if_unchanged_since` apply.
@@ -2148,7 +2159,7 @@ type DeleteRequest struct {
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Context  []byte                 `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
-	// Deletes without a context. Only for `lww` keyspaces, where a delete is ordered by its timestamp.
+	// Deletes without a context. Only for `lww` and atomic keyspaces, which order all writes of a key.
 	Blind     bool    `protobuf:"varint,4,opt,name=blind,proto3" json:"blind,omitempty"`
 	Write     *Quorum `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"`
 	RequestId []byte  `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -3298,7 +3309,10 @@ type WriteReply struct {
 	// sent. `context` stands for the value that was sent, so the client can go on editing that.
 	Merge *WriteMerge `protobuf:"bytes,7,opt,name=merge,proto3" json:"merge,omitempty"`
 	// True if a put with `context` may send the value of this put as `PutRequest.base`.
-	AcceptsBase   bool `protobuf:"varint,8,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
+	AcceptsBase bool `protobuf:"varint,8,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
+	// In an atomic keyspace, a fencing token of 16 bytes. Compared bytewise, it is higher than that of every earlier
+	// write of the key, even across deletes. A retry gets the revision of its first attempt. Empty in other keyspaces.
+	Revision      []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3387,6 +3401,13 @@ func (x *WriteReply) GetAcceptsBase() bool {
 		return x.AcceptsBase
 	}
 	return false
+}
+
+func (x *WriteReply) GetRevision() []byte {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
 }
 
 // How a write was merged, in a keyspace that merges at write.
@@ -5479,7 +5500,10 @@ func (x *Stale) GetMissing() []*Dot {
 type Changed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Covers the versions found. A write with this context replaces them without having read them.
-	Context       []byte `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	Context []byte `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// Set for a retry in an atomic keyspace if no earlier attempt took effect or ever will. Otherwise a write whose
+	// earlier attempt was uncertain stays uncertain.
+	Conclusive    bool `protobuf:"varint,2,opt,name=conclusive,proto3" json:"conclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5519,6 +5543,13 @@ func (x *Changed) GetContext() []byte {
 		return x.Context
 	}
 	return nil
+}
+
+func (x *Changed) GetConclusive() bool {
+	if x != nil {
+		return x.Conclusive
+	}
+	return false
 }
 
 // The node's disk is full, so it accepts only deletes until disk space is freed. Nothing was changed.
@@ -6317,7 +6348,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04thin\x18\x05 \x01(\v2\x12.merganser.v1.ThinR\x04thin\"6\n" +
 	"\x04Thin\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x16\n" +
-	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\xd5\x02\n" +
+	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\xf1\x02\n" +
 	"\bGetReply\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x121\n" +
 	"\bsiblings\x18\x02 \x03(\v2\x15.merganser.v1.SiblingR\bsiblings\x12\x18\n" +
@@ -6328,7 +6359,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04acks\x18\x05 \x01(\v2\x12.merganser.v1.AcksR\x04acks\x12$\n" +
 	"\x0eheeds_at_least\x18\x06 \x01(\bR\fheedsAtLeast\x12!\n" +
 	"\faccepts_base\x18\a \x01(\bR\vacceptsBase\x12&\n" +
-	"\x0fmerges_at_write\x18\b \x01(\bR\rmergesAtWrite\"\xc4\x01\n" +
+	"\x0fmerges_at_write\x18\b \x01(\bR\rmergesAtWrite\x12\x1a\n" +
+	"\brevision\x18\t \x01(\fR\brevision\"\xc4\x01\n" +
 	"\bGetFrame\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.merganser.v1.GetReplyH\x00R\x06header\x124\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x1c.merganser.v1.GetFrame.ChunkH\x00R\x05chunk\x1aG\n" +
@@ -6505,7 +6537,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x14\n" +
 	"\x05reset\x18\x03 \x01(\bR\x05reset\x12!\n" +
 	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
-	"\x04more\x18\x05 \x01(\bR\x04more\"\xd2\x02\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\xee\x02\n" +
 	"\n" +
 	"WriteReply\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12\x18\n" +
@@ -6517,7 +6549,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"durability\x18\x06 \x01(\x0e2\x18.merganser.v1.DurabilityH\x00R\n" +
 	"durability\x88\x01\x01\x12.\n" +
 	"\x05merge\x18\a \x01(\v2\x18.merganser.v1.WriteMergeR\x05merge\x12!\n" +
-	"\faccepts_base\x18\b \x01(\bR\vacceptsBaseB\r\n" +
+	"\faccepts_base\x18\b \x01(\bR\vacceptsBase\x12\x1a\n" +
+	"\brevision\x18\t \x01(\fR\brevisionB\r\n" +
 	"\v_durability\"\x96\x01\n" +
 	"\n" +
 	"WriteMerge\x121\n" +
@@ -6673,9 +6706,12 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x0esize_bytes_max\x18\x04 \x01(\x04R\fsizeBytesMax\x12\x18\n" +
 	"\acontext\x18\x05 \x01(\fR\acontext\"4\n" +
 	"\x05Stale\x12+\n" +
-	"\amissing\x18\x01 \x03(\v2\x11.merganser.v1.DotR\amissing\"#\n" +
+	"\amissing\x18\x01 \x03(\v2\x11.merganser.v1.DotR\amissing\"C\n" +
 	"\aChanged\x12\x18\n" +
-	"\acontext\x18\x01 \x01(\fR\acontext\"\x1e\n" +
+	"\acontext\x18\x01 \x01(\fR\acontext\x12\x1e\n" +
+	"\n" +
+	"conclusive\x18\x02 \x01(\bR\n" +
+	"conclusive\"\x1e\n" +
 	"\bDiskFull\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\" \n" +
 	"\n" +

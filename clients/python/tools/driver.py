@@ -55,6 +55,7 @@ def written(reply: merganser.WriteReply | None) -> Json:
     merge = reply.merge
     return {
         "siblings": reply.siblings,
+        "revision": reply.revision.hex() or None,
         "discarded": list(merge.report.discarded),
         "log_entry": merge.log_entry,
         "duplicate": merge.duplicate,
@@ -228,7 +229,8 @@ class Driver:
         match command["op"]:
             case "get":
                 self.entry = await done(keyspace.get(key))
-                return values_of(self.entry)
+                revision = self.entry.revision
+                return values_of(self.entry) | {"revision": revision.hex() if revision else None}
             case "put":
                 options = {
                     **self.basis(command),

@@ -59,14 +59,14 @@ export function batchWrite(
 ): Promise<Result<Written>[]> {
   refuseRequestId("a whole batch", options);
   const writes = items.map((item) => settle(() => writeOf(store, item, options)));
-  return run<requests.Write, Written, Written>(store, writes, options, {
+  return run<requests.Write, wire.WriteReply, Written>(store, writes, options, {
     sizeOf: (write) => sizeOf(Object.values(requests.targetOf(write))),
     send: (link, part, attempt) =>
       link.write(attempt, async (until, timeoutMs) => {
         const timed = part.map((write) => requests.timed(write, until, timeoutMs, 0n) as wire.WriteItem);
         return (await link.call(wire.KvService.batchWrite, { items: timed }, attempt)).items;
       }),
-    accept: (write, written) => store.recordWrite(write, written),
+    accept: (write, reply) => store.recordWrite(write, reply),
     retry: (write, failed, limits, firstSent) => store.write(write, options, { failed, limits, firstSent }),
   });
 }

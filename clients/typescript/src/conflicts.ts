@@ -18,7 +18,7 @@ import {
 import type { Method } from "./link.js";
 import type { CallOptions, PutOptions, ReadOptions, WriteOptions } from "./options.js";
 import { quorum } from "./requests.js";
-import type { Written } from "./results.js";
+import { toWritten, type Written } from "./results.js";
 import { paged } from "./scan.js";
 import type { Store } from "./store.js";
 
@@ -98,7 +98,7 @@ export class Conflicts {
   async undo(id: string, options: UndoOptions = {}): Promise<Written> {
     const { pick, force, keepLater } = options;
     const request = wire.UndoRequest.create({ ...this.#write(options), id, input: pick, force, keepLater });
-    return this.#change(SERVICE.undo, request, options);
+    return toWritten(await this.#change(SERVICE.undo, request, options));
   }
 
   /** Replaces the versions that the context of `explain` or a get covers. Fails with `Changed` if there are others. */
@@ -116,7 +116,7 @@ export class Conflicts {
       delete: deletes,
       contentType: options.contentType,
     });
-    return this.#change(SERVICE.resolve, request, options);
+    return toWritten(await this.#change(SERVICE.resolve, request, options));
   }
 
   /**

@@ -6,7 +6,7 @@ import { type Bytes, type KeyParts, toKey } from "./input.js";
 import { decodeText, type Json, parseJson } from "./json.js";
 import type { PutOptions, WriteOptions } from "./options.js";
 import * as requests from "./requests.js";
-import type { Written } from "./results.js";
+import { type Revision, toRevision, type Written } from "./results.js";
 import type { Store } from "./store.js";
 
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
@@ -18,6 +18,7 @@ export interface SavedEntry {
   /** One for each sibling. A concurrent delete is null. */
   values: (string | null)[];
   acceptsBase: boolean;
+  revision?: Revision;
 }
 
 /** The versions of a key, together with the context of the read. A write through an entry replaces what was read. */
@@ -68,6 +69,11 @@ export class Entry {
   /** The causal context of the read, or of the last write through this entry. */
   get context(): Buffer {
     return this.#reply.context;
+  }
+
+  /** The fencing token of the value, or undefined if there is no value or the keyspace is not atomic. */
+  get revision(): Revision | undefined {
+    return toRevision(this.#reply.revision);
   }
 
   /** Whether a put with `context` may send `value` as its base. */
@@ -121,19 +127,22 @@ export class Entry {
     return value && (parseJson(value) as Json);
   }
 
-  /** Replaces the versions of this entry. A version that was written since remains, as a conflict. */
+  /**
+   * Replaces the versions of this entry. A version that was written since remains, as a conflict. In an atomic
+   * keyspace, it makes every write through this entry fail with `Changed` instead.
+   */
   async put(value: Bytes, options?: PutOptions): Promise<Written> {
     return this.#put(value, { ...this.#store.options(options), context: this.context });
   }
 
-  /** Like `put`, but fails with `Changed` if the key was written since. This is not a lock. */
+  /** Like `put`, but fails with `Changed` if the key was written since. That is exact only in an atomic keyspace. */
   async putIfUnchanged(value: Bytes, options?: PutOptions): Promise<Written> {
     return this.#put(value, { ...this.#store.options(options), ifUnchangedSince: this.context });
   }
 
   /**
    * Deletes the versions of this entry. Any other version stays, such as the result of a merged put; `siblings` in the
-   * result is then above 1. Fails with `ContextRequired` if the key was never written.
+   * result is then above 1. Fails with `ContextRequired` if the read returned no context.
    */
   async delete(options?: WriteOptions): Promise<Written> {
     return this.#delete({ ...this.#store.options(options), context: this.context });
@@ -154,6 +163,7 @@ export class Entry {
       context: this.context.toString("base64"),
       values: values.map((value) => value?.toString("base64") ?? null),
       acceptsBase: this.acceptsBase,
+      ...(this.revision && { revision: this.revision }),
     };
   }
 
@@ -161,15 +171,16 @@ export class Entry {
   static restore(store: Store, saved: SavedEntry): Entry {
     if (!Array.isArray((saved as Partial<SavedEntry> | null | undefined)?.values)) throw notSaved();
     if (saved.keyspace !== store.name) throw new InvalidArgument("the saved entry belongs to another keyspace");
-    const siblings = saved.values.map((value) => (value === null ? { tombstone: true } : { value: fromBase64(value) }));
+    const siblings = saved.values.map((value) => (value === null ? { tombstone: true } : { value: fromText(value) }));
     const state = saved.values.some((value) => value !== null) ? wire.State.STATE_FOUND : wire.State.STATE_NOT_FOUND;
     const reply = wire.GetReply.create({
       state,
       siblings,
-      context: fromBase64(saved.context),
+      context: fromText(saved.context),
       acceptsBase: saved.acceptsBase,
+      revision: fromText(saved.revision ?? "", "hex"),
     });
-    return new Entry(store, toKey([fromBase64(saved.key), fromBase64(saved.sortKey)]), reply);
+    return new Entry(store, toKey([fromText(saved.key), fromText(saved.sortKey)]), reply);
   }
 
   /** Quarantined lattice operands are listed next to the value, but do not conflict with it. */
@@ -189,12 +200,13 @@ export class Entry {
 
   #write(write: requests.Write, options: WriteOptions, put: wire.PutRequest | undefined): Promise<Written> {
     const before = this.#reply;
-    const onWritten = ({ context, acks, dot, acceptsBase, merge }: Written): void => {
+    const onWritten = ({ context, acks, dot, acceptsBase, merge, revision }: Written): void => {
       // A late retry must not take the entry back behind a newer write.
       if (this.#reply !== before) return;
       const siblings = put ? [{ value: put.value, contentType: put.contentType, dots: dot ? [dot] : [] }] : [];
       const state = put ? wire.State.STATE_FOUND : wire.State.STATE_DELETED;
       this.#reply = wire.GetReply.create({ state, siblings, context, acks, mergesAtWrite: before.mergesAtWrite });
+      if (put && revision) this.#reply.revision = Buffer.from(revision, "hex");
       this.#base = put && acceptsBase ? Buffer.from(put.value) : undefined;
       this.#merge = merge;
     };
@@ -202,9 +214,9 @@ export class Entry {
   }
 }
 
-function fromBase64(text: unknown): Buffer {
-  const bytes = typeof text === "string" ? Buffer.from(text, "base64") : undefined;
-  if (!bytes || bytes.toString("base64") !== text) throw notSaved();
+function fromText(text: unknown, encoding: "base64" | "hex" = "base64"): Buffer {
+  const bytes = typeof text === "string" ? Buffer.from(text, encoding) : undefined;
+  if (!bytes || bytes.toString(encoding) !== text) throw notSaved();
   return bytes;
 }
 

@@ -61,7 +61,10 @@ export class Uncertain extends MerganserError {
     return this.#pending?.requestId;
   }
 
-  /** Sends the write again with the same id. If that fails in any way, the write is still uncertain. */
+  /**
+   * Sends the write again with the same id. If that fails, the write is still uncertain, except that an atomic keyspace
+   * may answer `Changed`: then no attempt took effect.
+   */
   async retry(options: CallOptions = {}): Promise<Written> {
     if (!this.#pending) throw this;
     return this.#pending.retry(this, options);

@@ -27,7 +27,7 @@ export { type Bytes, type Key, KEY_BYTES_MAX, type KeyParts, VALUE_BYTES_MAX } f
 export type { Json } from "./json.js";
 export { Keyspace } from "./keyspace.js";
 export type * from "./options.js";
-export type { Outcome, QueryResult, Result, Written } from "./results.js";
+export type { Outcome, QueryResult, Result, Revision, Written } from "./results.js";
 export type { Page } from "./scan.js";
 export type { KeyspaceChanges, KeyspaceInfo, KeyspaceSettings } from "./settings.js";
 export type { WriteId } from "./store.js";

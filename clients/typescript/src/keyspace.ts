@@ -84,7 +84,7 @@ export class Keyspace {
     return store.write(requests.put(store.target(toKey(key), all), value, all), all);
   }
 
-  /** Deletes the versions that a context covers. Only an `lww` keyspace takes a blind delete. */
+  /** Deletes the versions that a context covers. Only `lww` and atomic keyspaces take a blind delete. */
   async delete(key: Key, options: option.DeleteBasis & option.WriteOptions): Promise<Written> {
     const store = this.#store;
     const all = store.options(options);
@@ -97,7 +97,8 @@ export class Keyspace {
    *
    * If the key is written in between, it is read again and `change` runs again. In a keyspace that merges at write,
    * that happens only if both changed the same part of the value; see `ifUnchanged`. The 100th time, the update fails
-   * with `Changed`. This is not a lock: updates on both sides of a network partition can both succeed.
+   * with `Changed`. The check is exact in an atomic keyspace. Elsewhere, updates on both sides of a network partition
+   * can both succeed.
    *
    * The value keeps its expiry and its content type, unless `options` or the handle sets them.
    */

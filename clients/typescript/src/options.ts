@@ -126,11 +126,11 @@ export type KeyspaceOptions = ReadOptions & PutOptions;
 
 /** What a delete is based on. */
 export type DeleteBasis =
-  /** Replaces the versions that the context covers, and leaves any others. */
+  /** Replaces the versions that the context covers, and leaves any others. In an atomic keyspace, it is a condition. */
   | { context: Uint8Array }
-  /** Like `context`, but fails with `Changed` if the key has other versions. This is not a lock. */
+  /** Like `context`, but fails with `Changed` if the key has other versions. That is exact only in an atomic keyspace. */
   | { ifUnchangedSince: Uint8Array }
-  /** Replaces nothing, except in an `lww` keyspace, where the latest write wins. */
+  /** Replaces nothing, except in `lww` and atomic keyspaces, where the latest write wins. */
   | { blind: true };
 
 /** What a put is based on. With `ifAbsent`, it fails with `Changed` if the key has a value. */

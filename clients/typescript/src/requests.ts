@@ -171,7 +171,10 @@ export function replacedBy(write: Write): Buffer {
   return context.length > 0 ? context : ifUnchangedSince;
 }
 
-/** Returns a copy of `write` for one attempt. With `retryOfMsAgo`, an `lww` write keeps the time of its first. */
+/**
+ * Returns a copy of `write` for one attempt. With `retryOfMsAgo`, an `lww` write keeps the time of its first, and an
+ * atomic keyspace knows how far back to look for it.
+ */
 export function timed(write: Write, until: wire.Moment, timeoutMs: number, retryOfMsAgo: bigint): Write {
   if ("put" in write) return { put: { ...write.put, until, timeoutMs, retryOfMsAgo } };
   if ("delete" in write) return { delete: { ...write.delete, until, timeoutMs, retryOfMsAgo } };

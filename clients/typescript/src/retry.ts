@@ -77,7 +77,10 @@ export function mayHaveApplied(error: MerganserError): boolean {
   return error.code === "uncertain" || isInternal(error) || error.problem?.effect === Problem_Effect.EFFECT_UNKNOWN;
 }
 
-/** Tracks the attempts of one write. Once one may have been applied, the write is uncertain whatever fails later. */
+/**
+ * Tracks the attempts of one write. Once one may have been applied, the write is uncertain whatever fails later, unless
+ * an atomic keyspace rules out that it was.
+ */
 export class WriteAttempts {
   #unknown: MerganserError | undefined;
 
@@ -90,7 +93,7 @@ export class WriteAttempts {
   /** Returns the error to report for a write whose last attempt failed with `last`. */
   outcome(last: MerganserError): MerganserError {
     const unknown = this.#unknown;
-    if (!unknown) return last;
+    if (!unknown || last.problem?.changed?.conclusive) return last;
     const message =
       unknown instanceof Uncertain ? unknown.message : `the write may or may not take effect: ${unknown.message}`;
     return new Uncertain(message, { problem: unknown.problem, cause: last });

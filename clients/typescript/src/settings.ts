@@ -27,7 +27,7 @@ const ON_UNVALIDATED = {
 
 /** `KeyspaceSettings` in keyspaces.proto describes each setting and its default. */
 export interface KeyspaceSettings {
-  /** `siblings` (the default), `lww`, or a plugin such as `pn-counter`, `json-merge` or `resolver:NAME`. */
+  /** `siblings` (the default), `lww`, `atomic`, or a plugin such as `pn-counter`, `json-merge` or `resolver:NAME`. */
   policy?: string;
   n?: number;
   /** The number of replicas in each datacenter, for a new keyspace. Default: `n` in every datacenter. */

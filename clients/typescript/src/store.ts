@@ -9,7 +9,7 @@ import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./i
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
 import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOptions, WriteOptions } from "./options.js";
 import { quorum, replacedBy, type Target, targetOf, timed, withoutBase, type Write } from "./requests.js";
-import type { Outcome, QueryResult, Written } from "./results.js";
+import { type Outcome, type QueryResult, toWritten, type Written } from "./results.js";
 import { mayHaveApplied } from "./retry.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
 
@@ -140,7 +140,7 @@ export class Store {
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
     const { earlier, failed, onWritten, firstSent = performance.now() } = sending;
-    const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> =>
+    const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
       link.write(attempt, (until, timeoutMs) => {
         const ago = isRetry || earlier ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
         const item = timed(message, until, timeoutMs, ago);
@@ -149,7 +149,7 @@ export class Store {
         if ("patch" in item) return link.call(wire.KvService.patch, item.patch, attempt);
         return link.call(wire.KvService.apply, item.apply, attempt);
       });
-    const send = async (link: Link, attempt: Attempt, isRetry: boolean): Promise<Written> => {
+    const send = async (link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> => {
       // The node usually has the base, so it is withheld until the node asks for it.
       for (let message = withoutBase(write); ; message = write) {
         try {
@@ -175,9 +175,9 @@ export class Store {
     }
   }
 
-  recordWrite(write: Write, written: Written): Written {
-    this.session?.record(targetOf(write), [replacedBy(write)], written.context);
-    return written;
+  recordWrite(write: Write, reply: wire.WriteReply): Written {
+    this.session?.record(targetOf(write), [replacedBy(write)], reply.context);
+    return toWritten(reply);
   }
 
   #pending(write: Write, sending: Sending): PendingWrite {

@@ -87,9 +87,10 @@ const codeOf = (error: unknown): string => (error instanceof MerganserError ? er
 const valuesOf = ({ values }: Entry): object => ({ values: values.map(encode) });
 const nothing = (): object => ({});
 
-function written({ siblings, merge }: Written): object {
+function written({ siblings, merge, revision }: Written): object {
   return {
     siblings,
+    revision: revision ?? null,
     discarded: merge?.report?.discarded ?? [],
     log_entry: merge?.logEntry ?? "",
     duplicate: merge?.duplicate ?? false,
@@ -202,7 +203,8 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
   const basis = basisOf(command);
   switch (command.op) {
     case "get":
-      return valuesOf((entry = await keyspace.get(key)));
+      entry = await keyspace.get(key);
+      return { ...valuesOf(entry), revision: entry.revision ?? null };
     case "put": {
       const value = decode(command.value);
       if (mode === "entry") return kept(entry).put(value).then(written);

@@ -61,7 +61,7 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		out["request_id"] = hex.EncodeToString(d.client.NewRequestID())
 	case "get":
 		if d.entry, err = keys.Get(ctx, key); err == nil {
-			out["values"] = valuesOf(d.entry)
+			out["values"], out["revision"] = valuesOf(d.entry), revisionOrNil(d.entry.Revision)
 		}
 	case "value":
 		value, err := d.entry.Value()
@@ -159,8 +159,16 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		merge := written.GetMerge()
 		out["siblings"], out["log_entry"], out["duplicate"] = written.GetSiblings(), merge.GetLogEntry(), merge.GetDuplicate()
 		out["discarded"] = append([]string{}, merge.GetReport().GetDiscarded()...)
+		out["revision"] = revisionOrNil(merganser.RevisionOf(written))
 	}
 	return err
+}
+
+func revisionOrNil(revision merganser.Revision) any {
+	if revision == "" {
+		return nil
+	}
+	return revision
 }
 
 func (d *driver) basis(mode string) merganser.Basis {

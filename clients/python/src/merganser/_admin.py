@@ -50,7 +50,7 @@ class KeyspaceSettings(TypedDict, total=False):
     """The settings of a keyspace. `keyspaces.proto` describes each."""
 
     policy: str
-    """`siblings`, `lww`, or a plugin's name such as `pn-counter` or `json-merge`."""
+    """`siblings`, `lww`, `atomic`, or a plugin's name such as `pn-counter` or `json-merge`."""
     n: int
     copies: Mapping[str, int]
     """The number of replicas in each datacenter, for a new keyspace. Default: `n` in every datacenter."""

@@ -45,7 +45,8 @@ class Client(Handle[Mode]):
     async def retry(self, error: errors.Uncertain) -> WriteReply:
         """Sends an uncertain write again with the same id, so that nodes do not apply it twice.
 
-        Every failure is again `Uncertain`. If the write came from an entry, success updates that entry.
+        A failure is again `Uncertain`, except for `Changed` in an atomic keyspace, which means that no
+        attempt took effect. If the write came from an entry, success updates that entry.
         """
         return await self._pending(error).retry(error)
 

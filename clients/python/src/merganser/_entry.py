@@ -70,6 +70,14 @@ class Entry(Handle[Mode]):
         return self._reply.context
 
     @property
+    def revision(self) -> bytes | None:
+        """The value's fencing token, or None if there is no value or the keyspace is not atomic.
+
+        A later write of the key has a greater one, even after a delete. `WriteReply.revision` is the same.
+        """
+        return self._reply.revision or None
+
+    @property
     def base(self) -> bytes | None:
         """What to store beside `context` and pass to `Keyspace.put`, so that three-way merges can use it."""
         return self.value if self._reply.accepts_base else None
@@ -103,7 +111,10 @@ class Entry(Handle[Mode]):
         content_type: str | None = None,
         request_id: bytes | None = None,
     ) -> kv.WriteReply:
-        """Replaces this entry's versions. With `if_unchanged`, raises `Changed` if the key has others."""
+        """Replaces this entry's versions. With `if_unchanged`, raises `Changed` if the key has others.
+
+        In an atomic keyspace, every write through an entry has that condition.
+        """
         return await self._write(self._put_request(value, if_unchanged, ttl, content_type, request_id))
 
     @operation
@@ -174,6 +185,7 @@ class Entry(Handle[Mode]):
             self._merge = reply.merge if reply.HasField("merge") else None
             if isinstance(request, kv.PutRequest):
                 self._reply.accepts_base = reply.accepts_base
+                self._reply.revision = reply.revision
                 self._reply.state = kv.STATE_FOUND
                 self._reply.siblings.add(
                     value=request.value, dots=[reply.dot], content_type=request.content_type

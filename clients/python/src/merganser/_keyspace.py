@@ -88,9 +88,11 @@ class Keyspace(Handle[Mode]):
           key has others. `base` is the `Entry.base` of the read that returned the context, or the value
           of the put that returned it, if that reply has `accepts_base`.
         - `if_absent` raises `Changed` if the key has a value.
-        - `blind` adds a sibling to the existing versions, or overwrites them in an `lww` keyspace.
+        - `blind` adds a sibling to the existing versions, or overwrites them in `lww` and atomic keyspaces.
 
-        A condition is not a lock: two concurrent puts may both succeed, which the reply's `siblings` shows.
+        In an atomic keyspace, conditions are exact, `context` is always one, and the reply's `revision` is a
+        fencing token. Elsewhere `revision` is empty, and two conditional puts may both succeed during a
+        failure or in two datacenters, which the reply's `siblings` shows.
         In a keyspace that merges at write, the reply's `merge` says what a merge discarded.
 
         Like every write, it takes a `request_id` of 16 bytes; see `Client.new_request_id`.
@@ -119,7 +121,7 @@ class Keyspace(Handle[Mode]):
         blind: bool = False,
         request_id: bytes | None = None,
     ) -> WriteReply:
-        """Deletes the versions that `context` covers; see `put`. Only `lww` keyspaces allow `blind`."""
+        """Deletes the versions that `context` covers; see `put`. `blind` needs `lww` or `atomic`."""
         scope = self._scope
         request = scope.delete_request(
             key_parts(key), context=context, if_unchanged=if_unchanged, blind=blind, request_id=request_id
@@ -147,7 +149,8 @@ class Keyspace(Handle[Mode]):
         - With True, all do, which protects a rule across fields. That check needs R primaries.
         - With False, none do. The keyspace's policy settles the conflict, and may discard a change.
 
-        The check is not a lock: updates on both sides of a network partition can both succeed.
+        In an atomic keyspace all writes count, and the check is exact. Elsewhere, updates on both sides of a
+        network partition can both succeed.
 
         The value keeps its expiry and its content type, unless this call or the handle sets them.
         """

@@ -73,7 +73,12 @@ def may_have_had_effect(error: errors.Error) -> bool:
 
 
 def write_outcome(failures: list[errors.Error]) -> errors.Error:
-    """Returns the error for a write whose attempts all failed. One unknown effect makes it uncertain."""
+    """Returns the error for a write whose attempts all failed.
+
+    One unknown effect makes it uncertain, unless the last attempt learned that there was none.
+    """
+    if isinstance(failures[-1], errors.Changed) and failures[-1].conclusive:
+        return failures[-1]
     unknown = [error for error in failures if may_have_had_effect(error)]
     if not unknown:
         return most_informative(failures)

@@ -69,7 +69,7 @@ class PendingWrite:
         try:
             reply = await self.scope.cluster.write(self.request, self.scope.timeout, self.first_sent)
         except errors.Error as error:
-            # However this call failed, the earlier one may have taken effect.
+            # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
         self.scope.record_write(self.request, reply)
         if self.on_written is not None:

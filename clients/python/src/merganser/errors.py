@@ -74,6 +74,8 @@ class Changed(Error):
     code = "changed"
     context: bytes
     """Covers the current versions; a write with it discards them unseen. Empty if it was too large."""
+    conclusive: bool = False
+    """Whether an atomic keyspace has ruled out that an earlier attempt of this write took effect."""
 
 
 class Unresolved(Error):

@@ -198,7 +198,7 @@ class Thin(_message.Message):
     def __init__(self, copies: _Optional[int] = ..., wanted: _Optional[int] = ...) -> None: ...
 
 class GetReply(_message.Message):
-    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write")
+    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write", "revision")
     STATE_FIELD_NUMBER: _ClassVar[int]
     SIBLINGS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +207,7 @@ class GetReply(_message.Message):
     HEEDS_AT_LEAST_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
     MERGES_AT_WRITE_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
     state: State
     siblings: _containers.RepeatedCompositeFieldContainer[Sibling]
     context: bytes
@@ -215,7 +216,8 @@ class GetReply(_message.Message):
     heeds_at_least: bool
     accepts_base: bool
     merges_at_write: bool
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ...) -> None: ...
+    revision: bytes
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ...) -> None: ...
 
 class GetFrame(_message.Message):
     __slots__ = ("header", "chunk")
@@ -529,7 +531,7 @@ class WatchReply(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ...) -> None: ...
 
 class WriteReply(_message.Message):
-    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base")
+    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision")
     DOT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -538,6 +540,7 @@ class WriteReply(_message.Message):
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     MERGE_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     context: bytes
     acks: Acks
@@ -546,7 +549,8 @@ class WriteReply(_message.Message):
     durability: _keyspaces_pb2.Durability
     merge: WriteMerge
     accepts_base: bool
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ...) -> None: ...
+    revision: bytes
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ...) -> None: ...
 
 class WriteMerge(_message.Message):
     __slots__ = ("report", "log_entry", "unlogged", "duplicate")
@@ -855,10 +859,12 @@ class Stale(_message.Message):
     def __init__(self, missing: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ...) -> None: ...
 
 class Changed(_message.Message):
-    __slots__ = ("context",)
+    __slots__ = ("context", "conclusive")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
+    CONCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     context: bytes
-    def __init__(self, context: _Optional[bytes] = ...) -> None: ...
+    conclusive: bool
+    def __init__(self, context: _Optional[bytes] = ..., conclusive: bool = ...) -> None: ...
 
 class DiskFull(_message.Message):
     __slots__ = ("node",)

@@ -152,6 +152,7 @@ export interface GetReply {
   heedsAtLeast: boolean;
   acceptsBase: boolean;
   mergesAtWrite: boolean;
+  revision: Buffer;
 }
 
 export interface GetFrame {
@@ -339,6 +340,7 @@ export interface WriteReply {
   durability?: Durability | undefined;
   merge: WriteMerge | undefined;
   acceptsBase: boolean;
+  revision: Buffer;
 }
 
 export interface WriteMerge {
@@ -527,6 +529,7 @@ export interface Stale {
 
 export interface Changed {
   context: Buffer;
+  conclusive: boolean;
 }
 
 export interface DiskFull {
@@ -1746,6 +1749,7 @@ function createBaseGetReply(): GetReply {
     heedsAtLeast: false,
     acceptsBase: false,
     mergesAtWrite: false,
+    revision: Buffer.alloc(0),
   };
 }
 
@@ -1774,6 +1778,9 @@ export const GetReply: MessageFns<GetReply> = {
     }
     if (message.mergesAtWrite !== false) {
       writer.uint32(64).bool(message.mergesAtWrite);
+    }
+    if (message.revision.length !== 0) {
+      writer.uint32(74).bytes(message.revision);
     }
     return writer;
   },
@@ -1855,6 +1862,14 @@ export const GetReply: MessageFns<GetReply> = {
             message.mergesAtWrite = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.revision = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1882,6 +1897,7 @@ export const GetReply: MessageFns<GetReply> = {
     message.heedsAtLeast = object.heedsAtLeast ?? false;
     message.acceptsBase = object.acceptsBase ?? false;
     message.mergesAtWrite = object.mergesAtWrite ?? false;
+    message.revision = object.revision ?? Buffer.alloc(0);
     return message;
   },
 };
@@ -4106,6 +4122,7 @@ function createBaseWriteReply(): WriteReply {
     durability: undefined,
     merge: undefined,
     acceptsBase: false,
+    revision: Buffer.alloc(0),
   };
 }
 
@@ -4134,6 +4151,9 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     if (message.acceptsBase !== false) {
       writer.uint32(64).bool(message.acceptsBase);
+    }
+    if (message.revision.length !== 0) {
+      writer.uint32(74).bytes(message.revision);
     }
     return writer;
   },
@@ -4215,6 +4235,14 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.acceptsBase = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.revision = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4242,6 +4270,7 @@ export const WriteReply: MessageFns<WriteReply> = {
       ? WriteMerge.fromPartial(object.merge)
       : undefined;
     message.acceptsBase = object.acceptsBase ?? false;
+    message.revision = object.revision ?? Buffer.alloc(0);
     return message;
   },
 };
@@ -6502,13 +6531,16 @@ export const Stale: MessageFns<Stale> = {
 };
 
 function createBaseChanged(): Changed {
-  return { context: Buffer.alloc(0) };
+  return { context: Buffer.alloc(0), conclusive: false };
 }
 
 export const Changed: MessageFns<Changed> = {
   encode(message: Changed, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.context.length !== 0) {
       writer.uint32(10).bytes(message.context);
+    }
+    if (message.conclusive !== false) {
+      writer.uint32(16).bool(message.conclusive);
     }
     return writer;
   },
@@ -6534,6 +6566,14 @@ export const Changed: MessageFns<Changed> = {
             message.context = Buffer.from(reader.bytes());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.conclusive = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6552,6 +6592,7 @@ export const Changed: MessageFns<Changed> = {
   fromPartial(object: DeepPartial<Changed>): Changed {
     const message = createBaseChanged();
     message.context = object.context ?? Buffer.alloc(0);
+    message.conclusive = object.conclusive ?? false;
     return message;
   },
 };
