@@ -129,7 +129,7 @@ impl Scene {
                 register.winner.iter().filter_map(|(_, version)| version.content.value().map(text)).collect()
             }
             Some(KeyState::Lattice(fragments)) => fragments.iter().map(|it| text(&it.value)).collect(),
-            None => Vec::new(),
+            Some(KeyState::Atomic(_)) | None => Vec::new(),
         }
     }
 

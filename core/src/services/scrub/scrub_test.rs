@@ -52,6 +52,7 @@ fn with_value(record: &Record, value: &'static str) -> Record {
             let (epoch, removed, stamp) = (fragments.epoch, fragments.removed.clone(), fragments.stamp);
             KeyState::Lattice(Fragments::from_parts(epoch, removed, stamp, one).unwrap())
         }
+        KeyState::Atomic(_) => panic!("these tests have no atomic keys"),
     })
 }
 

@@ -162,7 +162,7 @@ mod tests {
         let only = match state {
             KeyState::Causal(siblings) => siblings.iter().next().filter(|_| siblings.len() == 1),
             KeyState::Lww(register) => register.winner.as_ref(),
-            KeyState::Lattice(_) => None,
+            KeyState::Lattice(_) | KeyState::Atomic(_) => None,
         };
         only.filter(|(_, version)| version.content != Content::Tombstone)
     }

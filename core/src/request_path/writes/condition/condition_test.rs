@@ -95,6 +95,21 @@ fn what_was_deleted_and_forgotten_since_has_changed() {
 
 /// Sends one put to each of these nodes at the same time, and returns the outcomes, successes first.
 fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) -> [Outcome; 2] {
+    send_both(cluster, puts, basis, None)
+}
+
+/// Like [`race`], but each node coordinates its own put, as it does for a retry after a timeout.
+fn race_apart(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) -> [Outcome; 2] {
+    let timeout_ms = cluster.nodes[0].node_services.config.timeout_ms;
+    send_both(cluster, puts, basis, Some(timeout_ms))
+}
+
+fn send_both(
+    cluster: &mut Cluster,
+    puts: [(usize, &'static str); 2],
+    basis: &Basis,
+    retry_of_ms_ago: Option<u64>,
+) -> [Outcome; 2] {
     let tickets = puts.map(|(node, value)| {
         let ticket = ClientTicket(cluster.next_ticket);
         cluster.next_ticket += 1;
@@ -105,7 +120,7 @@ fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) 
             sloppiness: Sloppiness::Keyspace,
             timeout_ms: None,
             until: None,
-            retry_of_ms_ago: None,
+            retry_of_ms_ago,
             operation: Operation::Put {
                 value: Bytes::from_static(value.as_bytes()),
                 content_type: None,
@@ -161,10 +176,22 @@ fn of_two_that_meet_at_one_node_one_is_refused() {
 }
 
 #[test]
+fn two_nodes_have_one_winner() {
+    for (policy, is_absent) in BOTH.iter().flat_map(|policy| [(policy, false), (policy, true)]) {
+        for (first, second) in [(0, 1), (0, 2), (1, 2)] {
+            let (mut cluster, basis) = before_race(policy, is_absent);
+            let [won, lost] = race(&mut cluster, [(first, "b"), (second, "c")], &basis);
+            assert!(matches!(won, Outcome::Wrote(_)), "{won:?}");
+            refused(lost);
+        }
+    }
+}
+
+#[test]
 fn of_two_that_both_win_at_different_nodes_one_reply_says_so_even_if_their_values_are_equal() {
     for (is_absent, second) in [(false, "c"), (true, "c"), (true, "b")] {
         let (mut cluster, basis) = before_race(&Policy::Siblings, is_absent);
-        let counts = reported(race(&mut cluster, [(0, "b"), (1, second)], &basis));
+        let counts = reported(race_apart(&mut cluster, [(0, "b"), (1, second)], &basis));
         assert_eq!(counts.iter().max(), Some(&2), "{counts:?}");
     }
 }
@@ -175,7 +202,7 @@ fn without_the_second_read_both_winners_believe_that_they_are_alone() {
     for node in &mut cluster.nodes {
         node.node_services.config.mutant = Some(crate::base::mutant::Mutant::RaceUnreported);
     }
-    assert_eq!(reported(race(&mut cluster, [(0, "b"), (1, "c")], &basis)), [1, 1]);
+    assert_eq!(reported(race_apart(&mut cluster, [(0, "b"), (1, "c")], &basis)), [1, 1]);
 }
 
 #[test]
