@@ -85,6 +85,8 @@ pub struct Op {
     pub what: What,
     /// What the request's context covers.
     pub seen: Seen,
+    /// Whether the request is a write with a condition.
+    pub is_conditional: bool,
     /// When the request was first sent.
     pub begun_us: u64,
     /// How many times the request was sent.
@@ -108,6 +110,7 @@ impl Op {
             key,
             what,
             seen,
+            is_conditional: false,
             begun_us,
             attempts,
             refused,
@@ -190,8 +193,6 @@ pub struct Acknowledgement {
     /// retirement no running primary has seen. No GC marker then knew what their checkpoint covers, and a
     /// delete from before the checkpoint is too weak.
     pub is_behind_checkpoint: bool,
-    /// Whether the write had a condition.
-    pub is_conditional: bool,
     /// The context of the reply, if the write was conditional and the reply reported no sibling. `None` in
     /// `lww` keyspaces.
     pub sole_winner: Option<DotSet>,
@@ -220,6 +221,8 @@ pub struct History {
     /// For each resolution, the deletes and expired values that it covered when it was stored. Its receipt
     /// does not list them.
     passed_over: BTreeMap<Dot, Vec<Dot>>,
+    /// For each conditional write, the writes that were no longer versions of its key once it was stored.
+    pub dead_at: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
     pub superseders: BTreeMap<Dot, Vec<Dot>>,
     /// For each write id, the requests that put a value containing it.
@@ -339,6 +342,14 @@ impl History {
         let mut gone = self.deletes_within(key, &state.seen(), END);
         gone.retain(|gone| !live.contains(gone));
         self.passed_over.insert(dot, gone);
+    }
+
+    /// Records which writes are dead in the first state that contains the conditional write `dot`.
+    pub fn condition_met_within(&mut self, key: KeyIndex, dot: Dot, state: &KeyState) {
+        let live = state.live_dots();
+        let mut dead = self.writes_within(key, &state.seen());
+        dead.retain(|dead| !live.contains(dead));
+        self.dead_at.insert(dot, dead);
     }
 
     /// Returns the deletes of a key, and the values expired by `now`, that `context` covers.

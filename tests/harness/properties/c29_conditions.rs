@@ -9,7 +9,7 @@
 //! Exemption: writes whose quorums included fallback replicas (api.md, "Conditional writes").
 
 use super::{Check, c8_freshness, c28_listings, violated};
-use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
+use crate::history::{Acknowledgement, END, History, OpIndex};
 use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{Context, DotSet};
@@ -18,7 +18,7 @@ use merganser_core::model::version::{Context, DotSet};
 pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Context) -> Check {
     let begun_us = history.ops[op].begun_us;
     c8_freshness::on_read_except(history, op, begun_us, read, context, |dot| {
-        is_replaced(history, op, dot, context)
+        is_replaced(history, dot, context)
     })
     .map_err(|missed| super::Violation {
         property: "C29",
@@ -26,17 +26,15 @@ pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Cont
     })
 }
 
-/// Returns whether a write within `context` has replaced `dot`. The reply to an if-absent put does not report which
-/// deletes it replaced, so a context may cover the put but not those deletes.
-fn is_replaced(history: &History, op: OpIndex, dot: Dot, context: &Context) -> bool {
-    let Some(fact) = history.dots.get(&dot) else { return false };
-    let covered = history.writes_within(history.ops[op].key, &context.seen);
-    let begun_us = |fact: &DotFact| fact.op.map(|op| history.ops[op].begun_us);
-    // Clocks differ, so accept either order.
-    let is_later = |later: &DotFact| later.stamp > fact.stamp || begun_us(later) > begun_us(fact);
-    let is_later = |later: &Dot| history.dots.get(later).is_some_and(is_later);
+/// Returns whether a write within `context` has replaced `dot`. A condition fails only on "a version that the
+/// context does not cover" (api.md, "Conditional writes"), and a replaced write is no longer a version.
+///
+/// An if-absent put replaces the deletes that it finds. The reply to its retry covers only the put, so a context
+/// may lack both those deletes and the values that they had replaced.
+fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
-    has_seen_successor || fact.is_gone(END) && covered.iter().any(is_later)
+    has_seen_successor
+        || history.dead_at.iter().any(|(later, dead)| context.seen.contains(*later) && dead.contains(&dot))
 }
 
 /// Checks an acknowledged write whose condition was that the key had no value.
@@ -61,12 +59,12 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
     });
     // The manual promises this for writes that "race on one condition" (api.md, "Conditional writes"). Only `lww`
     // can miss another kind, because it writes without a read; `on_unchanged` checks those if R + W > N.
-    let is_promised = |ack: &&Acknowledgement| context.stamp.is_none() || ack.is_conditional;
+    let is_promised = |ack: &&Acknowledgement| context.stamp.is_none() || history.ops[ack.op].is_conditional;
     for ack in earlier.filter(is_promised) {
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
         let is_covered = context.stamp.map_or(context.seen.contains(ack.dot), |seen| stamp <= seen);
         let is_missed = !is_covered && !history.was_collected(key, ack.dot, stamp);
-        if is_missed && !is_replaced(history, op, ack.dot, context) {
+        if is_missed && !is_replaced(history, ack.dot, context) {
             let earlier = history.name(ack.dot);
             return violated(
                 "C29",

@@ -13,8 +13,14 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
     match state {
         KeyState::Causal(siblings) => {
             for (dot, version) in siblings.iter() {
-                if version.receipt.is_some() && !history.dots.contains_key(dot) {
-                    history.resolved_within(key, *dot, state);
+                if !history.dots.contains_key(dot) {
+                    let op = version.request.and_then(|mark| history.op_marked(mark));
+                    if version.receipt.is_some() {
+                        history.resolved_within(key, *dot, state);
+                    }
+                    if op.is_some_and(|op| history.ops[op].is_conditional) {
+                        history.condition_met_within(key, *dot, state);
+                    }
                 }
                 on_version(history, key, *dot, version)?;
             }

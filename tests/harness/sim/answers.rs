@@ -213,11 +213,7 @@ impl World {
         }
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
-        let (is_put, is_conditional) = match &self.attempts[attempt].request.operation {
-            Operation::Put { basis: Basis::Unchanged(_) | Basis::Absent, .. } => (true, true),
-            Operation::Delete { basis: Basis::Unchanged(_), .. } => (false, true),
-            _ => (false, false),
-        };
+        let (is_put, is_conditional) = (matches!(facts.what, What::Put(..)), facts.is_conditional);
         // Exemption: in `lww`, "both can succeed unnoticed" (api.md, "Conditional writes").
         let is_sole_winner = is_put && is_conditional && policy != Policy::Lww && reply.siblings <= 1;
         let may_be_passed_on = reply.acks.is_sloppy() || self.options.move_period_us > 0;
@@ -239,7 +235,6 @@ impl World {
                 .iter()
                 .any(|it| Some(it.id) == alone && self.is_declared_lost(it)),
             is_behind_checkpoint: leaves_value && self.names_forgotten_dot(key, &context.seen),
-            is_conditional,
             sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
         c29_conditions::on_sole_winner(&self.history)?;

@@ -144,7 +144,11 @@ impl World {
                 basis => basis,
             };
         }
-        let op = self.history.begin(Op::new(client, plan.key, plan.what.clone(), plan.seen, self.now_us));
+        let op = self.history.begin(Op {
+            is_conditional: matches!(plan.what, What::Put(..) | What::Delete)
+                && matches!(plan.basis, Basis::Unchanged(_) | Basis::Absent),
+            ..Op::new(client, plan.key, plan.what.clone(), plan.seen, self.now_us)
+        });
         if plan.ttl_ms.is_some() {
             self.count("put that expires");
         }
