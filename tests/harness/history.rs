@@ -461,6 +461,14 @@ impl History {
             || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed, &ack.holders)
     }
 
+    /// Returns whether a read that began at `read_us` may miss an acknowledged write, because a machine that
+    /// acknowledged it has forgotten it and answered the read. `readers` is `None` if any machine may have answered.
+    pub fn may_miss(&self, ack: &Acknowledgement, read_us: u64, readers: Option<&[usize]>) -> bool {
+        let op = &self.ops[ack.op];
+        let mut shared = ack.holders.iter().filter(|node| readers.is_none_or(|it| it.contains(node)));
+        shared.any(|node| self.losses.may_have_forgotten(*node, &self.keys[op.key], op.begun_us, read_us))
+    }
+
     /// Returns whether every strict read at this quorum includes a replica that has an acknowledged write.
     ///
     /// Exemption: limitations.md, P6, "The write or the read counted a fallback replica".

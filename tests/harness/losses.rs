@@ -24,15 +24,21 @@ pub struct Losses {
     repaired_at_us: Option<u64>,
     /// Whether the cluster may forget an offline disk, which its node would then abandon.
     any_at_risk: bool,
-    /// The last disk that came back stale or corrupted. Its node cannot detect that before it reads.
-    aged: Option<Aged>,
+    /// The disks that came back stale or corrupted. Their nodes cannot detect that before they read.
+    aged: Vec<Aged>,
 }
 
-/// Whether a stale or corrupted disk has been repaired.
-#[derive(Debug, PartialEq, Eq)]
-enum Aged {
-    Unrepaired,
-    RepairedAtUs(u64),
+/// A stale or corrupted disk.
+#[derive(Debug)]
+struct Aged {
+    node: usize,
+    repaired_at_us: Option<u64>,
+}
+
+impl Aged {
+    fn is_unrepaired_at(&self, at_us: u64) -> bool {
+        self.repaired_at_us.is_none_or(|repaired_us| at_us <= repaired_us)
+    }
 }
 
 impl Losses {
@@ -55,7 +61,13 @@ impl Losses {
     /// Records that a disk is stale or corrupted, but not empty.
     pub fn disk_aged(&mut self, at_us: u64, node: usize) {
         self.disk_lost(at_us, node);
-        self.aged = Some(Aged::Unrepaired);
+        self.aged.push(Aged { node, repaired_at_us: None });
+    }
+
+    /// Records that the machine `spare` serves as a duplicate of `original`. Each lacks what the other stores.
+    pub fn duplicate_serves(&mut self, at_us: u64, spare: usize, original: usize) {
+        self.disk_aged(at_us, spare);
+        self.aged.push(Aged { node: original, repaired_at_us: None });
     }
 
     /// Records that a disk may be abandoned when its machine returns. No other disk may be lost until all
@@ -67,8 +79,8 @@ impl Losses {
     /// Records that all replicas of all keys are equal.
     pub fn repaired(&mut self, at_us: u64) {
         (self.repaired_at_us, self.any_at_risk) = (Some(at_us), false);
-        if self.aged == Some(Aged::Unrepaired) {
-            self.aged = Some(Aged::RepairedAtUs(at_us));
+        for aged in &mut self.aged {
+            aged.repaired_at_us.get_or_insert(at_us);
         }
     }
 
@@ -104,23 +116,26 @@ impl Losses {
         gone.len() >= needed as usize
     }
 
-    /// Returns whether a read may miss an acknowledged write that began at `written_us`, because it was not
-    /// synced or a replica answers from a stale disk that is not repaired yet.
+    /// Returns whether a read at `read_us` may find that the machine `node` lacks a write which it has
+    /// acknowledged, and which began at `written_us`: the write was not synced, or the disk is stale and not
+    /// repaired yet.
     ///
     /// Exemption: limitations.md, P6, "A replica has lost data without knowing it" and "A node starts from an old
     /// disk".
-    pub fn may_read_stale(&self, key: &Key, written_us: u64, read_us: u64) -> bool {
-        self.has_aged_disk(read_us)
-            || key.durability != Durability::Sync && self.any_power_loss_since(written_us)
+    pub fn may_have_forgotten(&self, node: usize, key: &Key, written_us: u64, read_us: u64) -> bool {
+        let mut losses = self.power.iter().chain(&self.disks);
+        self.aged.iter().any(|aged| aged.node == node && aged.is_unrepaired_at(read_us))
+            || key.durability != Durability::Sync && losses.any(|(at, it)| *it == node && *at >= written_us)
+    }
+
+    /// Returns whether any machine may have forgotten a write of `key` so far.
+    pub fn may_any_have_forgotten(&self, key: &Key) -> bool {
+        !self.aged.is_empty() || key.durability != Durability::Sync && self.any_power_loss_since(0)
     }
 
     /// Returns whether a disk has been stale or corrupted at some time since `at_us`.
     pub fn has_aged_disk(&self, at_us: u64) -> bool {
-        match &self.aged {
-            None => false,
-            Some(Aged::Unrepaired) => true,
-            Some(Aged::RepairedAtUs(repaired_us)) => at_us <= *repaired_us,
-        }
+        self.aged.iter().any(|aged| aged.is_unrepaired_at(at_us))
     }
 
     /// Returns whether a disk was lost since `at_us`.

@@ -14,9 +14,6 @@ use merganser_core::base::id::Dot;
 use merganser_core::model::version::KeyState;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
-    if history.losses.may_read_stale(&history.keys[end.key], 0, 0) {
-        return Ok(());
-    }
     let live = match &end.joined {
         KeyState::Causal(siblings) => siblings.values().map(|(dot, _)| *dot).collect(),
         KeyState::Lww(register) => register.winner.iter().map(|(dot, _)| *dot).collect(),
@@ -38,7 +35,7 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
             let has_majority = |(it, copies)| ack.asked.needed_in(replication, it) * 2 > copies;
             ack.needed * 2 > replication.factor.total() && replication.factor.iter().all(has_majority)
         });
-        !ack.sloppy && is_everywhere && !history.is_excused(ack)
+        !ack.sloppy && is_everywhere && !history.is_excused(ack) && !history.may_miss(ack, ack.at_us, None)
     };
     let of_op =
         |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted).filter(strict);

@@ -97,7 +97,7 @@ pub(super) fn must_hold(
             && ack.at_us < begun_us
             && history.overlaps(ack, read)
             && !history.is_excused(ack)
-            && !history.losses.may_read_stale(key, op.begun_us, begun_us)
+            && !history.may_miss(ack, begun_us, None)
             && !may_be_gone(history, key, index, ack)
     })
 }

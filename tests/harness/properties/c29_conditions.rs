@@ -16,14 +16,13 @@ use merganser_core::model::version::{Context, DotSet};
 
 /// Checks an acknowledged write whose condition was that the key had nothing beyond `context`.
 pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Context) -> Check {
-    let begun_us = history.ops[op].begun_us;
-    c8_freshness::on_read_except(history, op, begun_us, read, context, |dot| {
-        is_replaced(history, dot, context)
-    })
-    .map_err(|missed| super::Violation {
-        property: "C29",
-        text: format!("a condition was wrongly met: {}", missed.text),
-    })
+    let read = c8_freshness::Read { op, begun_us: history.ops[op].begun_us, quorum: read, readers: None };
+    c8_freshness::on_read_except(history, read, context, |dot| is_replaced(history, dot, context)).map_err(
+        |missed| super::Violation {
+            property: "C29",
+            text: format!("a condition was wrongly met: {}", missed.text),
+        },
+    )
 }
 
 /// Returns whether a write within `context` has replaced `dot`. A condition fails only on "a version that the
@@ -84,8 +83,7 @@ pub fn on_sole_winner(history: &History) -> Check {
     // Every later read for the condition of `to` finds such a write.
     let is_visible = |ack: &Acknowledgement, to: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
-        let may_be_stale =
-            history.losses.may_read_stale(&history.keys[key], history.ops[ack.op].begun_us, last.at_us);
+        let may_be_stale = history.may_miss(ack, last.at_us, None);
         let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot);
         is_live && history.overlaps(ack, to.condition_read) && !may_be_stale && !history.is_excused(ack)
     };

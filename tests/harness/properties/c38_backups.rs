@@ -25,7 +25,6 @@ pub fn on_saved(
     begun_us: u64,
     saved: Option<&KeyState>,
 ) -> Check {
-    let key = &history.keys[index];
     let Some(state) = saved else {
         return c28_listings::must_hold(history, index, read, begun_us).map_or(Ok(()), |ack| {
             violated(
@@ -39,10 +38,7 @@ pub fn on_saved(
     {
         let op = &history.ops[ack.op];
         // The same losses of disks excuse a backup as excuse a read (C8).
-        if op.key != index
-            || history.is_excused(ack)
-            || history.losses.may_read_stale(key, op.begun_us, begun_us)
-        {
+        if op.key != index || history.is_excused(ack) || history.may_miss(ack, begun_us, None) {
             continue;
         }
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();

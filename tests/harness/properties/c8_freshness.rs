@@ -3,7 +3,7 @@
 //!
 //! Only reads and writes without fallback replicas are checked. A replaced disk does not count for reads
 //! until it is rebuilt (R17), so losing a disk does not permit a stale read. The exemptions are those of
-//! limitations.md, P6: see `Losses::may_read_stale` and `World::are_unknowingly_lost`.
+//! limitations.md, P6: see `History::may_miss` and `World::are_unknowingly_lost`.
 
 use super::{Check, c42_level_pairs, violated};
 use crate::history::{History, OpIndex};
@@ -11,25 +11,34 @@ use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{Context, Stamp};
 
-/// Checks a read at the quorum `read` that began at `begun_us` and returned `context`.
-pub fn on_read(history: &History, op: OpIndex, begun_us: u64, read: Quorum, context: &Context) -> Check {
-    on_read_except(history, op, begun_us, read, context, |_| false)
+/// A read that is checked.
+#[derive(Clone, Copy)]
+pub struct Read<'a> {
+    /// The request that made it.
+    pub op: OpIndex,
+    /// When it began.
+    pub begun_us: u64,
+    /// Its quorum.
+    pub quorum: Quorum,
+    /// The machines whose copies it depends on, if they are known.
+    pub readers: Option<&'a [usize]>,
+}
+
+/// Checks a read that returned `context`.
+pub fn on_read(history: &History, read: Read, context: &Context) -> Check {
+    on_read_except(history, read, context, |_| false)
 }
 
 /// Like [`on_read`], but writes for which `is_excused` holds need not be covered.
 pub(super) fn on_read_except(
     history: &History,
-    op: OpIndex,
-    begun_us: u64,
-    read: Quorum,
+    Read { op, begun_us, quorum: read, readers }: Read,
     context: &Context,
     is_excused: impl Fn(Dot) -> bool,
 ) -> Check {
     let key = history.ops[op].key;
     for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
-        let written_us = history.ops[ack.op].begun_us;
-        let may_be_stale = history.is_excused(ack)
-            || history.losses.may_read_stale(&history.keys[key], written_us, begun_us);
+        let may_be_stale = history.is_excused(ack) || history.may_miss(ack, begun_us, readers);
         if ack.at_us >= begun_us || may_be_stale || !history.overlaps(ack, read) {
             continue;
         }

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use merganser_core::base::id::{ClientTicket, Dot, NodeId};
 use merganser_core::model::catalog::Policy;
 use merganser_core::model::request::{
-    Basis, GetReply, Level, Operation, Outcome, Presence, Problem, QueryReply, Resolution, WriteReply,
+    Acks, Basis, GetReply, Level, Operation, Outcome, Presence, Problem, QueryReply, Resolution, WriteReply,
 };
 use merganser_core::model::version::{Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -358,9 +358,7 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.decode_context(key, &reply.context)?;
-        if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, read, &context)?;
-        }
+        self.check_freshness(op, begun_us, read, &reply.acks, &context)?;
         let policy = self.history.keys[key].policy.clone();
         let mut seen = Seen { stamp: context.stamp.unwrap_or_default(), ..Seen::default() };
         for sibling in &reply.siblings {
@@ -399,7 +397,7 @@ impl World {
         if let (Some(owner), true) = (self.history.keys[key].solo, self.clients[0].certain) {
             let values = reply.siblings.iter().filter(|sibling| sibling.content.is_some()).count();
             // After a stale read, the client's next write is truly concurrent with its previous one.
-            let may_have_read_stale = self.history.losses.may_read_stale(&self.history.keys[key], 0, 0);
+            let may_have_read_stale = self.history.losses.may_any_have_forgotten(&self.history.keys[key]);
             if owner == self.history.ops[op].client && !may_have_read_stale {
                 c5_no_false_concurrency::on_solo_read(op, values)?;
             }
@@ -435,6 +433,25 @@ impl World {
         Ok(Memory { token, seen, base: self.note_read(key, reply, &context), documents: Vec::new() })
     }
 
+    /// Checks C8 for a read that counted `acks` and returned `context`.
+    fn check_freshness(
+        &self,
+        op: OpIndex,
+        begun_us: u64,
+        quorum: Quorum,
+        acks: &Acks,
+        context: &Context,
+    ) -> Check {
+        if acks.is_sloppy() || self.are_unknowingly_lost(&acks.replicas) {
+            return Ok(());
+        }
+        let readers: Vec<usize> = acks.replicas.iter().filter_map(|id| self.node_of(*id)).collect();
+        // A scan does not name its replicas, and a new replica may have copied the key from a stale one.
+        let are_known = !readers.is_empty() && self.moves.is_still_since(0);
+        let read = c8_freshness::Read { op, begun_us, quorum, readers: are_known.then_some(&readers) };
+        c8_freshness::on_read(&self.history, read, context)
+    }
+
     /// Checks that a reply's presence matches its siblings.
     fn check_presence(&self, op: OpIndex, reply: &GetReply) -> Check {
         let any = reply.siblings.iter().any(|sibling| sibling.content.is_some());
@@ -460,9 +477,7 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.decode_context(key, &reply.context)?;
-        if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, read, &context)?;
-        }
+        self.check_freshness(op, begun_us, read, &reply.acks, &context)?;
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
             violated("C9", format!("op {op} returns {:?}, which no plugin produced", reply.result))?;
         }

@@ -187,7 +187,7 @@ impl World {
         let ended = self.machines[spare].process.take();
         let boot = ended.as_ref().map_or(0, |process| process.boot);
         if ended.is_some_and(|process| process.joined) {
-            self.history.losses.disk_aged(self.now_us, spare);
+            self.history.losses.duplicate_serves(self.now_us, spare, second.of);
         }
         let name = &self.machines[spare].name;
         self.trace.note(self.now_us, "KI", [spare as u64, boot, 0], || format!("{name} [{boot}]"));
@@ -209,9 +209,11 @@ impl World {
     /// Records that a duplicate was accepted and serves requests. The writes that it accepts are on a disk
     /// that will be lost.
     pub(super) fn second_serves(&mut self, node: usize) {
-        if node == self.machines.spare() {
+        if node == self.machines.spare()
+            && let Some(original) = self.namesake(node)
+        {
             self.count("second process serves");
-            self.history.losses.disk_aged(self.now_us, node);
+            self.history.losses.duplicate_serves(self.now_us, node, original);
         }
     }
 }
