@@ -33,13 +33,16 @@ pub fn on_unreached_in_health(node: &str, member: &str) -> Check {
     violated("C14", format!("nothing has failed for a while, and {node} cannot reach {member}"))
 }
 
-/// Checks an error that a healthy cluster returned to a client.
-pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Check {
+/// Checks an error that a healthy cluster returned to a client. `may_be_stale` means that the coordinator may find
+/// no trace of a write that the request's session has seen.
+pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool, may_be_stale: bool) -> Check {
     match problem {
         // Exemption: a node cannot use a corrupted copy until it is repaired (errors.md, "The write may have been
         // applied": "The node's disk failed").
         Problem::Storage { .. } | Problem::Uncertain { .. } if is_rotten => Ok(()),
+        Problem::Stale { .. } if may_be_stale => Ok(()),
         Problem::NotEnoughReplicas { .. }
+        | Problem::Stale { .. }
         | Problem::Uncertain { .. }
         | Problem::Overloaded { .. }
         | Problem::UnknownKeyspace { .. }
@@ -51,7 +54,7 @@ pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Ch
         | Problem::Storage { .. } => {
             violated("C14", format!("op {op} failed in a healthy cluster: {problem}"))
         }
-        // These depend on the request, the key or the plugin (limitations.md, P2; api.md, "Sessions").
+        // These depend on the request, the key or the plugin (limitations.md, P2).
         _ => Ok(()),
     }
 }

@@ -5,27 +5,35 @@
 //! or replaced on every replica, so a read that lacks them does not go back.
 
 use super::{Check, violated};
-use crate::history::{History, OpIndex};
+use crate::history::{History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::Context;
 
+/// Returns what garbage collection has removed from a key, or has agreed to remove.
+pub fn removed(history: &History, key: KeyIndex) -> Context {
+    let mut removed = history.agreed_deleted.get(&key).cloned().unwrap_or_default();
+    if let Some(collected) = history.collected.get(&key) {
+        removed.seen.join(&collected.state.seen());
+        removed.stamp = removed.stamp.max(Some(collected.state.stamp()));
+    }
+    if let Some(retired) = history.retired.get(&key) {
+        removed.seen.join(retired);
+    }
+    removed
+}
+
 /// Checks that the returned context `shown` covers the context `required` that the read passed.
 pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Context) -> Check {
-    let key = history.ops[op].key;
-    let collected = history.collected.get(&key).map(|collected| &collected.state);
-    let agreed = history.agreed_deleted.get(&key).cloned().unwrap_or_default();
+    let removed = removed(history, history.ops[op].key);
     if let Some(stamp) = required.stamp {
-        let is_shown = shown.stamp.max(agreed.stamp) >= Some(stamp)
-            || collected.is_some_and(|state| state.stamp() >= stamp);
-        return match is_shown {
+        return match shown.stamp.max(removed.stamp) >= Some(stamp) {
             true => Ok(()),
             false => {
                 violated("C30", format!("op {op} required at least {stamp:?}, but saw {:?}", shown.stamp))
             }
         };
     }
-    let gone = [history.retired.get(&key).cloned(), Some(agreed.seen), collected.map(|state| state.seen())];
-    let missing = gone.iter().flatten().fold(required.seen.minus(&shown.seen), |left, gone| left.minus(gone));
+    let missing = required.seen.minus(&shown.seen).minus(&removed.seen);
     match missing.is_empty() {
         true => Ok(()),
         false => violated("C30", format!("op {op} does not see {missing:?}, which its session had seen")),

@@ -17,7 +17,7 @@ use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
     Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
     c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
-    c30_sessions, c33_unnoticed, violated,
+    c33_unnoticed, violated,
 };
 use crate::quorums::Quorum;
 use bytes::Bytes;
@@ -127,7 +127,11 @@ impl World {
             Outcome::Failed(problem) => {
                 if self.attempts[ticket.0 as usize].begun_in_health {
                     let is_rotten = self.attempts[ticket.0 as usize].begun_with_rot;
-                    c14_progress::on_problem_in_health(op, &problem, is_rotten)?;
+                    let may_be_stale = self.may_be_stale_in_health(ticket.0 as usize);
+                    c14_progress::on_problem_in_health(op, &problem, is_rotten, may_be_stale)?;
+                    if matches!(problem, Problem::Stale { .. }) {
+                        self.count("stale in a healthy cluster");
+                    }
                 }
                 self.attempts[ticket.0 as usize].outcome = audit_outcome.map(|outcome| (outcome, None));
                 self.on_edit_failed(ticket.0 as usize, &problem)?;
@@ -155,7 +159,11 @@ impl World {
         Ok(())
     }
 
-    fn decode_context(&self, key: KeyIndex, token: &Bytes) -> Result<Context, crate::properties::Violation> {
+    pub(super) fn decode_context(
+        &self,
+        key: KeyIndex,
+        token: &Bytes,
+    ) -> Result<Context, crate::properties::Violation> {
         let facts = &self.history.keys[key];
         self.signer.open(facts.keyspace_id, &facts.key, token).map_err(|problem| {
             crate::properties::Violation {
@@ -249,24 +257,6 @@ impl World {
         }
         let documents = base.as_deref().and_then(Document::decode).into_iter().collect();
         Ok(Memory { token: reply.context.clone(), seen, base, documents })
-    }
-
-    /// Checks C30 for a read that had to cover its client's earlier context.
-    fn check_session(&mut self, attempt: usize, shown: &Bytes, versions: &[Dot]) -> Check {
-        let Attempt { op, request, .. } = &self.attempts[attempt];
-        let op = *op;
-        let (Operation::Get { at_least, .. } | Operation::Query { at_least, .. }) = &request.operation else {
-            return Ok(());
-        };
-        let Some(asked) = at_least.first() else { return Ok(()) };
-        let key = self.history.ops[op].key;
-        let (asked, shown) = (self.decode_context(key, asked)?, self.decode_context(key, shown)?);
-        self.count("read in a session");
-        // A lattice merges writes instead of replacing them.
-        if !matches!(self.history.keys[key].policy, Policy::Lattice(_)) {
-            c30_sessions::on_versions(&self.history, op, &asked, versions)?;
-        }
-        c30_sessions::on_read(&self.history, op, &asked, &shown)
     }
 
     /// Checks C29 for a conditional write.

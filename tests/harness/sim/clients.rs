@@ -70,6 +70,8 @@ pub(super) struct Attempt {
     pub(super) begun_in_health: bool,
     /// Whether a disk was corrupted when the attempt began.
     pub(super) begun_with_rot: bool,
+    /// Whether the attempt began in a healthy cluster whose replicas lacked a write that its session had seen.
+    pub(super) begun_ahead: bool,
     pub(super) request: Request,
 }
 
@@ -286,14 +288,16 @@ impl World {
             let who = client.map_or("audit".to_string(), |client| format!("c{client}"));
             format!("{who} op{op} at {name}: {} {:?} {:?}", request.keyspace, request.key, request.operation)
         });
+        let entry = self.entry(node, self.history.ops[op].key);
         self.attempts.push(Attempt {
             op,
             client,
-            entry: self.entry(node, self.history.ops[op].key),
+            entry,
             answered: false,
             outcome: None,
             begun_in_health: self.healthy,
             begun_with_rot: self.machines.iter().any(|machine| machine.rot.is_some()),
+            begun_ahead: self.healthy && self.is_session_ahead(op, entry, &request),
             request: request.clone(),
         });
         if let (Some(client), Wait::ForReply) = (client, wait) {

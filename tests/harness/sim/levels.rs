@@ -10,7 +10,7 @@ use crate::properties::{Check, c41_local_levels, c43_partitions};
 use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::base::ring::Datacenter;
-use merganser_core::model::request::{Acks, Level, Operation, Outcome};
+use merganser_core::model::request::{Acks, Level, Outcome};
 use merganser_core::model::version::Stamp;
 
 /// Where and when a request entered the cluster.
@@ -78,22 +78,13 @@ impl World {
         }
     }
 
-    /// Returns whether an attempt may find its context missing although nothing has failed: tombstone GC may have
-    /// removed those writes before the members changed, or a local read may ask for writes of another datacenter.
-    ///
-    /// Exemptions: api.md, "Sessions", and limitations.md, "Datacenters".
-    pub(super) fn may_be_stale(&self, attempt: usize) -> bool {
-        let request = &self.attempts[attempt].request;
-        let in_session = matches!(
-            &request.operation,
-            Operation::Get { at_least, .. } | Operation::Query { at_least, .. } if !at_least.is_empty()
-        );
-        let (history, key) = (&self.history, &self.attempts[attempt].entry.key);
-        let was_collected = history.collected.contains_key(key)
-            || history.retired.contains_key(key)
-            || history.agreed_deleted.contains_key(key);
-        let may_be_forgotten = was_collected && self.options.move_period_us > 0;
-        in_session && (may_be_forgotten || (self.options.wan_ms > 0 && is_local(request.level)))
+    /// Returns the datacenters of which a read may ask only one, or `None` if it may ask all replicas.
+    pub(super) fn local_datacenters(&self, entry: Entry, level: Level) -> Option<Vec<Datacenter>> {
+        if self.options.wan_ms == 0 || !is_local(level) {
+            return None;
+        }
+        let all = self.primaries(entry.key).into_iter().map(|id| self.datacenter_of(id));
+        Some(if entry.has_copies { vec![entry.datacenter] } else { all.collect() })
     }
 
     /// Checks C41 for the reply to a client's attempt at `node`.

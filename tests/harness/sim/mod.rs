@@ -49,6 +49,7 @@ pub mod run;
 pub mod script;
 mod second;
 pub mod seeds;
+mod sessions;
 mod settle;
 mod state_checks;
 pub mod trace;

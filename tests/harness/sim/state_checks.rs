@@ -116,6 +116,7 @@ impl World {
             }
             Some(before) => {
                 self.count(what);
+                self.first_round_us.entry(index).or_insert(self.now_us);
                 let boot = self.boot_of(node);
                 self.retired_by.entry((node, boot, index)).or_default().join(&before.minus(&seen));
                 c4_no_resurrection::on_retired(&mut self.history, index, &before, state)
@@ -145,6 +146,7 @@ impl World {
         self.last_seen.remove(&(node, index));
         self.ingested.remove(&(node, index));
         self.count("a replica collected a key");
+        self.first_round_us.entry(index).or_insert(self.now_us);
         // Each node decided on expiry by its own clock, which may have been set back since.
         c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)
     }
@@ -175,6 +177,14 @@ impl World {
                     self.count("state given to a new replica");
                     self.check_named(node, *keyspace, key, Some(record))
                 })
+            }
+            Message::TombstoneGc(_, TombstoneGcMessage::Hold { keyspace, keys, .. }) => {
+                for key in keys {
+                    if let Some(index) = self.key_of_name.get(&(*keyspace, key.clone())) {
+                        self.first_round_us.entry(*index).or_insert(self.now_us);
+                    }
+                }
+                Ok(())
             }
             Message::Tree(_, exchange) => {
                 let Some((keyspace, states)) = exchange.states() else { return Ok(()) };

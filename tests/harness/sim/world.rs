@@ -22,6 +22,7 @@ use super::plugins::Plugin;
 use super::presence::Presence;
 use super::rng::SeededRng;
 use super::second::Second;
+use super::sessions::GC_MARKER_MS;
 use super::trace::Trace;
 use super::upgrade::{self, Upgrade};
 use super::watchers::Watchers;
@@ -186,6 +187,8 @@ pub(super) struct World {
     pub(super) ingested: HashSet<(usize, KeyIndex)>,
     /// The dots that each boot of a node has retired from a key's context.
     pub(super) retired_by: BTreeMap<(usize, u64, KeyIndex), DotSet>,
+    /// When the members first agreed to collect something of each key.
+    pub(super) first_round_us: BTreeMap<KeyIndex, u64>,
     /// Hashes of the heads of all states that were already checked.
     pub(super) checked: HashSet<(KeyIndex, u64)>,
     /// A buffer that is reused between steps.
@@ -264,6 +267,7 @@ impl World {
             last_seen: HashMap::new(),
             ingested: HashSet::new(),
             retired_by: BTreeMap::new(),
+            first_round_us: BTreeMap::new(),
             checked: HashSet::new(),
             effects: Effects::new(),
             options,
@@ -476,7 +480,7 @@ impl World {
         config.anti_entropy_period_ms = self.options.anti_entropy_period_ms;
         // GC markers must outlast late duplicates of messages.
         config.collect_period_ms = self.options.collect_period_ms;
-        config.gc_marker_ms = 60_000;
+        config.gc_marker_ms = GC_MARKER_MS;
         // Treat every key as hot, so that concurrent reads are coalesced.
         config.shared_reads_per_s = 0;
         #[cfg(debug_assertions)]
