@@ -87,3 +87,25 @@ test("alarms name lost quorums and full disks", () => {
   assert.deepEqual(raised("uuudd", { quorums: "strict" }), ["Some keys of k may have lost their quorum"]);
   assert.deepEqual(raised("uff"), ["Disk full on b, c"]);
 });
+
+test("an atomic keyspace counts the copies of all its datacenters", () => {
+  /** Each word is a datacenter with `n` copies, and each letter a node that is up or down. @type {(states: string, n: number) => string[]} */
+  const raised = (states, n) => {
+    const words = states.split(" ");
+    const nodes = words.flatMap((word, place) =>
+      [...word].map((state, index) => ({
+        name: `${"abc"[place]}${index}`,
+        datacenter: "abc"[place],
+        share: 0.2,
+        link: state === "d" ? "down" : "up",
+      })),
+    );
+    const copies = words.map((_, place) => ({ datacenter: "abc"[place], n }));
+    const keyspace = { name: "k", settings: { policy: "atomic", n, r: 2, w: 2, copies, quorums: "strict" } };
+    const status = { node: "a0", datacenter: "a", nodes };
+    return alarms(/** @type {any} */ (status), [/** @type {any} */ (keyspace)]).map(({ text }) => text);
+  };
+  assert.deepEqual(raised("udd uuu uuu", 3), []);
+  assert.match(String(raised("uuu ddd", 3)), /^Quorum lost: a0 cannot reach b0, b1, b2,/);
+  assert.match(String(raised("uu ud ud", 1)), /^Some keys of k/);
+});

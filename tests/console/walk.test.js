@@ -350,6 +350,86 @@ test("daily work: sizes, searches, values, backups and a lost quorum", async (t)
   assertClean(502, 503);
 });
 
+test("an atomic keyspace shows revisions, checks each write and needs a majority", async (t) => {
+  const cluster = await startCluster();
+  t.after(cluster.stop);
+  const { page, card, press, follow, field, sees, picture, assertClean } = await visit(browser, cluster.console);
+  const stored = () => JSON.parse(cluster.run("get", "stock", "tea", "--json"));
+  /** @param {string} value */
+  const create = async (value) => {
+    await press("New key");
+    await field("Key").fill("tea");
+    await field("Value").fill(value);
+    await press("Create");
+  };
+  /** @param {string} value */
+  const edit = async (value) => {
+    await press("Edit");
+    await field("Value").fill(value);
+    await press("Save");
+    await sees(value, card("Value"));
+  };
+
+  await follow("Keyspaces");
+  await press("New keyspace");
+  await field("Name").fill("stock");
+  await field("Read quorum").fill("1");
+  await field("Conflict log").selectOption({ index: 1 });
+  await field("Policy").selectOption("atomic");
+  for (const label of ["Read quorum", "Write quorum", "Conflict log"]) assert.ok(await field(label).isHidden(), label);
+  await picture("atomic-keyspace");
+  await press("Create");
+  await press("Settings");
+  await field("Policy").waitFor();
+  assert.deepEqual(await field("Policy").locator("option").allTextContents(), ["atomic (no conflicts)"]);
+  await press("Cancel");
+  await create("ten");
+  await sees("ten", card("Value"));
+  await edit("nine");
+  await sees(`Revision ${stored().revision}`, card("Value")).then(() => picture("atomic-key"));
+  assertClean();
+
+  for (const [open, send, theirs] of [
+    ["Edit", "Save", "eight"],
+    ["Delete", "Delete", "seven"],
+  ]) {
+    await press(open);
+    cluster.run("put", "stock", "tea", theirs, "--blind");
+    await press(send);
+    await sees("Nothing was written, because the key has changed").then(() => picture(`atomic-changed-${open}`));
+    await press("Cancel");
+    await sees(theirs, card("Value"));
+  }
+  assertClean(412);
+  await press("Delete");
+  await press("Delete");
+  await sees("Readers get no value");
+  await edit("six");
+  assertClean(404);
+
+  await page.goto(page.url().replace("/key?", "/conflicts?"));
+  await sees("stock keeps no conflicts").then(() => picture("atomic-conflicts"));
+  await follow("Plugins");
+  await follow("pn-counter");
+  await sees("No keyspace can use this plugin");
+
+  await follow("Cluster");
+  await press("Isolate c");
+  await sees("unreachable", card("Nodes"));
+  await follow("Keyspaces");
+  await follow("stock");
+  await create("unseen");
+  await sees("This key already exists.");
+  await press("Cancel");
+  await follow("tea");
+  await edit("five");
+  assert.equal(stored().value.data, "five");
+  assertClean(412);
+  await page.getByLabel("Via node").selectOption("c");
+  await sees("This could not be loaded", card("Value")).then(() => picture("atomic-minority"));
+  assertClean(503);
+});
+
 test("a node's own console asks for a token, and shows only what its user may see", async (t) => {
   const cluster = await startCluster("--nodes", "1", "--insecure");
   t.after(cluster.stop);

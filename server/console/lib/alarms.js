@@ -36,13 +36,34 @@ function keysWithoutQuorum({ settings }, members) {
   return quorums === "strict" && primaries - down < needed ? "some" : "none";
 }
 
+/** Whether a keyspace needs a majority of the copies of several datacenters together. @param {Api["Keyspace"]} keyspace */
+const spansDatacenters = ({ settings }) => settings?.policy === "atomic" && settings.copies.length > 1;
+
+/** Like `keysWithoutQuorum`, for such a keyspace and all members. @type {typeof keysWithoutQuorum} */
+function keysWithoutMajority({ settings }, members) {
+  let [total, fewest, most] = [0, 0, 0];
+  for (const { datacenter, n } of settings?.copies ?? []) {
+    const there = members.filter((node) => node.datacenter === datacenter);
+    const [primaries, down] = [Math.min(n, there.length), there.filter(isUnreachable).length];
+    total += primaries;
+    fewest += Math.max(primaries - down, 0);
+    most += Math.min(primaries, there.length - down);
+  }
+  if (most <= total / 2) return "all";
+  return fewest <= total / 2 ? "some" : "none";
+}
+
 /** @type {(status: Api["StatusReply"], keyspaces: Api["Keyspace"][]) => Alarm[]} */
 function lostQuorums(status, keyspaces) {
   // A node that has joined holds no keys until a membership change adds it.
-  const members = status.nodes.filter((node) => node.datacenter === status.datacenter && node.share > 0);
+  const holders = status.nodes.filter((node) => node.share > 0);
+  const members = holders.filter((node) => node.datacenter === status.datacenter);
   if (!members.length) return [];
-  const cause = `${status.node} cannot reach ${list(members.filter(isUnreachable))}`;
-  const [all, some] = ["all", "some"].map((keys) => keyspaces.filter((it) => keysWithoutQuorum(it, members) === keys));
+  /** @param {Api["Keyspace"]} it */
+  const affected = (it) => (spansDatacenters(it) ? keysWithoutMajority(it, holders) : keysWithoutQuorum(it, members));
+  const [all, some] = ["all", "some"].map((keys) => keyspaces.filter((it) => affected(it) === keys));
+  const needed = [...all, ...some].some(spansDatacenters) ? holders : members;
+  const cause = `${status.node} cannot reach ${list(needed.filter(isUnreachable))}`;
   /** @type {Alarm[]} */
   const alarms = [];
   if (all.length) {

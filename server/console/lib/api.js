@@ -8,8 +8,18 @@ import { call, send } from "./http.js";
 
 export const PAGE_ITEMS = 50;
 
-/** Under `merganser dev`, each side of a partition stays usable. */
-const quorum = () => (dev?.partition ? "one" : undefined);
+/** The atomic keyspaces among those that were read. Every page reads its keyspace first. @type {Set<string>} */
+const atomic = new Set();
+
+/** @param {Api["Keyspace"]} keyspace */
+function notePolicy(keyspace) {
+  if (keyspace.settings?.policy === "atomic") atomic.add(keyspace.name);
+  else atomic.delete(keyspace.name);
+  return keyspace;
+}
+
+/** Under `merganser dev`, each side of a partition stays usable, unless the keyspace is atomic. @param {string} name */
+const quorum = (name) => (dev?.partition && !atomic.has(name) ? "one" : undefined);
 
 /** @param {string} name */
 const space = (name) => `v1/keyspaces/${encodeURIComponent(name)}`;
@@ -36,9 +46,14 @@ export const repair = () => call("GET", "v1/cluster/repair");
 export const metrics = async (node) => (await send("GET", "v1/metrics", { node })).text();
 
 /** @type {() => Promise<Api["ListKeyspacesReply"]>} */
-export const keyspaces = () => call("GET", "v1/keyspaces");
+export async function keyspaces() {
+  /** @type {Api["ListKeyspacesReply"]} */
+  const reply = await call("GET", "v1/keyspaces");
+  reply.keyspaces.forEach(notePolicy);
+  return reply;
+}
 /** @type {(name: string) => Promise<Api["Keyspace"]>} */
-export const keyspace = (name) => call("GET", space(name));
+export const keyspace = async (name) => notePolicy(await call("GET", space(name)));
 /** @type {(name: string, json: object) => Promise<Api["Keyspace"]>} */
 export const createKeyspace = (name, json) => call("PUT", space(name), { json });
 /** @type {(keyspace: Api["Keyspace"], json: object) => Promise<Api["Keyspace"]>} */
@@ -50,12 +65,12 @@ export const rollBack = ({ name, revision }) =>
 
 /** @type {(keyspace: string, query: Options["query"]) => Promise<Api["ScanReply"]>} */
 export const scan = (keyspace, query) =>
-  call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: query?.read ?? quorum() } });
+  call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: query?.read ?? quorum(keyspace) } });
 /** @type {(key: Key, read?: string) => Promise<Api["GetReply"]>} */
 export const get = (key, read) => call("GET", ...at(key, "", { query: { json: true, read } }));
 /** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
 export const put = (key, options) =>
-  call("PUT", ...at(key, "", { ...options, query: { write: quorum(), ...options.query } }));
+  call("PUT", ...at(key, "", { ...options, query: { write: quorum(key.keyspace), ...options.query } }));
 /**
  * Puts an edit of `version` together with that base, and keeps its expiry.
  * @type {(key: Key, context: string, version: Api["KeyVersion"], value: BlobPart, type: string) => Promise<Api["WriteReply"]>}
@@ -75,21 +90,24 @@ export function putWithBase(key, context, version, value, type) {
   return put(key, { body, headers, query: { with_base: true, expires_at_ms: version.expires_at_ms } });
 }
 /** @type {(key: Key, headers: Options["headers"]) => Promise<Api["WriteReply"]>} */
-export const remove = (key, headers) => call("DELETE", ...at(key, "", { headers, query: { write: quorum() } }));
+export const remove = (key, headers) =>
+  call("DELETE", ...at(key, "", { headers, query: { write: quorum(key.keyspace) } }));
 /** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
-export const apply = (key, body) => call("POST", ...at(key, "/apply", { body, query: { write: quorum() } }));
+export const apply = (key, body) =>
+  call("POST", ...at(key, "/apply", { body, query: { write: quorum(key.keyspace) } }));
 /** Returns a key's value as its plugin presents it. @type {(key: Key, read?: string) => Promise<import("./bytes.js").Value>} */
-export async function query(key, read = quorum()) {
+export async function query(key, read = quorum(key.keyspace)) {
   const response = await send("GET", ...at(key, "/query", { query: { read } }));
   const isText = response.headers.get("content-type")?.startsWith("text/");
   return isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
 }
 /** @type {(key: Key, signal: AbortSignal) => Promise<Response>} */
-export const watch = (key, signal) => send("GET", ...at(key, "/watch", { signal, query: { read: quorum() } }));
+export const watch = (key, signal) =>
+  send("GET", ...at(key, "/watch", { signal, query: { read: quorum(key.keyspace) } }));
 
 /** @type {(keyspace: string, page: string) => Promise<Api["ListConflictsReply"]>} */
 export const conflicts = (keyspace, page) =>
-  call("GET", `${space(keyspace)}/conflicts`, { query: { read: quorum(), page, limit: PAGE_ITEMS } });
+  call("GET", `${space(keyspace)}/conflicts`, { query: { read: quorum(keyspace), page, limit: PAGE_ITEMS } });
 /** @type {(key: Key, dot?: Api["Dot"]) => Promise<Api["ExplainReply"]>} */
 export const explain = (key, dot) => call("GET", ...at(key, "/explain", whole(dot)));
 /** @type {(key: Key, json: object) => Promise<Api["WriteReply"]>} */

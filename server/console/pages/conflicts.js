@@ -9,7 +9,7 @@ import { isProblem } from "../lib/http.js";
 import { go } from "../lib/router.js";
 import { checkbox, dialog, field, select } from "../ui/forms.js";
 import { ANSWERS, discards, mergeView } from "../ui/merge.js";
-import { hasConflicts, policyBadge, settingsDialog } from "../ui/policy.js";
+import { hasConflicts, isAtomic, policyBadge, settingsDialog } from "../ui/policy.js";
 import { preview } from "../ui/value.js";
 import {
   badge,
@@ -59,6 +59,13 @@ export async function conflicts(params, signal) {
     return [heading({ title: "Conflicts" }), h("div", "card", none)];
   }
   const [name, retention] = [keyspace.name, keyspace.settings?.conflict_log_ms];
+  const about = [link(name, "keyspace", { keyspace: name }), policyBadge(keyspace)];
+  if (!hasConflicts(keyspace.settings?.policy)) {
+    const why = isAtomic(keyspace.settings?.policy)
+      ? "A majority orders the writes of each key, so none are concurrent."
+      : "Its policy settles concurrent writes as they are stored.";
+    return [heading({ title: "Conflicts", about }), h("div", "card", empty(`${name} keeps no conflicts`, why))];
+  }
   const drawOpen = async () => {
     const { items, next } = await api.collect(
       params.open,
@@ -100,10 +107,7 @@ export async function conflicts(params, signal) {
     (keyspace) => go("conflicts", { keyspace }),
   );
   return [
-    heading(
-      { title: "Conflicts", about: [link(name, "keyspace", { keyspace: name }), policyBadge(keyspace)] },
-      field("Keyspace", choose),
-    ),
+    heading({ title: "Conflicts", about }, field("Keyspace", choose)),
     card("Open", null, open),
     card("Resolved", retention ? `kept for ${duration(retention)}` : null, log),
   ];

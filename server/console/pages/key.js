@@ -1,14 +1,22 @@
 // One key: its value or its conflict, its replicas, and its past resolutions.
 
 import * as api from "../lib/api.js";
-import { keyName, toHex } from "../lib/bytes.js";
+import { keyName, sizeOf, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { events, isProblem } from "../lib/http.js";
 import { go, reload, sleep } from "../lib/router.js";
 import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
 import { ANSWERS, discards, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
-import { hasConflicts, isLattice, isReplicatedType, policyBadge, putOptions, takesConditions } from "../ui/policy.js";
+import {
+  hasConflicts,
+  isAtomic,
+  isLattice,
+  isReplicatedType,
+  policyBadge,
+  putOptions,
+  takesConditions,
+} from "../ui/policy.js";
 import { isTruncated, valueView } from "../ui/value.js";
 import {
   badge,
@@ -35,6 +43,25 @@ const rereader = (key) => async (dot) => (await api.explain(key, dot)).versions;
 
 /** @param {Api["ExplainReply"]} state */
 const isConflict = ({ policy, versions }) => hasConflicts(policy) && versions.length > 1;
+
+/**
+ * Returns a key's state. `explain` may show an atomic version that no majority has chosen, so that one comes from a get.
+ * @type {(key: Key, policy?: string) => Promise<Api["ExplainReply"] & {revision?: string, failed?: unknown}>}
+ */
+async function stateOf(key, policy) {
+  if (!isAtomic(policy)) return api.explain(key);
+  /** @type {Partial<Api["GetReply"]> & {failed?: unknown}} */
+  const got = await api.get(key).catch((failed) => (isProblem(failed, "key_not_found") ? {} : { failed }));
+  const { siblings = [], context = "", revision, failed } = got;
+  const versions = siblings.map((it) => ({
+    ...it,
+    content: { ...it, size_bytes: sizeOf(it) },
+    expires_at_ms: it.expires_at_ms ?? 0,
+    writers: [],
+    submitted: false,
+  }));
+  return { ...(await api.explain(key)), versions, answer: undefined, context, revision, failed };
+}
 
 /** @type {(write: Promise<unknown>, done: string) => Promise<void>} */
 async function finish(write, done) {
@@ -90,9 +117,10 @@ function apply(key) {
   );
 }
 
-/** @type {(key: Key, state: Api["ExplainReply"], takesOperations: boolean) => Promise<Child>} */
+/** @type {(key: Key, state: Awaited<ReturnType<typeof stateOf>>, takesOperations: boolean) => Promise<Child>} */
 async function contents(key, state, takesOperations) {
-  const { versions, context } = state;
+  const { versions, context, revision, failed } = state;
+  if (failed) return card("Value", null, failure(failed));
   if (!versions.some((it) => it.content))
     return card("Value", null, empty(versions.length ? ANSWERS.deleted : ANSWERS.not_found, "Readers get no value."));
   if (takesOperations) return card("Value", "as the plugin presents it", await api.query(key).then(valueView, failure));
@@ -102,6 +130,7 @@ async function contents(key, state, takesOperations) {
       "footer",
       "muted",
       only.content.content_type || "No content type",
+      revision && h("span", { title: "The fencing token of this write" }, "Revision ", h("code", "", revision)),
       downloadButton(only, rereader(key)),
     );
     return card("Value", provenance(only), valueView(only.content), footer);
@@ -177,7 +206,7 @@ export async function key(params, signal) {
   const takesOperations = await isReplicatedType(keyspace);
   const [about, actions, body] = [h("span", "region"), h("div", "region"), h("div", "region")];
   const draw = async () => {
-    const state = await api.explain(key);
+    const state = await stateOf(key, keyspace.settings?.policy);
     const headers = { [takesConditions(state.policy) ? "if-match" : "merganser-context"]: state.context };
     const remove = () =>
       dialog("Delete this key", h("p", "key", keyName(key)), "Delete", () =>
@@ -198,7 +227,8 @@ export async function key(params, signal) {
       state.versions.some((it) => it.content) && button("Delete", remove),
       takesOperations
         ? button("Apply an operation", () => apply(key), "primary")
-        : button(isConflict(state) ? "Merge by hand" : "Edit", () => edit(key, state, keyspace.settings), "primary"),
+        : !state.failed &&
+            button(isConflict(state) ? "Merge by hand" : "Edit", () => edit(key, state, keyspace.settings), "primary"),
     );
   };
   await draw();

@@ -10,6 +10,7 @@ import { go } from "../lib/router.js";
 import { dialog, field, input, select, valueEditor } from "../ui/forms.js";
 import {
   hasConflicts,
+  isAtomic,
   isReplicatedType,
   policyBadge,
   putOptions,
@@ -41,6 +42,7 @@ import {
 /** @param {Api["Keyspace"]} keyspace */
 function replication({ settings }) {
   const copies = settings?.copies.length ? `${copiesText(settings.copies)} ·` : `N=${settings?.n}`;
+  if (isAtomic(settings?.policy)) return `${copies} majority`;
   return `${copies} R=${settings?.r} W=${settings?.w}, ${settings?.quorums}`;
 }
 
@@ -82,7 +84,9 @@ export async function keyspaces(_, signal) {
     policyBadge(it),
     ...countCells(it, lazy),
     row(replication(it), it.thin && badge("under-replicated", "warn")),
-    it.settings?.conflict_log_ms ? duration(it.settings.conflict_log_ms) : muted("off"),
+    it.settings?.conflict_log_ms
+      ? duration(it.settings.conflict_log_ms)
+      : muted(hasConflicts(it.settings?.policy) ? "off" : "–"),
     it.settings?.ttl_ms ? duration(it.settings.ttl_ms) : muted("never"),
   ]);
   const columns = ["Name", "Policy", "Keys", "Size", "Conflicts", "Replication", "Conflict log", "Values expire"];
@@ -191,6 +195,7 @@ export async function keyspace(params, signal) {
     failure(error),
     isProblem(error, "not_enough_replicas") &&
       !params.read &&
+      !isAtomic(keyspace.settings?.policy) &&
       h("footer", "", link("Read from one replica", "keyspace", { ...params, read: "one" }, "button small")),
   ];
   const [list, counts] = await Promise.all([

@@ -6,7 +6,7 @@ import { fill, h } from "../lib/dom.js";
 import { count, duration, number, size } from "../lib/format.js";
 import { field, select, textarea } from "./forms.js";
 import { discards, inputButton } from "./merge.js";
-import { hasConflicts, policyFor, settingsDialog } from "./policy.js";
+import { hasConflicts, kindOf, policyFor, settingsDialog } from "./policy.js";
 import { linesView } from "./value.js";
 import { badge, button, card, empty, figures, keyLink, link, messageOf, muted, notice, row } from "./widgets.js";
 
@@ -70,9 +70,7 @@ async function run(keyspace, request, report, signal) {
 /** @type {(plugin: Api["Plugin"], keyspaces: Api["Keyspace"][], signal: AbortSignal) => HTMLElement} */
 export function trial(plugin, keyspaces, signal) {
   const isResolver = hasConflicts(policyFor(plugin));
-  const fitting = keyspaces.filter(({ settings }) =>
-    isResolver ? hasConflicts(settings?.policy) : settings?.policy !== "lww",
-  );
+  const fitting = keyspaces.filter(({ settings }) => kindOf(settings?.policy) === kindOf(policyFor(plugin)));
   const title = isResolver ? "Dry run and attach" : "Attach";
   if (!fitting.length)
     return card(

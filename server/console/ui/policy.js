@@ -21,6 +21,11 @@ export const KINDS = {
 const NATIVE = [
   { policy: "siblings", label: "siblings", about: "Keeps all concurrent versions until a client merges them." },
   { policy: "lww", label: "lww (last writer wins)", about: "Keeps the latest write, and no record of the others." },
+  {
+    policy: "atomic",
+    label: "atomic (no conflicts)",
+    about: "A majority agrees on each write, so conditions are exact. Without a majority, requests fail.",
+  },
 ];
 
 /** @param {Api["Plugin"]} plugin */
@@ -32,8 +37,16 @@ export const hasConflicts = (policy = "") => /^(siblings|resolver:)/.test(policy
 
 export const isLattice = (policy = "") => policy.startsWith("lattice:");
 
-/** Whether a write can be conditional. A condition reads a quorum, which one side of a partition lacks. */
-export const takesConditions = (policy = "") => !isLattice(policy) && !dev?.partition;
+export const isAtomic = (policy = "") => policy === "atomic";
+
+/** Returns the kind of state that a policy stores. A keyspace cannot change it. */
+export const kindOf = (policy = "") => (hasConflicts(policy) ? "siblings" : policy.split(":")[0]);
+
+/**
+ * Whether a write is made conditional. A condition reads a quorum, which one side of a partition lacks. An atomic
+ * keyspace needs that quorum anyway, and a blind put there would replace a value unseen.
+ */
+export const takesConditions = (policy = "") => isAtomic(policy) || (!isLattice(policy) && !dev?.partition);
 
 /** Returns the options of a put that replaces only what `context` covers. @type {(policy: string | undefined, type: string, context?: string) => import("../lib/http.js").Options} */
 export function putOptions(policy, type, context) {
@@ -80,7 +93,7 @@ async function copiesField(keyspace) {
   control.disabled = Boolean(keyspace);
   const hint = keyspace
     ? ["Change them with ", h("code", "", "merganser cluster preview --copies"), "."]
-    : "Optional. If empty, every datacenter gets the number of replicas below.";
+    : "Optional. If empty, every datacenter gets the number of replicas below; for an atomic keyspace, only this one.";
   const view = field("Copies by datacenter", control, hint);
   view.hidden = keyspace ? !control.value : names?.length === 1;
   return { view, chosen: () => (keyspace || !control.value.trim() ? undefined : parseCopies(control.value)) };
@@ -100,7 +113,7 @@ export async function settingsDialog(keyspace, attach) {
     label: `${it.name} (${KINDS[it.world]}${it.built_in ? "" : `, ${shortHash(it.hash)}`})`,
     about: it.summary,
   }));
-  const choices = [...NATIVE, ...all];
+  const choices = [...NATIVE, ...all].filter((it) => !keyspace || kindOf(it.policy) === kindOf(policyNow));
   if (policyNow && !choices.some((it) => it.policy === policyNow))
     choices.push({ policy: policyNow, label: now?.policy ?? "", about: "" });
 
@@ -123,6 +136,7 @@ export async function settingsDialog(keyspace, attach) {
     input({ type: "number", min: 1, value, placeholder: "default" }),
   );
   n.disabled = Boolean(keyspace);
+  const [readField, writeField] = [field("Read quorum", r), field("Write quorum", w)];
   const [about, unlawful] = [h("span", ""), checkbox("Attach this plugin although it failed its law check")];
   const configField = field(
     "Plugin configuration",
@@ -157,6 +171,8 @@ export async function settingsDialog(keyspace, attach) {
     fill(about, choices.find((it) => it.policy === policy.value)?.about);
     configField.hidden = !policy.value.includes(":");
     logField.hidden = !hasConflicts(policy.value);
+    // A disabled field is not validated, so a number that was typed before cannot block the form.
+    readField.hidden = writeField.hidden = r.disabled = w.disabled = isAtomic(policy.value);
     const plugin = plugins.find((it) => policyFor(it) === policy.value);
     mergeField.hidden = plugin?.world !== "three_way";
     if (!isLogChosen) log.value = `${startsMerging() ? 7 * DAY_MS : 0}`;
@@ -164,7 +180,7 @@ export async function settingsDialog(keyspace, attach) {
   }
   adapt();
 
-  const quorums = h("div", "columns", field("Replicas", n), field("Read quorum", r), field("Write quorum", w));
+  const quorums = h("div", "columns", field("Replicas", n), readField, writeField);
   const body = [
     !keyspace && field("Name", name),
     field("Policy", policy, about),
@@ -190,8 +206,8 @@ export async function settingsDialog(keyspace, attach) {
         conflict_log_ms: startsMerging() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
-        r: changed(Number(r.value), now?.r ?? 0),
-        w: changed(Number(w.value), now?.w ?? 0),
+        r: r.disabled ? undefined : changed(Number(r.value), now?.r ?? 0),
+        w: w.disabled ? undefined : changed(Number(w.value), now?.w ?? 0),
         allow_unlawful_plugin: changed(!unlawful.view.hidden && unlawful.box.checked, false),
       };
       if (Object.values(settings).every((value) => value === undefined)) return;

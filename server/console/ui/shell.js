@@ -54,7 +54,7 @@ function showDev() {
         [
           "The network is partitioned: ",
           h("strong", "", dev.partition),
-          ". Keys are read and written with a quorum of one.",
+          ". Keys are read and written with a quorum of one, unless they are atomic.",
         ],
         button("Heal", () => command("heal"), "small"),
       ),
