@@ -208,6 +208,7 @@ test("under merganser dev", async (t) => {
     await field("Value").fill('{"title":"Mine"}');
     cluster.run("patch", "docs", "plan", '{"title":"Theirs","owner":"Ben"}');
     await press("Save");
+    await sees("new put", card("Causal graph"));
     await sees("Discarded a change to /title").then(() => picture("discarded"));
     cluster.run("patch", "docs", "plan", '{"due":"May"}');
     await press("Undo to this", version("Theirs"));

@@ -45,7 +45,7 @@ function replication({ reachable, round_trip_ms, replicates, lag_ms, hints, olde
   const parts = [
     round_trip_ms !== undefined && `round trip ${duration(round_trip_ms)}`,
     replicates && (lag_ms === undefined ? "lag not known yet" : `lag at most ${duration(lag_ms)}`),
-    hints > 0 && `${count(hints, "hint")}, the oldest ${duration(oldest_hint_ms ?? 0)}`,
+    hints > 0 && `${count(hints, "hint")}, at most ${duration(oldest_hint_ms ?? 0)} old`,
   ];
   return [!reachable && badge("unreachable", "bad"), parts.filter(Boolean).join(" · ")];
 }
@@ -155,7 +155,8 @@ async function hints() {
     ),
     number(it.count),
     size(it.bytes),
-    duration(it.oldest_ms),
+    // A node knows only the minute in which it stored a hint.
+    `at most ${duration(it.oldest_ms)}`,
     number(it.dropped),
   ]);
   return table(

@@ -37,7 +37,7 @@ export function logTable(keyspace, entries, otherwise) {
     link(keyName(keyOf(keyspace, it)), "resolution", { keyspace, id: it.id }, "key"),
     count(it.inputs.length, "version"),
     it.answer?.content ? preview(it.answer.content) : muted(ANSWERS[it.answer?.kind ?? "unspecified"]),
-    it.answer?.report?.discarded.length ? muted(discards(it.answer.report)) : "",
+    it.answer?.report?.discarded.length ? discards(it.answer.report) : muted("–"),
     muted(time(it.at_ms)),
   ]);
   return table(["Key", "Inputs", "Answer", "Report", "Written"], rows, otherwise);

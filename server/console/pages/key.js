@@ -78,6 +78,7 @@ async function finish(write, done) {
 function reportMerge({ keyspace }, { merge }) {
   const discarded = discards(merge?.report);
   if (discarded && !merge?.log_entry) toast(`Saved, but not logged. ${discarded}`, "bad");
+  else if (merge?.report?.discarded.length) toast("Saved, but the merge discarded a change.", "warn");
   else toast(merge ? "Saved, and merged with other edits." : "Saved.");
   if (merge?.log_entry) go("resolution", { keyspace, id: merge.log_entry });
   else reload();

@@ -3,7 +3,7 @@
 import { h, svg } from "../lib/dom.js";
 
 /**
- * A value that is NaN leaves a gap.
+ * A value that is NaN leaves a gap, and one between two gaps is drawn as a dot.
  * @param {{name: string, tone: string, values: number[]}[]} series
  * @param {(value: number) => string} format
  */
@@ -11,12 +11,16 @@ export function chart(series, format) {
   const peak = Math.max(1, ...series.flatMap(({ values }) => values.filter(Number.isFinite)));
   const step = 10 ** Math.floor(Math.log10(peak));
   const top = Math.ceil(peak / step) * step;
-  const lines = series.toReversed().map(({ tone, values }) => {
-    const moves = values.map((value, index) => {
+  const lines = series.toReversed().flatMap(({ tone, values }) => {
+    let [line, dots] = ["", ""];
+    for (const [index, value] of values.entries()) {
+      if (Number.isNaN(value)) continue;
       const point = `${(100 * index) / (values.length - 1 || 1)} ${100 - (100 * value) / top}`;
-      return Number.isNaN(value) ? "" : Number.isFinite(values[index - 1]) ? `L${point}` : `M${point}h0`;
-    });
-    return svg("path", { class: tone, d: moves.join("") });
+      if (Number.isFinite(values[index - 1])) line += `L${point}`;
+      else if (Number.isFinite(values[index + 1])) line += `M${point}`;
+      else dots += `M${point}h0`;
+    }
+    return [svg("path", { class: tone, d: line }), svg("path", { class: `${tone} dots`, d: dots })];
   });
   const legend = series.map(({ name, tone, values }) => {
     const last = values.at(-1) ?? NaN;

@@ -92,8 +92,9 @@ function points(conflict) {
   const { versions, history, answer, ancestors } = conflict;
   /** @type {(index: number, parents: number[]) => Point} */
   const version = (index, parents) => {
-    const [writer] = versions[index].writers;
-    return { parents, mark: `${index + 1}`, label: writer ? `via ${writer}` : "version", tone: toneOf(index) };
+    const { writers, submitted } = versions[index];
+    const label = writers.length ? `via ${writers[0]}` : submitted ? "new put" : "version";
+    return { parents, mark: `${index + 1}`, label, tone: toneOf(index) };
   };
   /** @type {(label: string, parents: number[]) => Point} */
   const earlier = (label, parents) => ({ parents, mark: "", label, tone: "tone-past" });

@@ -18,11 +18,11 @@ const prose = (text) =>
 /** @param {unknown} error */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
-/** @type {(text: string, tone?: "good" | "bad") => void} */
+/** @type {(text: string, tone?: "good" | "warn" | "bad") => void} */
 export function toast(text, tone = "good") {
   const element = h("div", `toast ${tone}`, text);
   toasts.replaceChildren(element);
-  setTimeout(() => element.remove(), tone === "bad" ? 15_000 : 4000);
+  setTimeout(() => element.remove(), tone === "good" ? 4000 : 15_000);
 }
 
 /**
