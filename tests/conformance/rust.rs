@@ -410,8 +410,11 @@ fn items<T>(results: Vec<Result<T, Error>>, describe: impl Fn(&T) -> Value) -> V
 
 fn describe(entry: &Entry) -> Value {
     let values = entry.siblings().iter().filter_map(|sibling| sibling.value());
-    let revision = entry.revision().map(|it| it.to_string());
-    json!({"values": Value::from_iter(values.map(|value| encode(value))), "revision": revision})
+    let mut described = json!({"values": Value::from_iter(values.map(|value| encode(value)))});
+    if let Some(revision) = entry.revision() {
+        described["revision"] = revision.to_string().into();
+    }
+    described
 }
 
 fn done<T>(_: T) -> Value {
