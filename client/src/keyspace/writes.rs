@@ -52,8 +52,9 @@ impl Keyspace {
     /// Otherwise writes nothing and fails with [`Error::Changed`]. [`crate::Entry::put_if_unchanged`] supplies the
     /// context automatically.
     ///
-    /// This is not a lock: two concurrent conditional puts may both succeed. They then become siblings, which
-    /// [`Written::siblings`] reports; in an `lww` keyspace, the later one wins.
+    /// The condition is exact only in an atomic keyspace. Elsewhere, two conditional puts may both succeed during a
+    /// failure or through two datacenters. They then become siblings, which [`Written::siblings`] reports; in an `lww`
+    /// keyspace, the later one wins.
     pub async fn put_if_unchanged(
         &self,
         key: impl AsRef<[u8]>,
@@ -65,7 +66,7 @@ impl Keyspace {
     }
 
     /// Writes `value` only if R replicas have no value for the key. Otherwise writes nothing and fails with
-    /// [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], this is not a lock.
+    /// [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], this is exact only in an atomic keyspace.
     pub async fn put_if_absent(
         &self,
         key: impl AsRef<[u8]>,

@@ -5,6 +5,7 @@
 
 use super::MetadataService;
 use super::catalog_edits::change_request::{ChangeRequest, Plan};
+use crate::base::id::NodeId;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::Membership;
 use crate::model::layout::VoteConditions;
@@ -36,6 +37,17 @@ impl MetadataService {
 
     fn has_atomic_keyspace(&self) -> bool {
         self.by_id.values().any(|entry| entry.settings.policy.kind() == Kind::Atomic)
+    }
+
+    /// Drops the request of a member that holds no keys, and so has no vote to lose. Otherwise every new node would
+    /// raise the plan, and void the preview that is about to give it keys.
+    pub(super) fn skip_needless_fence(&mut self, own: NodeId) {
+        let layout = self.layout();
+        let has_keys = layout.members.iter().any(|member| member.ring.id == own && member.ring.weight > 0.0);
+        // Once this disk is listed, the layout is newer than the loss.
+        if self.is_listed(own) && layout.moving.is_none() && !has_keys {
+            self.fences.chosen = self.fences.requested;
+        }
     }
 
     pub(super) fn fence_request(&self) -> Option<ChangeRequest> {

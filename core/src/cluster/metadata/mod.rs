@@ -217,6 +217,7 @@ impl MetadataService {
         if self.inherited.is_some() {
             return Some(ChangeRequest::Inherit);
         }
+        self.skip_needless_fence(ctx.config.node);
         let admission = self
             .admission_request(ctx.config, membership)
             .or_else(|| self.fence_request())

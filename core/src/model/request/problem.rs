@@ -11,8 +11,8 @@ use bytes::Bytes;
 pub enum Problem {
     /// Too few replicas were available. Nothing was written or read.
     #[error(
-        "not enough replicas: {needed} needed, {reachable} reachable{}; lower the consistency level \
-         or retry later",
+        "not enough replicas: {needed} needed, {reachable} reachable{}; retry later, or lower the \
+         consistency level if the keyspace is not atomic",
         being_rebuilt(*rebuilding)
     )]
     NotEnoughReplicas {

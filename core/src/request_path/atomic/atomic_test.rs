@@ -127,6 +127,21 @@ fn a_retry_gets_its_first_revision() {
 }
 
 #[test]
+fn a_retry_needs_no_history_if_the_key_is_unchanged() {
+    let mut cluster = cluster(Policy::Atomic);
+    let base = cluster.wrote(0, LEVEL, "a", Basis::Absent).context;
+    let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key);
+    for node in 0..3 {
+        let Some(KeyState::Atomic(mut state)) = stored(&cluster, node) else { panic!() };
+        *state.history = Default::default();
+        cluster.disks[node].insert(key.clone(), codec::record(&KeyState::Atomic(state)));
+    }
+    let request = put(&cluster, "b", Basis::Unchanged(base), 200, None);
+    let outcome = cluster.call(0, Request { retry_of_ms_ago: Some(1), ..request });
+    assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
+}
+
+#[test]
 fn an_expired_lease_does_not_return() {
     let mut cluster = cluster(Policy::Atomic);
     let Outcome::Wrote(lease) = cluster.call(0, put(&cluster, "a", Basis::Absent, 1, Some(100))) else {

@@ -62,7 +62,9 @@ impl Write {
         }
         let Some(first_attempt) = self.first_attempt else { return false };
         if let Condition::Revision(base) = self.condition {
-            return !state.history.reaches_back_to(base);
+            // A restored key has no history, but a write that took effect would have changed its revision.
+            let is_unchanged = state.value().is_some_and(|(revision, _)| revision == base);
+            return !is_unchanged && !state.history.reaches_back_to(base);
         }
         // Without a base revision, only the clocks can say where the first attempt would lie.
         let earliest = Millis(first_attempt.0.saturating_sub(SKEW_MS_MAX));
