@@ -141,7 +141,10 @@ impl Write {
             return Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms });
         }
         ctx.counters.writes += 1;
-        let wall = membership.wall_time(ctx.now);
+        // A retry's age does not include its own way here, which has used up part of its timeout.
+        let timeout_ms = request.timeout_ms.unwrap_or(ctx.config.timeout_ms).min(ctx.config.timeout_ms_max);
+        let under_way_ms = timeout_ms.saturating_sub(admitted.deadline.since(ctx.now));
+        let sent_ms = membership.wall_time(ctx.now).0.saturating_sub(under_way_ms);
         Ok(Write {
             content,
             content_type,
@@ -149,7 +152,7 @@ impl Write {
             condition,
             mark: RequestMark::new(*request_id, fingerprint),
             until_ms: membership.running_ms_at(ctx.now, admitted.deadline),
-            first_attempt: request.retry_of_ms_ago.map(|ago_ms| Millis(wall.0.saturating_sub(ago_ms))),
+            first_attempt: request.retry_of_ms_ago.map(|ago_ms| Millis(sent_ms.saturating_sub(ago_ms))),
             first_ballot: None,
         })
     }

@@ -95,6 +95,11 @@ impl ActiveKey {
         };
         let cluster_view = components.cluster_view();
         let vote = match abstention(ctx, &cluster_view, plan) {
+            // A rebuild ends when the replicas are equal, which a busy key would never be without its new values.
+            Some(Vote::Rebuilding) if matches!(phase, Phase::Accept(_)) => {
+                cast(ctx, &cluster_view, &mut self.draft, phase);
+                Vote::Rebuilding
+            }
             Some(abstention) => abstention,
             None => cast(ctx, &cluster_view, &mut self.draft, phase),
         };
