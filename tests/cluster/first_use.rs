@@ -4,12 +4,11 @@
 //! The quick run leaves out what takes long: the demo, the tutorials and the clients in other languages.
 
 use crate::tutorials::{follow, steps};
-use crate::{executable, text};
+use crate::{executable, prepared::has_client, root, text};
 use merganser_client::{Client, Tls};
 use merganser_examples::{quickstart, shopping_cart, siblings};
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -39,9 +38,6 @@ const CLIENT_EXAMPLES: [(&[&str], &str, &str); 6] = [
     (&["go"], "clients/go/run example", r#"… "grace" has ["milk… hits: …"#),
     (&["python", "typescript"], "examples/shopping-list/run", "… crème 1,eggs 12,tea 2"),
 ];
-
-/// The exit code of `clients/LANGUAGE/run` if the client has not been built.
-const NOT_BUILT: i32 = 77;
 
 #[tokio::test]
 async fn pages_work_in_order_and_after_restart() {
@@ -117,27 +113,11 @@ async fn run_rust_examples(cluster: &Dev<'_>) {
 
 async fn run_client_examples(cluster: &Dev<'_>) {
     for (languages, command, output) in CLIENT_EXAMPLES {
-        if languages.iter().all(|language| is_built(language)) {
+        if languages.iter().all(|language| has_client(language)) {
             let block = format!("```console\n$ '{}'/{command}\n{output}\n```", root().display());
             cluster.follow("the examples", &block).await;
-        } else {
-            let reason = format!("{command}: run the `check` scripts of the clients {languages:?} first");
-            let is_required = std::env::var("MERGANSER_TOOLCHAINS").is_ok_and(|value| value == "required");
-            assert!(!is_required, "cannot test {reason}");
-            // The test harness would capture `eprintln!`.
-            let _ = writeln!(std::io::stderr(), "skipped {reason}");
         }
     }
-}
-
-fn is_built(language: &str) -> bool {
-    // A conformance driver without input ends at once.
-    let mut script = std::process::Command::new(root().join(format!("clients/{language}/run")));
-    script.arg("driver").output().unwrap().status.code() != Some(NOT_BUILT)
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 fn page(name: &str) -> String {

@@ -22,16 +22,22 @@ mod full_disks;
 mod hostile;
 mod import_directory;
 mod languages;
+mod linearizable;
 mod members;
+#[cfg(target_os = "linux")]
 mod network_partition;
 mod operator;
 mod operators;
 mod pipes;
 mod plugins;
+mod policy_guide;
+mod prepared;
 mod programs;
+mod races;
 mod ranges;
 mod restore;
 mod rights;
+mod shop;
 mod spans;
 mod stubs;
 mod support;
@@ -45,7 +51,8 @@ mod watched;
 
 use merganser_client::Client;
 use merganser_examples::local::LocalCluster;
-use std::{ffi::OsString, path::Path, process::Output, sync::LazyLock, time::Duration};
+use std::path::{Path, PathBuf};
+use std::{ffi::OsString, io::Write as _, process::Output, sync::LazyLock, time::Duration};
 use tokio::process::Command;
 
 /// Returns the path of the program under test, which is `MERGANSER_BINARY` or else the one that Cargo has built.
@@ -54,6 +61,16 @@ fn executable() -> &'static Path {
         std::env::var_os("MERGANSER_BINARY").unwrap_or(env!("CARGO_BIN_EXE_merganser").into())
     });
     Path::new(&*PATH)
+}
+
+/// Returns the repository's root.
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// Prints a line that the test harness does not capture.
+fn say(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Connects a client that contacts only this node, with a timeout that is long enough for the node to compile
