@@ -143,6 +143,11 @@ impl Node {
                  its own health",
                 multiplier,
             ),
+            (
+                "rebuilding",
+                "1 while this node's disk is being rebuilt from the other replicas",
+                u64::from(self.membership.is_rebuilding()),
+            ),
             ("members_suspect", "members that are slow to respond or whose link is down", suspect),
             ("members_down_now", "members that are down", down),
             ("gossip_rounds", "gossip digests sent to members", m.rounds),

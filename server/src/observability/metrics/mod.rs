@@ -133,6 +133,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "members_suspect",
     "plugin_breakers_open",
     "plugin_queue_bytes",
+    "rebuilding",
     "storage_cache_bytes",
     "storage_compaction_debt_bytes",
     "storage_full",
