@@ -150,6 +150,14 @@ enum Command {
         #[command(flatten)]
         times: Times,
     },
+    /// Measure atomic keyspaces beside etcd: cost per request, contention, and the pause after a kill.
+    Atomic {
+        /// Directory for the servers' data; it must be on a disk, not in memory.
+        #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
+        dir: PathBuf,
+        #[command(flatten)]
+        times: Times,
+    },
     /// Measure the time to list conflicts, to try a plugin on them, and to settle them.
     OpenConflicts {
         #[command(flatten)]
@@ -206,6 +214,7 @@ async fn run(command: Command) -> Result<()> {
     match command {
         Command::Floor { value_bytes } => baseline::serve(value_bytes).await,
         Command::Compare { dir, times } => compare::run(Settings { dir, times }).await,
+        Command::Atomic { dir, times } => compare::atomic::run(Settings { dir, times }).await,
         Command::Timeline(timeline) => timeline.run().await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await

@@ -1,11 +1,17 @@
-//! A three-member etcd cluster with default settings, and the two calls of its API that the comparison needs.
+//! A three-member etcd cluster with default settings, and the calls of its API that the comparisons need.
 //!
 //! Clients are spread over the members, and reads are linearizable, which is etcd's default.
 
 use super::{Connection, Server, when_ready};
-use anyhow::Result;
-use std::path::Path;
+use anyhow::{Result, bail, ensure};
+use std::{collections::HashMap, path::Path, time::Duration};
 use tonic::{client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+
+/// etcd holds a request for seconds if it was forwarded to a dead leader, so clients that want to recover early retry.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
+const ATTEMPTS_MAX: usize = 300;
+/// `Compare.target` for the revision of a key's last change.
+const MOD_REVISION: i32 = 2;
 
 /// The leading fields of `PutRequest` and, without a value, of `RangeRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -26,6 +32,54 @@ struct RangeResponse {
 struct KeyValue {
     #[prost(bytes, tag = 5)]
     value: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, required, tag = 1)]
+    compare: Compare,
+    #[prost(message, required, tag = 2)]
+    success: RequestOp,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Compare {
+    #[prost(int32, tag = 2)]
+    target: i32,
+    #[prost(bytes, tag = 3)]
+    key: Vec<u8>,
+    #[prost(int64, required, tag = 6)]
+    mod_revision: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, required, tag = 2)]
+    put: Request,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnResponse {
+    #[prost(message, required, tag = 1)]
+    header: Header,
+    #[prost(bool, tag = 2)]
+    succeeded: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct StatusResponse {
+    #[prost(message, required, tag = 1)]
+    header: Header,
+    #[prost(uint64, tag = 4)]
+    leader: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Header {
+    #[prost(uint64, tag = 2)]
+    member_id: u64,
+    #[prost(int64, tag = 3)]
+    revision: i64,
 }
 
 #[derive(Clone)]
@@ -55,13 +109,28 @@ pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(
     Ok((servers, connections.into_iter().cycle().take(clients).collect()))
 }
 
+/// Returns the index of the connection that leads to the leader.
+pub(super) async fn leader(members: &mut [Etcd]) -> Result<usize> {
+    for (index, member) in members.iter_mut().enumerate() {
+        let status: StatusResponse = member.call("/etcdserverpb.Maintenance/Status", ()).await?;
+        if status.leader == status.header.member_id {
+            return Ok(index);
+        }
+    }
+    bail!("etcd has no leader")
+}
+
 impl Etcd {
-    async fn call<Reply>(&mut self, method: &'static str, key: &[u8], value: &[u8]) -> Result<Reply>
+    async fn call<Reply>(
+        &mut self,
+        method: &'static str,
+        request: impl prost::Message + 'static,
+    ) -> Result<Reply>
     where
         Reply: prost::Message + Default + 'static,
     {
         self.0.ready().await?;
-        let request = tonic::Request::new(Request { key: key.into(), value: value.into() });
+        let request = tonic::Request::new(request);
         let reply =
             self.0.unary(request, PathAndQuery::from_static(method), tonic_prost::ProstCodec::default());
         Ok(reply.await?.into_inner())
@@ -70,11 +139,62 @@ impl Etcd {
 
 impl Connection for Etcd {
     async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.call("/etcdserverpb.KV/Put", key, value).await
+        self.call("/etcdserverpb.KV/Put", Request { key: key.into(), value: value.into() }).await
     }
 
     async fn get(&mut self, key: &[u8]) -> Result<usize> {
-        let reply: RangeResponse = self.call("/etcdserverpb.KV/Range", key, b"").await?;
+        let reply: RangeResponse =
+            self.call("/etcdserverpb.KV/Range", Request { key: key.into(), value: Vec::new() }).await?;
         Ok(reply.kvs.first().map_or(0, |found| found.value.len()))
+    }
+}
+
+/// A client whose puts are transactions that require the revision of its last put.
+pub(super) struct Swapper {
+    etcd: Etcd,
+    revisions: HashMap<Vec<u8>, i64>,
+}
+
+impl Swapper {
+    pub(super) fn new(etcd: Etcd) -> Swapper {
+        Swapper { etcd, revisions: HashMap::new() }
+    }
+}
+
+impl Connection for Swapper {
+    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        let revision = self.revisions.entry(key.to_vec()).or_default();
+        let compare = Compare { target: MOD_REVISION, key: key.into(), mod_revision: *revision };
+        let success = RequestOp { put: Request { key: key.into(), value: value.into() } };
+        let reply: TxnResponse =
+            self.etcd.call("/etcdserverpb.KV/Txn", TxnRequest { compare, success }).await?;
+        ensure!(reply.succeeded, "etcd refused a transaction");
+        *revision = reply.header.revision;
+        Ok(())
+    }
+
+    async fn get(&mut self, key: &[u8]) -> Result<usize> {
+        self.etcd.get(key).await
+    }
+}
+
+/// A client that repeats a put until it succeeds.
+#[derive(Clone)]
+pub(super) struct Persistent(pub(super) Etcd);
+
+impl Connection for Persistent {
+    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        for _ in 0..ATTEMPTS_MAX {
+            let next_attempt = tokio::time::Instant::now() + ATTEMPT_TIMEOUT;
+            if let Ok(Ok(())) = tokio::time::timeout_at(next_attempt, self.0.put(key, value)).await {
+                return Ok(());
+            }
+            tokio::time::sleep_until(next_attempt).await;
+        }
+        bail!("etcd did not recover")
+    }
+
+    async fn get(&mut self, key: &[u8]) -> Result<usize> {
+        self.0.get(key).await
     }
 }

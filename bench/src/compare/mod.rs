@@ -4,6 +4,7 @@
 //! workloads are puts and then gets of 1 KiB and 10 KiB, with uniformly chosen keys and 64 requests in flight.
 //! `etcd`, and `valkey-server` or `redis-server` (7.2 or later), must be on the `PATH`.
 
+pub(crate) mod atomic;
 mod etcd;
 mod redis;
 mod tables;
