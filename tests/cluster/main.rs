@@ -24,6 +24,7 @@ mod import_directory;
 mod languages;
 mod linearizable;
 mod members;
+mod memory_cap;
 #[cfg(target_os = "linux")]
 mod network_partition;
 mod operator;
