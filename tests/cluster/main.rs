@@ -36,6 +36,7 @@ mod prepared;
 mod programs;
 mod races;
 mod ranges;
+mod removals;
 mod restore;
 mod rights;
 mod shop;

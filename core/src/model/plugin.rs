@@ -221,7 +221,7 @@ pub struct PluginOperation {
     pub stamp: Stamp,
     /// The client's id of the operation.
     pub op_id: Bytes,
-    /// The dots that the client had seen, or `None` if it sent no context.
+    /// The dots that the client had seen, or `None` if it sent no context or had seen the whole state.
     pub seen: Option<DotSet>,
 }
 

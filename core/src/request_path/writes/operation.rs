@@ -72,7 +72,10 @@ impl Writes {
                 // A replicated type stores ids to recognise retries, and an assigned id has none.
                 let retried_by = write.request_id.filter(|id| !id.is_assigned());
                 let op_id = retried_by.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
-                let seen = write.context.as_ref().map(|context| context.seen.clone());
+                // A value can hold dots that no context names: those of an imported state, and of retired
+                // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
+                let is_partial = |seen: &&DotSet| shown.is_none_or(|it| !it.written().within(seen));
+                let seen = write.context.as_ref().map(|context| &context.seen).filter(is_partial).cloned();
                 let operation = PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen };
                 PluginCall::Apply { key: key_info(&draft.target), state, operation }
             }
