@@ -81,6 +81,11 @@ pub(crate) fn run(args: InspectArgs, output: Output) -> Result<Exit> {
         What::Manifest { path } => return manifest(path, output),
         What::Key { dir, at } => {
             let stored = state::storage_key(&at.keyspace, &at.key()?);
+            // A directory that has lost its manifest can still be searched.
+            let files = inspect::files(&OsFs, dir).map_err(failure)?;
+            if !files.iter().any(|file| matches!(file.kind, "log" | "table" | "manifest")) {
+                return Err(no_database(dir).into());
+            }
             inspect::key(&OsFs, dir, &stored).map(|report| key_report(&report))
         }
     };
@@ -89,18 +94,16 @@ pub(crate) fn run(args: InspectArgs, output: Output) -> Result<Exit> {
 
 fn manifest(path: &Path, output: Output) -> Result<Exit> {
     let path = if path.is_dir() {
-        inspect::current_manifest(&OsFs, path).map_err(failure)?.ok_or_else(|| {
-            let what = format!("{} holds no database", path.display());
-            Failure::new(
-                "no_database",
-                what,
-                "pass the directory that is storage.dir in the node's configuration",
-            )
-        })?
+        inspect::current_manifest(&OsFs, path).map_err(failure)?.ok_or_else(|| no_database(path))?
     } else {
         path.to_owned()
     };
     print(manifest_report(&inspect::manifest(&OsFs, &path).map_err(failure)?), output)
+}
+
+fn no_database(dir: &Path) -> Failure {
+    let hint = "pass the directory that is storage.dir in the node's configuration";
+    Failure::new("no_database", format!("{} holds no database", dir.display()), hint)
 }
 
 fn failure(error: Error) -> Failure {
