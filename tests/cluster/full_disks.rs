@@ -100,7 +100,7 @@ async fn a_full_cluster_shows_the_way_out() {
         if text.matches("DISK FULL").count() < 2 {
             client.keyspace("bulk").put_blind(rand::random::<u64>().to_string(), noise()).await?;
         }
-        ensure!(text.matches("DISK FULL").count() >= 2 && !is_ok, "{text}");
+        ensure!(text.matches("DISK FULL").count() >= 2 && is_ok, "{text}");
         Ok(text)
     });
     let advice = advice.await;
@@ -118,7 +118,7 @@ async fn a_full_cluster_shows_the_way_out() {
     operator.run(&drop.replace("NAME", "bulk")).await;
     eventually("no disk is full", async || {
         let (text, is_ok) = status(&operator).await?;
-        ensure!(is_ok, "{text}");
+        ensure!(is_ok && !text.contains("DISK FULL"), "{text}");
         Ok(keyspace("lww").put_blind("key", noise()).await?)
     })
     .await;

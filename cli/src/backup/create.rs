@@ -19,9 +19,9 @@ pub(super) struct CreateArgs {
     /// Back up only these keyspaces, separated by commas. Use one location for each selection.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
     keyspace: Vec<String>,
-    /// Let this selection of keyspaces count as the cluster's last backup, in its metric and its alert.
-    #[arg(long, requires = "keyspace")]
-    update_metric: bool,
+    /// Do not count this as the cluster's last backup, so that it cannot hide a broken schedule from the alert.
+    #[arg(long)]
+    skip_metric: bool,
     /// Upload every key, so that this backup shares no object with earlier ones.
     #[arg(long)]
     full: bool,
@@ -90,7 +90,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
     let record = RecordBackupRequest {
         id: manifest.id,
         keyspaces: read.map(|saved| saved.keyspace.name.clone()).collect(),
-        partial: !failures.is_empty() || !(options.keyspaces.is_empty() || args.update_metric),
+        partial: !failures.is_empty() || args.skip_metric,
     };
     if let Err(error) = nodes.backups.record(record).await {
         output

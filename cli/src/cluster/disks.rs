@@ -19,7 +19,7 @@ pub(super) fn of(own: &StatusReply) -> Option<&StorageStatus> {
 }
 
 /// Returns the nodes whose disks are full.
-pub(super) fn full(statuses: &[MemberStatus]) -> Vec<(&str, &StorageStatus)> {
+fn full(statuses: &[MemberStatus]) -> Vec<(&str, &StorageStatus)> {
     let mut full = Vec::new();
     for (node, own) in statuses {
         if let Some(storage) = own.as_ref().ok().and_then(of).filter(|storage| storage.full) {

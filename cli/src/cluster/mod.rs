@@ -200,11 +200,8 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         value
     })?;
     let all_answered = statuses.iter().all(|(_, own)| own.is_ok());
-    Ok(if all_answered && foreign.is_empty() && disks::full(&statuses).is_empty() {
-        Exit::Ok
-    } else {
-        Exit::Error
-    })
+    // A full disk is no failure here, because scripts wait with this command until the nodes answer.
+    Ok(if all_answered && foreign.is_empty() { Exit::Ok } else { Exit::Error })
 }
 
 fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) -> String {

@@ -45,13 +45,13 @@ async fn damage_is_healed_and_salvaged() {
 }
 
 #[tokio::test]
-async fn only_a_whole_backup_updates_the_metric() {
+async fn not_every_backup_updates_the_metric() {
     let mut site = Site::start(1).await;
     site.run("keyspace create carts").await;
     site.run("keyspace create orders").await;
-    site.run("backup create some --keyspace carts").await;
+    site.run("backup create some --keyspace carts --skip-metric").await;
     assert_eq!(site.last_backup_ms().await, 0.0);
-    site.run("backup create some --keyspace carts --update-metric").await;
+    site.run("backup create some --keyspace carts").await;
     let selected_ms = site.last_backup_ms().await;
     site.run("backup create all").await;
     let whole_ms = site.last_backup_ms().await;
@@ -62,7 +62,7 @@ async fn only_a_whole_backup_updates_the_metric() {
     let operator = site.cluster.client().unwrap().token(Token::new(operator.trim()).unwrap());
     site.client = operator.connect(site.cluster.addresses()).await.unwrap();
     site.environment.push(("MERGANSER_TOKEN", added["token"].as_str().unwrap().into()));
-    site.run("backup create some --keyspace carts --update-metric").await;
+    site.run("backup create some --keyspace carts").await;
     assert_eq!(site.last_backup_ms().await, whole_ms);
 }
 
