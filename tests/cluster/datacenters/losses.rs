@@ -3,7 +3,8 @@
 use crate::eventually;
 use crate::members::{Operator, free_address};
 use anyhow::ensure;
-use merganser_client::{Client, Keyspace, Level, Strictness};
+use futures::future::try_join_all;
+use merganser_client::{Client, Keyspace, Level, Strictness, proto::KeyspaceSettings};
 use std::process::Stdio;
 
 const KEYS: usize = 20;
@@ -85,4 +86,53 @@ async fn losing_the_destination_keeps_the_keys() {
     for wanted in ["keep its directory", "keep the directory"] {
         until_it_says(operator, "serve --name us1", wanted).await;
     }
+}
+
+#[tokio::test]
+async fn many_keyspaces_leave_in_several_changes() {
+    /// More than one change can alter.
+    const KEYSPACES: usize = 130;
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let operator = &Operator { dir: dir.path(), node: free_address() };
+    let _founder = operator.serve(&format!("--address {}", operator.node));
+    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let client = eventually("the founder serves", connect).await;
+    let mut us = operator.join_with("us1", "--datacenter us").await;
+    operator.run(&format!("{} --wait", operator.preview("").await)).await;
+    let (admin, settings) = (client.admin(), KeyspaceSettings { n: 1, ..Default::default() });
+    let names: Vec<String> = (0..KEYSPACES).map(|number| format!("k{number}")).collect();
+    try_join_all(names.chunks(10).map(async |names| {
+        for name in names {
+            admin.create_keyspace(name, settings.clone()).await?;
+        }
+        anyhow::Ok(())
+    }))
+    .await
+    .unwrap();
+    // The last one by name has its only copy in the lost datacenter, and leaves it in the second change.
+    operator.run("keyspace create z --copies us=1").await;
+    let keys = client.keyspace("k0");
+    for key in (0..KEYS).map(|key| key.to_string()) {
+        keys.put_blind(&key, key.clone()).await.unwrap();
+    }
+
+    us.kill().await.unwrap();
+    operator.run(&operator.preview("--lose-datacenter us").await).await;
+    eventually("the advice removes the datacenter", async || {
+        let status = printed(operator, "cluster status").await;
+        if let Some((_, rest)) = status.split_once("or run `merganser cluster preview ") {
+            let commit = operator.preview(rest.split_once('`').unwrap().0).await;
+            // The end of the previous change may have outdated the preview.
+            printed(operator, &commit).await;
+        }
+        let members = admin.status().await?.members.unwrap_or_default();
+        ensure!(members.lost.is_empty() && members.moving.is_none(), "{status}");
+        Ok(())
+    })
+    .await;
+    reads_all(&keys.with_read_level(Level::All)).await;
+    client.keyspace("z").put_blind("again", "served").await.unwrap();
 }

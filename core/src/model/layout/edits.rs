@@ -337,7 +337,14 @@ impl RoleDraft<'_> {
         if holders().next().is_none() {
             return Err("no member would be left to hold keys".into());
         }
-        match holders().find(|member| layout.is_absent(member.ring.id)) {
+        // Keyspaces may have to leave a lost datacenter in several changes, and its members stay until the last.
+        let is_being_vacated = |datacenter: Datacenter| {
+            let mut there = holders().filter(|member| member.ring.datacenter == datacenter);
+            !self.copies.is_empty()
+                && self.copies.values().all(|factor| factor.copies_in(datacenter) == 0)
+                && there.all(|member| layout.is_absent(member.ring.id))
+        };
+        match holders().find(|it| layout.is_absent(it.ring.id) && !is_being_vacated(it.ring.datacenter)) {
             Some(lost) => Err(format!(
                 "{0} is lost and cannot receive keys; start {0} with an empty directory, or let it \
                  leave or replace it in the same change",

@@ -8,7 +8,7 @@
 //!   Settled          keys have only lost primaries ─▶ former replicas keep them ─▶ the next change replaces this one
 //! ```
 
-use super::{Admission, Edit, Layout, Metadata, Phase};
+use super::{Admission, Edit, Layout, Metadata, Phase, QUEUED_EDITS_MAX};
 use crate::base::id::{DiskId, Millis, NodeId};
 use crate::base::ring::{
     Datacenter, Factors, Overlap, ReplicationFactor, Ring, RingArc, SLOT_BITS, Transition,
@@ -73,7 +73,8 @@ pub struct LostShares {
 pub enum Remedy {
     /// Abort the change in progress, which waits for a lost joiner.
     Abort,
-    /// Commit these edits, which remove the lost members.
+    /// Commit these edits, which remove the lost members. If more keyspaces must leave a lost datacenter than one
+    /// change can alter, its members stay, and further remedies follow.
     Commit(Vec<Edit>),
 }
 
@@ -248,6 +249,7 @@ impl Metadata {
             }
         }
         let (largest, most) = holders.iter().max_by_key(|(_, count)| **count)?;
+        let mut copies = Vec::new();
         for entry in self.catalog.stored().filter(|entry| !KeyspaceEntry::is_log_name(&entry.name)) {
             let factor = entry.settings.replication_factor();
             let mut kept: Vec<_> = factor.iter().filter(|(it, _)| holders.contains_key(it)).collect();
@@ -256,10 +258,13 @@ impl Metadata {
             }
             let kept = ReplicationFactor::new(kept).ok()?;
             if kept != factor {
-                edits.push(Edit::Copies(entry.name.clone(), kept));
+                copies.push(Edit::Copies(entry.name.clone(), kept));
             }
         }
-        edits.extend(lost.iter().map(|member| Edit::Leave(member.name.clone())));
+        let is_last = copies.len() <= QUEUED_EDITS_MAX;
+        edits.extend(copies.into_iter().take(QUEUED_EDITS_MAX));
+        let leavers = lost.iter().filter(|member| is_last || holders.contains_key(&member.ring.datacenter));
+        edits.extend(leavers.map(|member| Edit::Leave(member.name.clone())));
         Some(Remedy::Commit(edits))
     }
 }
