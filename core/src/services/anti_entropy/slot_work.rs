@@ -252,7 +252,11 @@ impl AntiEntropy {
             self.range_digests.found_equal(page, (&from, &upto), peer);
         }
         let own = std::mem::take(&mut work.own);
-        let Some(entry) = place.metadata_service.by_id(keyspace) else { return };
+        let Some(entry) = place.metadata_service.by_id(keyspace) else {
+            // The keyspace is gone. Its keys are not added up, so the sum must not correct its leaf.
+            work.sum = None;
+            return;
+        };
         let kind = entry.settings.policy.kind();
         let (mut here, mut there) = (Vec::new(), Vec::new());
         let mut differing = 0;
