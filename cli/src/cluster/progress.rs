@@ -191,6 +191,10 @@ impl<'a> Progress<'a> {
                     self.members.lost.join(", "),
                     losses::advice(self.members)
                 )
+            } else if self.members.involved.iter().all(|node| self.transfer(node).is_some()) {
+                "all members answer, so run `merganser doctor`; a full disk stalls a change, and so does damaged \
+                 data of a keyspace with one copy"
+                    .to_owned()
             } else {
                 "start the nodes that are down; if their disks are permanently lost, switch them off and run \
                  `merganser cluster preview --lose NAMES`"

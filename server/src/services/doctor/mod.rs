@@ -310,7 +310,8 @@ fn disk(snapshot: &Snapshot) -> Finding {
     }
     if snapshot.damaged_pieces > 0 {
         let what = format!("{} pieces of tables are damaged", snapshot.damaged_pieces);
-        let advice = "they are rebuilt from other replicas; if this happens again, replace the disk";
+        let advice = "they are rebuilt from other replicas, so a keyspace with one copy must be truncated or dropped \
+                      instead; if this happens again, replace the disk";
         return finding("disk", Verdict::Warning, what, advice);
     }
     let pressure = value_of("storage_pressure");
