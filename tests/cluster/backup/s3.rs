@@ -35,6 +35,8 @@ struct Bucket {
     /// The first lines of the requests that were made slow, and of those among them that came again.
     slowed: Vec<String>,
     repeated: Vec<String>,
+    /// The heads of all uploads.
+    uploads: Vec<String>,
 }
 
 type Shared = Arc<Mutex<Bucket>>;
@@ -101,6 +103,9 @@ async fn serve(bucket: Shared, stream: impl AsyncRead + AsyncWrite + Unpin) -> s
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     stream.read_exact(&mut body).await?;
+    if head.starts_with("PUT") {
+        bucket.lock().unwrap().uploads.push(head.clone());
+    }
     let fault = bucket.lock().unwrap().take_fault(&head, body.len());
     let (status, reply) = match fault {
         Some(Fault::Refuse(status, code)) => (status, format!("<Error><Code>{code}</Code></Error>").into()),
@@ -224,4 +229,20 @@ async fn slow_transfers_are_not_cut_off() {
     tokio::join!(site.run(&verify), site.run(&create));
     let bucket = bucket.lock().unwrap();
     assert!(bucket.faults.is_empty() && bucket.repeated.is_empty(), "{:?}", bucket.repeated);
+}
+
+#[tokio::test]
+async fn uploads_name_their_encryption_key() {
+    let (mut site, bucket) = start(None).await;
+    let variables = [("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"), ("AWS_SSE_KMS_KEY_ID", "alias/backups")];
+    site.environment.extend(variables.map(|(name, value)| (name, value.to_owned())));
+    for command in ["create", "create --full", "prune --keep 1"] {
+        site.run(&format!("backup {command} {AT}")).await;
+    }
+    let uploads = &bucket.lock().unwrap().uploads;
+    assert!(!uploads.is_empty());
+    for head in uploads {
+        assert!(head.contains("x-amz-server-side-encryption: aws:kms\r\n"), "{head}");
+        assert!(head.contains("x-amz-server-side-encryption-aws-kms-key-id: alias/backups\r\n"), "{head}");
+    }
 }
