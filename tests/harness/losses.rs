@@ -26,6 +26,8 @@ pub struct Losses {
     any_at_risk: bool,
     /// The disks that came back stale or corrupted. Their nodes cannot detect that before they read.
     aged: Vec<Aged>,
+    /// When more machines were destroyed than N and W tolerate.
+    disaster_us: Option<u64>,
 }
 
 /// A stale or corrupted disk.
@@ -70,6 +72,18 @@ impl Losses {
         self.aged.push(Aged { node: original, repaired_at_us: None });
     }
 
+    /// Records that more machines were destroyed than N and W tolerate.
+    pub fn disaster(&mut self, at_us: u64) {
+        self.disaster_us = Some(at_us);
+    }
+
+    /// Returns whether a write that began at `begun_us` may have reached only machines that a disaster destroyed.
+    ///
+    /// Exemption: limitations.md, P1, "Because every copy is lost". C47 checks that what survived is kept.
+    pub fn precedes_disaster(&self, begun_us: u64) -> bool {
+        self.disaster_us.is_some_and(|at_us| begun_us <= at_us)
+    }
+
     /// Records that a disk may be abandoned when its machine returns. No other disk may be lost until all
     /// replicas are equal.
     pub fn disk_at_risk(&mut self) {
@@ -104,6 +118,9 @@ impl Losses {
     ///
     /// Exemption: limitations.md, P1, "All disks that hold the write fail" and "It was not synced".
     pub fn may_lose_write(&self, key: &Key, begun_us: u64, needed: u32, holders: &[usize]) -> bool {
+        if self.precedes_disaster(begun_us) {
+            return true;
+        }
         let since = |losses: &[(u64, usize)]| -> BTreeSet<usize> {
             let later = losses.iter().filter(|(at, node)| *at >= begun_us && holders.contains(node));
             later.map(|(_, node)| *node).collect()
@@ -125,12 +142,15 @@ impl Losses {
     pub fn may_have_forgotten(&self, node: usize, key: &Key, written_us: u64, read_us: u64) -> bool {
         let mut losses = self.power.iter().chain(&self.disks);
         self.aged.iter().any(|aged| aged.node == node && aged.is_unrepaired_at(read_us))
+            || self.precedes_disaster(written_us)
             || key.durability != Durability::Sync && losses.any(|(at, it)| *it == node && *at >= written_us)
     }
 
     /// Returns whether any machine may have forgotten a write of `key` so far.
     pub fn may_any_have_forgotten(&self, key: &Key) -> bool {
-        !self.aged.is_empty() || key.durability != Durability::Sync && self.any_power_loss_since(0)
+        !self.aged.is_empty()
+            || self.disaster_us.is_some()
+            || key.durability != Durability::Sync && self.any_power_loss_since(0)
     }
 
     /// Returns whether a disk has been stale or corrupted at some time since `at_us`.

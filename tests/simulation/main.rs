@@ -19,7 +19,7 @@ mod small_model;
 use merganser_long_tests::{self as long, scaled};
 use merganser_tests::sim::bug::Bug;
 use merganser_tests::sim::faults::FaultKind;
-use merganser_tests::sim::options::Profile;
+use merganser_tests::sim::profiles::Profile;
 use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::{Options, Report, run};
 
@@ -221,6 +221,14 @@ fn all_properties_hold_across_datacenters_and_changes_of_copies() {
 fn the_advice_leads_out_of_every_disaster() {
     let outcomes = ["datacenter destroyed", "change aborted after a loss", "stranded change replaced"];
     assert_profile_holds(Profile::Losses, 60, &outcomes.map(|what| (what, 0)));
+}
+
+#[test]
+fn all_actions_combine_with_all_faults() {
+    let actions = ["Put", "Truncate", "Drop", "Restore", "ChangeUser"];
+    let actions = actions.map(|action| format!("action {action} served during a change"));
+    let outcomes = actions.iter().map(String::as_str).chain(["most disks full", "datacenter destroyed"]);
+    assert_profile_holds(Profile::Administration, 60, &Vec::from_iter(outcomes.map(|what| (what, 0))));
 }
 
 #[test]

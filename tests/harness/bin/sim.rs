@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use merganser_tests::anti_entropy_cost;
 use merganser_tests::scenarios::SCENARIOS;
 use merganser_tests::sim::bug::Bug;
-use merganser_tests::sim::options::Profile;
+use merganser_tests::sim::profiles::Profile;
 use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::trace::LEGEND;
 use merganser_tests::sim::{Options, Report, run};
@@ -31,7 +31,9 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    watches (clients watch many keys), conflicts (resolutions are logged, and conflicts listed),
                    backups (backups are created, pruned and restored, in one to three datacenters),
                    datacenters (one to three, with network partitions between them and changes of copies),
-                   documents (clients edit documents in a keyspace that merges at write)
+                   documents (clients edit documents in a keyspace that merges at write),
+                   losses (machines are destroyed during a change, and the operator follows the advice),
+                   administration (all operators at once, with two datacenters, full disks and losses)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

@@ -11,6 +11,7 @@ use merganser_core::base::id::{DiskId, NodeId};
 use merganser_core::model::layout::{
     Ballot, ChangeId, Head, Layout, Ledger, Metadata, Relation, Vote, VoteRequest,
 };
+use std::collections::BTreeSet;
 
 /// All metadata versions so far, and which disks have accepted or stored them.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub struct MetadataLog {
     pub is_forked: bool,
     /// Whether a recovery has discarded a version that only lost disks knew.
     pub has_lost_version: bool,
+    /// The members that an operator has named as lost in a request for a recovery.
+    pub named_lost: BTreeSet<NodeId>,
 }
 
 fn id_of(head: Head) -> ChangeId {
@@ -60,13 +63,15 @@ impl MetadataLog {
         self.versions.iter().find(|(head, _)| precedes(*head))
     }
 
-    /// Returns whether `recovered` begins a later generation than `lost`, on disks that never accepted or
-    /// stored `lost`.
+    /// Returns whether a recovery has chosen `recovered` among disks that never accepted or stored `lost`. It is
+    /// then in a later generation, or it is what a survivor had accepted before.
     fn is_beyond_recovery(&self, lost: Head, recovered: &Metadata) -> bool {
         let mut witnesses =
             self.accepted.iter().chain(&self.stored).filter(|(what, ..)| *what == id_of(lost));
-        lost.generation < recovered.head.generation
-            && witnesses.all(|(_, node, disk)| recovered.layout.disks.get(node) != Some(disk))
+        let is_later = lost.generation < recovered.head.generation;
+        witnesses.all(|(_, node, disk)| {
+            self.named_lost.contains(node) || (is_later && recovered.layout.disks.get(node) != Some(disk))
+        })
     }
 
     /// Checks metadata that a node has applied.
@@ -88,10 +93,11 @@ impl MetadataLog {
             accepts(**node, &|disk| before.disks.is_empty() || before.disks.get(node) == Some(&disk))
         };
         let votes = before.voters.iter().filter(counts).count();
-        let is_recovered = self.is_forked
-            || before
-                .nodes()
-                .all(|node| before.is_absent(node) || before.is_invited(node) || accepts(node, &|_| true));
+        let is_out = |node: NodeId| {
+            before.is_absent(node) || before.is_invited(node) || self.named_lost.contains(&node)
+        };
+        let is_recovered =
+            self.is_forked || before.nodes().all(|node| is_out(node) || accepts(node, &|_| true));
         if 2 * votes <= before.voters.len() && !is_recovered {
             return violated(
                 "C31",

@@ -2,7 +2,8 @@
 //!
 //! - Declaring them lost takes no key offline that the others serve, unless part of the ring has already moved.
 //! - Once faults have stopped, following the cluster's advice removes the lost members and ends every change.
-//! - Every key is then served by all its primaries, with every version that a surviving disk had.
+//! - Every key is then served by all its primaries, with every version that a surviving disk had, and every write
+//!   that was acknowledged since.
 //!
 //! `sim/disaster.rs` destroys the machines and plays the operator.
 
@@ -48,4 +49,18 @@ pub fn at_end(history: &History, key: KeyIndex, survived: &KeyState, primaries: 
         }
         None => Ok(()),
     }
+}
+
+/// Checks that the primaries of a key together have the acknowledged writes whose loss nothing excuses.
+pub fn on_acknowledged(history: &History, key: KeyIndex, primaries: &KeyState) -> Check {
+    for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
+        if !history.is_excused(ack) && !covers(history, key, Some(primaries), ack.dot) {
+            let dot = history.name(ack.dot);
+            return violated(
+                "C47",
+                format!("{dot} of key {key} came after the disaster, but no primary has it"),
+            );
+        }
+    }
+    Ok(())
 }

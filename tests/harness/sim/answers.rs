@@ -36,6 +36,9 @@ impl World {
             self.backups.outcomes.insert(ticket, outcome);
             return Ok(());
         }
+        if self.count_action(ticket, !matches!(outcome, Outcome::Failed(_))) {
+            return Ok(());
+        }
         if ticket == disaster::TICKET {
             self.disaster.outcome = Some(outcome);
             return Ok(());
@@ -125,7 +128,8 @@ impl World {
                 return violated("C14", format!("op {op} gets a reply of the wrong type"));
             }
             Outcome::Failed(problem) => {
-                if self.attempts[ticket.0 as usize].begun_in_health {
+                let attempt = &self.attempts[ticket.0 as usize];
+                if attempt.begun_in_health && !self.exceeds_survivors(attempt.op, attempt.request.level) {
                     let is_rotten = self.attempts[ticket.0 as usize].begun_with_rot;
                     let may_be_stale = self.may_be_stale_in_health(ticket.0 as usize);
                     c14_progress::on_problem_in_health(op, &problem, is_rotten, may_be_stale)?;

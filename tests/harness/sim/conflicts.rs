@@ -18,7 +18,7 @@ impl World {
         key: &[u8],
         record: Option<&Record>,
     ) -> Check {
-        if self.backups.is_restored(keyspace) {
+        if self.backups.is_restored(keyspace) || self.administration.is_scratch(keyspace) {
             return Ok(());
         }
         let mut logs =

@@ -151,10 +151,13 @@ impl World {
             let copies: Counts = edited.unwrap_or_else(|| present.iter().collect());
             copies.iter().map(|(it, n)| holders.get(it).map_or(0, |there| *there.min(n))).sum::<u32>() >= 2
         };
-        let mut of_clients =
-            self.moves.factors.iter().filter(|(name, _)| self.first.catalog.keyspaces.contains_key(*name));
+        // Damage to the only copy of a scratch keyspace would stall a change (limitations.md, "Operations").
+        let has_keys = |name: &str| {
+            self.options.administration_period_us != 0 || self.first.catalog.keyspaces.contains_key(name)
+        };
+        let mut with_keys = self.moves.factors.iter().filter(|(name, _)| has_keys(name));
         u64::from(holders.values().sum::<u32>()) >= self.options.holders_min()
-            && (!self.options.loses_disks() || of_clients.all(is_enough))
+            && (!self.options.loses_disks() || with_keys.all(is_enough))
     }
 
     /// Records the copies of all keyspaces in the newest metadata.

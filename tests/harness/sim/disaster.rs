@@ -1,20 +1,21 @@
-//! The last stage of a run of `--profile losses`, in which machines are destroyed during a change (C47).
+//! The last stage of a run, in which machines are destroyed during a change (C47).
 //!
 //! ```text
 //!   faults and changes resume ─▶ a datacenter or some machines are destroyed ─▶ the operator declares them lost
 //!   between other actions ─▶ faults stop ─▶ the operator does only what the cluster advises ─▶ all keys are served
 //! ```
 //!
-//! A disaster loses more than N and W tolerate, so it follows the checks of the other properties, and no client
-//! writes during it.
+//! A disaster loses more than N and W tolerate, so it follows the checks of the other properties. Clients work during
+//! it only in `--profile administration`, where the operator may also find all disks full.
 
 use super::bug::Bug;
 use super::faults::FaultKind;
 use super::machine::Machine;
 use super::options::Options;
 use super::rng::SeededRng;
+use super::settle::LULL_US;
 use super::world::{Due, World};
-use crate::history::KeyIndex;
+use crate::history::{KeyIndex, OpIndex};
 use crate::properties::{Check, c47_way_out};
 use merganser_core::base::id::{ClientTicket, NodeId};
 use merganser_core::base::mutant::Mutant;
@@ -38,6 +39,8 @@ const TROUBLED_STEPS_MAX: u64 = 30;
 const STEPS_MAX: u64 = 480;
 /// The time within which a key must be served once the last change has ended.
 const SERVED_US_MAX: u64 = 20_000_000;
+/// How many times longer than before clients pause during a disaster, which lasts far longer than the stage before.
+const CLIENT_SLOWDOWN: u64 = 4;
 
 /// The state of the disaster.
 #[derive(Default)]
@@ -106,7 +109,13 @@ impl World {
             }
         }
         let survived = self.surviving_states();
+        if self.is_administered() && self.administration.rng.chance(400) {
+            (0..self.machines.len()).for_each(|node| self.fill_disk(node));
+        }
         self.follow_advice()?;
+        if self.is_administered() {
+            self.check_work_goes_on()?;
+        }
         (0..self.history.keys.len()).try_for_each(|key| self.check_served(key))?;
         for (key, state) in survived {
             c47_way_out::at_end(&self.history, key, &state, &self.final_state(key).joined)?;
@@ -114,8 +123,50 @@ impl World {
         Ok(())
     }
 
+    fn is_administered(&self) -> bool {
+        self.options.administration_period_us != 0
+    }
+
+    /// Returns the machines that must agree on the metadata: all of them or, after a disaster, the members left.
+    pub(super) fn survivors(&self) -> impl Iterator<Item = usize> + '_ {
+        (0..self.machines.len()).filter(|node| {
+            let (id, layout) = (self.machines[*node].id, &self.moves.layout);
+            self.disaster.destroyed.is_empty() || (layout.has(id) && !layout.is_invited(id))
+        })
+    }
+
+    /// Returns whether a request asks for more replicas than a disaster has left its key.
+    pub(super) fn exceeds_survivors(&self, op: OpIndex, level: Level) -> bool {
+        let left = self.primaries(self.history.ops[op].key).len();
+        !self.disaster.destroyed.is_empty() && matches!(level, Level::Count(count) if count as usize > left)
+    }
+
+    /// Checks that the cluster serves clients and operators again, and has the writes since the disaster.
+    fn check_work_goes_on(&mut self) -> Check {
+        self.ops_left = 0;
+        (0..self.machines.len()).for_each(|node| self.free_disk(node));
+        self.run_for(LULL_US)?;
+        self.wait_until(SERVED_US_MAX, World::clients_are_done)?;
+        self.check_operators()?;
+        self.check_requests_succeed()?;
+        let check = |world: &World| {
+            let mut keys = 0..world.history.keys.len();
+            keys.try_for_each(|key| {
+                c47_way_out::on_acknowledged(&world.history, key, &world.final_state(key).joined)
+            })
+        };
+        // A write may still be a hint.
+        self.wait_until(SERVED_US_MAX, |world| check(world).is_ok())?;
+        check(self)
+    }
+
     fn resume_faults_and_changes(&mut self) {
         self.resume_faults();
+        if self.is_administered() {
+            self.options.think_us_max *= CLIENT_SLOWDOWN;
+            self.start_clients(u64::MAX);
+            self.schedule(0, Due::Operator);
+        }
         self.schedule(0, Due::Move);
         if self.options.wan_fault_period_us != 0 {
             self.schedule(self.options.wan_fault_period_us, Due::WanFault);
@@ -144,6 +195,7 @@ impl World {
             }
         }
         self.count(&format!("disaster in {:?}", self.moves.layout.phase()));
+        self.history.losses.disaster(self.now_us);
         for node in victims {
             self.disaster.destroyed.insert(node);
             self.kill(node, "KI", None);
@@ -164,8 +216,7 @@ impl World {
         let undeclared = joined().filter(|it| self.is_destroyed(it.ring.id) && !layout.is_absent(it.ring.id));
         let undeclared: Vec<_> = undeclared.collect();
         if layout.voters.iter().filter(|voter| !self.is_destroyed(**voter)).count() < layout.votes_needed() {
-            // C31 expects the votes of all members that were not lost before a recovery.
-            self.metadata_log.is_forked = true;
+            self.metadata_log.named_lost.extend(undeclared.iter().map(|it| it.ring.id));
             return Some(AdminRequest::Recover {
                 lost: undeclared.iter().map(|it| it.name.clone()).collect(),
             });
@@ -198,6 +249,11 @@ impl World {
             let is_gone = |node: NodeId| self.is_destroyed(node) && !layout.is_invited(node);
             if layout.pending().next().is_none() && !layout.nodes().any(is_gone) {
                 return Ok(());
+            }
+            // Declaring a loss must work on full disks. Moving keys needs the space that the advice asks for.
+            let is_declared = layout.nodes().filter(|node| is_gone(*node)).all(|node| layout.is_absent(node));
+            if self.is_administered() && is_declared && self.administration.rng.chance(200) {
+                (0..self.machines.len()).for_each(|node| self.free_disk(node));
             }
             if let Some(request) = self.advised_request(1_000) {
                 self.send_to_any_member(request)?;

@@ -249,10 +249,8 @@ impl World {
                 self.machines[node].tripwire = Some((self.fault_rng.between(1, 6), Trip::NoSpace));
             }
             FaultKind::FullDisk if up && self.may_fill() => {
-                self.machines[node].disk_full = true;
                 self.record_fault(kind, node, lasts);
-                let used = self.machines[node].fs.files().iter().map(|(_, len)| *len).sum();
-                self.machines[node].fs.set_capacity_bytes(Some(used));
+                self.fill_disk(node);
                 let mut full = Fault::next(OpKind::Write, FaultEffect::NoSpace);
                 full.times = self.fault_rng.between(1, 40);
                 self.machines[node].fs.inject(full);
@@ -456,10 +454,7 @@ impl World {
                 self.mark_link_unreliable(from, to);
             }
             Undo::FastDisk { node } => self.machines[node].disk_slowness = 1,
-            Undo::FreeDiskSpace { node } => {
-                self.machines[node].disk_full = false;
-                self.machines[node].fs.heal();
-            }
+            Undo::FreeDiskSpace { node } => self.free_disk(node),
             Undo::LinkUp { node, peer } => self.report_link(node, peer, true),
             Undo::PluginsAnswer => self.plugins_out = false,
             Undo::ClockRight { node } => self.machines[node].wall_off_ms = 0,

@@ -7,6 +7,7 @@
 use super::bug::Bug;
 use super::chunks::Staged;
 use super::front::Heartbeat;
+use super::full_disks::BALLAST_BYTES;
 use super::options::Options;
 use super::rot::Rot;
 use crate::properties::c12_disk::DurableWrites;
@@ -27,7 +28,7 @@ use merganser_core::protocol::event::{Durability, Record, StorageFailure, WriteO
 use merganser_core::services::fold;
 use merganser_core::services::handoff;
 use merganser_storage::fs::sim::SimFs;
-use merganser_storage::{CommitSink, Db, Error, Expiry, Fold, FoldError, KeySpan, Op, Winner};
+use merganser_storage::{CommitSink, Db, Error, Expiry, Fold, FoldError, KeySpan, Op, Priority, Winner};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -156,6 +157,16 @@ impl Fold for CoreFold {
         Some(if newer_wins { Winner::Newer } else { Winner::Older })
     }
 
+    fn priority(&self, key: &[u8], head: &Bytes) -> Priority {
+        if storage_key::is_bookkeeping(key) {
+            Priority::Essential
+        } else if fold::holds_delete(key, head) {
+            Priority::Delete
+        } else {
+            Priority::Value
+        }
+    }
+
     fn expiry(&self, key: &[u8], head: &Bytes) -> Option<Expiry> {
         let (at, head) = fold::expiry(key, head)?;
         Some(Expiry { at_ms: at.0, head })
@@ -237,7 +248,12 @@ impl Machine {
     /// The storage settings of a simulated node.
     fn storage_options(options: &Options) -> merganser_storage::Options {
         let memtable_bytes = usize::try_from(options.memtable_bytes).unwrap_or(64 << 10);
-        let usual = merganser_storage::Options { memtable_bytes, ..merganser_storage::Options::stepped() };
+        let ballast_bytes = if options.administration_period_us == 0 { 0 } else { BALLAST_BYTES };
+        let usual = merganser_storage::Options {
+            memtable_bytes,
+            ballast_bytes,
+            ..merganser_storage::Options::stepped()
+        };
         if options.value_files == 0 {
             return usual;
         }
@@ -376,6 +392,14 @@ impl Machine {
         let all = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
         let keys = self.process.iter().flat_map(|process| process.db.scan_heads(all.clone()));
         keys.filter_map(|entry| Some(entry.ok()?.0)).collect()
+    }
+
+    /// Returns whether a storage key is an object of a keyspace that is not in the node's catalog.
+    pub(super) fn must_purge(&self, key: &Bytes) -> bool {
+        let (Some(process), Some((keyspace, _))) = (&self.process, storage_key::parse_object(key)) else {
+            return false;
+        };
+        process.node.catalog().stored().all(|entry| entry.id != keyspace)
     }
 
     /// Returns the durable state of a key. A running process is read directly, because storage shows only

@@ -57,6 +57,7 @@ impl World {
         let (metadata, name) = (process.node.metadata().clone(), self.machines[node].name.clone());
         self.learn_context_keys(&metadata.catalog);
         self.backups.follow_catalog(&metadata.catalog);
+        self.administration.follow_catalog(&metadata.catalog);
         if let Some(before) = self.metadata_log.layout_before(&metadata).cloned() {
             self.check_lost_disks(&before, &metadata.layout)?;
             self.count(if before.disks == metadata.layout.disks { "decree" } else { "decree about disks" });

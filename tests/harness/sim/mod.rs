@@ -14,6 +14,7 @@
 //! seed.
 
 mod absence;
+mod administration;
 mod ancestors;
 mod answers;
 mod arcs;
@@ -30,6 +31,7 @@ mod documents;
 mod effects;
 pub mod faults;
 mod front;
+mod full_disks;
 mod lag;
 mod levels;
 mod listers;
@@ -43,6 +45,7 @@ mod operators;
 pub mod options;
 pub mod plugins;
 mod presence;
+pub mod profiles;
 pub mod rng;
 mod rot;
 pub mod run;

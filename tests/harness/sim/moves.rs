@@ -48,6 +48,7 @@ pub(super) struct Moves {
     pub(super) factors: BTreeMap<String, ReplicationFactor>,
     /// When the last change ended.
     ended_us: u64,
+    generation: u64,
     version: u64,
     /// For each key, every node that has held it in any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
@@ -78,6 +79,7 @@ impl Moves {
             linked_us: 0,
             placed_before: layout.placed,
             layout,
+            generation: first.head.generation,
             version: first.head.version,
             holders,
             at_join: Default::default(),
@@ -290,7 +292,8 @@ impl World {
         }
         // Two nodes gossip only while each considers the other a member.
         (0..self.machines.len()).for_each(|other| self.mark_link_unreliable(node, other));
-        if metadata.head.version <= self.moves.version {
+        // A recovery begins a generation, and may reuse versions that only the lost disks knew.
+        if (metadata.head.generation, metadata.head.version) <= (self.moves.generation, self.moves.version) {
             return Ok(());
         }
         let (layout, ring) = (&metadata.layout, metadata.layout.ring_after(&self.moves.ring));
@@ -337,7 +340,8 @@ impl World {
         }
         let primaries_before: Vec<_> = (0..replicas.len()).map(|key| self.primaries(key)).collect();
         let before = std::mem::replace(&mut self.moves.layout, layout.clone());
-        (self.moves.ring, self.moves.version) = (ring, metadata.head.version);
+        self.moves.ring = ring;
+        (self.moves.generation, self.moves.version) = (metadata.head.generation, metadata.head.version);
         for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
         {
             holders.extend(
@@ -414,7 +418,10 @@ impl World {
         let machine = &self.machines[node];
         // Exemption: limitations.md, P1, "A node is declared lost".
         let was_lost = self.is_declared_lost(machine);
-        match c32_moves::on_left(&machine.name, &machine.keys_on_disk()) {
+        // The keys of a keyspace that is gone for good are not handed over.
+        let mut keys = machine.keys_on_disk();
+        keys.retain(|key| !machine.must_purge(key));
+        match c32_moves::on_left(&machine.name, &keys) {
             Err(_) if was_lost => self.history.losses.disk_lost(self.now_us, node),
             checked => checked?,
         }

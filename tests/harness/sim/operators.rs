@@ -120,6 +120,9 @@ impl World {
         if self.backups.has_issued(ticket) {
             self.backups.admin_replies.insert(ticket, reply.clone());
         }
+        if self.count_action(ticket, !matches!(reply, AdminReply::Failed(_))) {
+            return;
+        }
         if ticket == upgrade::TICKET {
             return self.on_upgrade_reply(reply);
         }
@@ -160,14 +163,14 @@ impl World {
             self.recover_log()?;
         }
         self.wait_for("the nodes do not converge on one metadata version", |world| {
-            (1..world.machines.len()).all(|node| world.head(node) == world.head(0))
+            world.survivors().all(|node| world.head(node) == world.head(world.first_survivor()))
         })?;
         // Exemption: limitations.md, "A confirmed metadata change can be lost".
         if self.metadata_log.is_forked || self.metadata_log.has_lost_version {
             self.count(if self.metadata_log.is_forked { "fork ended" } else { "version given up" });
             return Ok(());
         }
-        let Some(process) = &self.machines[0].process else { return Ok(()) };
+        let Some(process) = &self.machines[self.first_survivor()].process else { return Ok(()) };
         let metadata = process.node.metadata();
         for (index, change) in &self.operators.uncertain {
             if metadata.contains(*change) == Some(false) {
@@ -200,7 +203,7 @@ impl World {
 
     /// Returns whether the next metadata version can be chosen.
     fn log_makes_progress(&mut self) -> Result<bool, Violation> {
-        let version = self.head(0).map_or(0, |head| head.version + 1);
+        let version = self.head(self.first_survivor()).map_or(0, |head| head.version + 1);
         self.final_request(AdminRequest::GetOutcome {
             change: ChangeId { version, digest: CatalogDigest([0; 16]) },
         })?;
@@ -209,13 +212,17 @@ impl World {
 
     fn final_request(&mut self, request: AdminRequest) -> Check {
         self.operators.last_reply = None;
-        self.feed(0, Event::Admin { ticket: AT_END, request })?;
+        self.feed(self.first_survivor(), Event::Admin { ticket: AT_END, request })?;
         self.wait_for("an operator gets no answer", |world| world.operators.last_reply.is_some())
     }
 
     fn wait_for(&mut self, failure: &str, condition: impl Fn(&World) -> bool) -> Check {
         self.wait_until(POLLS_MAX * POLL_US, &condition)?;
         if condition(self) { Ok(()) } else { violated("C18", failure.into()) }
+    }
+
+    fn first_survivor(&self) -> usize {
+        self.survivors().next().unwrap_or(0)
     }
 
     fn head(&self, node: usize) -> Option<Head> {

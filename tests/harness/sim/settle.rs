@@ -27,6 +27,8 @@ const RETIRED_US_MIN: u64 = 60_000_000;
 /// The time within which operands must be merged. A key whose plugin failed backs off for up to half a
 /// minute.
 const JOINED_US_MAX: u64 = 120_000_000;
+/// The time within which the keys of a dropped or truncated keyspace must leave the disks.
+const PURGED_US_MAX: u64 = 60_000_000;
 /// How often the simulator polls a condition that it waits for.
 pub(super) const POLL_US: u64 = 250_000;
 /// The number of anti-entropy periods in which no state may be sent once all replicas agree.
@@ -34,7 +36,7 @@ const QUIET_PERIODS: u64 = 3;
 /// How many such intervals may still contain repairs.
 const QUIET_TRIES: u32 = 10;
 /// The longest time for which work begun during faults continues.
-const LULL_US: u64 = 3_000_000;
+pub(super) const LULL_US: u64 = 3_000_000;
 /// The longest time for which a process waits for another with the same name.
 const NAMESAKE_US_MAX: u64 = 20_000_000;
 /// The number of requests per client once the cluster is healthy.
@@ -128,6 +130,11 @@ impl World {
     pub(super) fn check_progress(&mut self) -> Check {
         self.trace.note(self.now_us, "==", [3, 0, 0], || "all is well".into());
         self.check_reachability()?;
+        self.check_requests_succeed()
+    }
+
+    /// Checks that a few more requests from every client all succeed.
+    pub(super) fn check_requests_succeed(&mut self) -> Check {
         self.healthy = true;
         self.start_clients(self.clients.len() as u64 * OPS_IN_HEALTH);
         while !self.clients_are_done() {
@@ -165,6 +172,8 @@ impl World {
         self.check_watchers()?;
         self.check_conflict_log()?;
         self.check_edits()?;
+        let is_purged = |machine: &Machine| !machine.keys_on_disk().iter().any(|key| machine.must_purge(key));
+        self.wait_until(PURGED_US_MAX, |world| world.machines.iter().all(is_purged))?;
         // An owner may have written back meanwhile.
         self.wait_until_converged()?;
         self.check_disks()?;
@@ -222,8 +231,7 @@ impl World {
         for machine in self.machines.iter() {
             machine.check_durable_writes()?;
             let primaries = |keyspace: KeyspaceId, key: &Bytes| {
-                let entry =
-                    |node: &Node| node.catalog().keyspaces.values().find(|it| it.id == keyspace).cloned();
+                let entry = |node: &Node| node.catalog().stored().find(|it| it.id == keyspace).cloned();
                 let replicas = any.and_then(|node| Some(node.replica_map(&entry(node)?)));
                 replicas.map_or(Vec::new(), |replicas| replicas.primaries(token(keyspace, key)).to_vec())
             };

@@ -3,6 +3,7 @@
 //! The same options always produce the same run. [`World::step`] dispatches each event to the module that
 //! handles it: `effects` for nodes, `clients`, `faults` and so on. `settle` heals the cluster at the end.
 
+use super::administration::Administration;
 use super::backups::Backups;
 use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
@@ -76,6 +77,8 @@ pub(super) enum Due {
     GiveUp { client: usize, ticket: u64 },
     /// An operator changes a keyspace.
     Operator,
+    /// The next step of the operator who uses scratch keyspaces and users.
+    Administration,
     /// A scan starts.
     Lister,
     /// A watcher sends the request that follows request number `after`.
@@ -155,6 +158,7 @@ pub(super) struct World {
     pub(super) fault_rng: SeededRng,
     pub(super) client_rng: SeededRng,
     pub(super) operators: Operators,
+    pub(super) administration: Administration,
     pub(super) listers: Listers,
     pub(super) backups: Backups,
     pub(super) watchers: Watchers,
@@ -243,6 +247,7 @@ impl World {
             fault_rng: rng.fork(3),
             client_rng: rng.fork(4),
             operators: Operators::new(rng.fork(5)),
+            administration: Administration::new(options.seed),
             upgrade: Upgrade::new(rng.fork(6)),
             listers: Listers::new(rng.fork(7)),
             moves: Moves::new(&first, &history.keys, rng.fork(8)),
@@ -303,6 +308,9 @@ impl World {
         }
         if self.options.operator_period_us != 0 {
             self.schedule(self.options.operator_period_us, Due::Operator);
+        }
+        if self.options.administration_period_us != 0 {
+            self.schedule(self.options.administration_period_us, Due::Administration);
         }
         if self.options.list_period_us != 0 {
             self.schedule(self.options.list_period_us, Due::Lister);
@@ -413,6 +421,7 @@ impl World {
             Due::Repeat { client, ticket } => self.repeat(client, ticket),
             Due::GiveUp { client, ticket } => self.client_gives_up(client, ticket),
             Due::Operator => self.operate(),
+            Due::Administration => self.administer(),
             Due::Watch { watcher, after, fails_over } => self.poll(watcher, after, fails_over),
             Due::Lister => self.begin_listing(),
             Due::Upgrade => self.step_upgrade(),

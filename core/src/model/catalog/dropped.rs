@@ -43,7 +43,7 @@ impl Catalog {
     }
 
     /// Returns the keyspaces whose keys are kept: those in use, and dropped ones that can be restored.
-    pub(crate) fn stored(&self) -> impl Iterator<Item = &KeyspaceEntry> {
+    pub fn stored(&self) -> impl Iterator<Item = &KeyspaceEntry> {
         self.keyspaces.values().chain(self.awaiting_purge().map(|dropped| &dropped.entry))
     }
 

@@ -1,0 +1,66 @@
+//! Full disks as a production node meets them: storage gives up its ballast, and the members learn whose disks
+//! are full. Any number of disks may be full at once, because replicas fill together.
+//!
+//! Only runs with `administration` have a ballast. In the others, a full disk fails every write (`faults`).
+
+use super::faults::{FaultKind, Undo};
+use super::world::{Due, World};
+use merganser_core::base::id::NodeId;
+use std::collections::BTreeSet;
+
+/// The size of the ballast, which has room for the metadata changes of a few seconds.
+pub(super) const BALLAST_BYTES: u64 = 512 << 10;
+/// The share of the operator's steps at which disks become full.
+const FILL_PERMILLE: u64 = 15;
+/// The shortest and the longest time for which they stay full.
+const FULL_US: (u64, u64) = (300_000, 3_000_000);
+
+impl World {
+    /// Sometimes fills most disks for a while.
+    pub(super) fn may_fill_disks(&mut self) {
+        if !self.administration.rng.chance(FILL_PERMILLE) {
+            return;
+        }
+        let lasts = self.administration.rng.between(FULL_US.0, FULL_US.1);
+        for node in 0..self.machines.len() {
+            if self.administration.rng.chance(850) {
+                self.record_fault(FaultKind::FullDisk, node, lasts);
+                self.fill_disk(node);
+                self.schedule(lasts, Due::Undo(Undo::FreeDiskSpace { node }));
+            }
+        }
+    }
+
+    /// Leaves no free space on a machine's disk.
+    pub(super) fn fill_disk(&mut self, node: usize) {
+        let machine = &mut self.machines[node];
+        machine.disk_full = true;
+        let used = machine.fs.files().iter().map(|(_, len)| *len).sum();
+        machine.fs.set_capacity_bytes(Some(used));
+    }
+
+    pub(super) fn free_disk(&mut self, node: usize) {
+        self.machines[node].disk_full = false;
+        self.machines[node].fs.heal();
+    }
+
+    /// Tells each node which of the disks that it hears of are full, as the server does.
+    pub(super) fn report_full_disks(&mut self) {
+        let is_full = |node: &usize| self.machines[*node].process.as_ref().is_some_and(|it| it.db.is_full());
+        let full: Vec<usize> = (0..self.machines.len()).filter(is_full).collect();
+        if 2 * full.len() > self.machines.len() {
+            self.count("most disks full");
+        }
+        for node in 0..self.machines.len() {
+            let heard = full.iter().filter(|peer| **peer == node || !self.network.is_blocked(**peer, node));
+            let heard: BTreeSet<NodeId> = heard.map(|peer| self.machines[*peer].id).collect();
+            if let Some(process) = &mut self.machines[node].process {
+                process.node.set_full_disks(heard);
+            }
+        }
+        // Storage restores its ballast when it is polled.
+        for node in full {
+            self.schedule_disk_step(node);
+        }
+    }
+}
