@@ -115,7 +115,7 @@ impl Options {
 
     /// Returns the number of machines: the founders, and the spares that membership changes need.
     pub(crate) fn machines(&self) -> usize {
-        let changes = self.faults.is_empty() || self.faults.contains(&Kind::Members);
+        let changes = self.faults.is_empty() || self.faults.iter().any(|kind| kind.changes_members());
         usize::from(self.sizes.iter().copied().max().unwrap_or(self.nodes + u8::from(changes) * SPARES))
     }
 

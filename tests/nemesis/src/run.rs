@@ -145,6 +145,10 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
         let nemesis = Arc::clone(&nemesis);
         async move { nemesis.run(plan).await }
     });
+    faults.spawn({
+        let nemesis = Arc::clone(&nemesis);
+        async move { nemesis.administer(seed).await }
+    });
     let end = options.duration.as_micros() as Micros;
     let mut printed = Printed::default();
     while clock.now() < end {
@@ -188,6 +192,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     canaries.shutdown().await;
 
     bar.set_message("checking");
+    nemesis.check_administration().await;
     let mut findings = Findings::default();
     watchers.check(&mut findings, options.settle).await;
     check_conflict_log(&mut findings, &client, &history, &settled).await;

@@ -38,7 +38,12 @@ impl Cluster {
     }
 
     /// Requests an invitation token for a spare machine from a member.
-    pub(crate) async fn invite(&self, member: usize, spare: usize) -> anyhow::Result<String> {
+    pub(crate) async fn invite(
+        &self,
+        member: usize,
+        spare: usize,
+        datacenter: Option<&str>,
+    ) -> anyhow::Result<String> {
         let (name, certificates) = (network::name(spare), self.run_dir.0.join("certs"));
         let mut words = ["cluster", "invite", &name].map(str::to_owned).to_vec();
         let flags = [
@@ -49,6 +54,9 @@ impl Cluster {
             ("--certificate", certificates.join("nodes").join(&name).display().to_string()),
         ];
         words.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
+        if let Some(datacenter) = datacenter {
+            words.extend(["--datacenter", datacenter].map(str::to_owned));
+        }
         let executable = self.executable.clone();
         let token = tokio::task::spawn_blocking(move || tool::run(&executable, words)).await??;
         Ok(token.trim().to_owned())

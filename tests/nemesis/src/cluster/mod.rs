@@ -4,6 +4,7 @@
 //! `Capabilities` records what is unavailable. Dropping the cluster always kills the processes and removes
 //! the namespaces, mounts and files.
 
+mod commands;
 mod disk;
 mod leftovers;
 mod members;

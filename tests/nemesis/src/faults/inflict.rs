@@ -152,6 +152,11 @@ impl Nemesis {
                     knows_members = false;
                     self.log.violate("C32", "a membership change", format!("{error:#}"));
                 }
+            } else if let Action::LostDatacenter { phase, beside } = &fault.action {
+                if knows_members && let Err(error) = self.lose_datacenter(*phase, beside.as_deref()).await {
+                    knows_members = false;
+                    self.log.violate("C47", "a lost datacenter", format!("{error:#}"));
+                }
             } else if let Err(error) = self.inject(&fault).await {
                 // The nemesis failed to inject or undo the fault. The rest of the run is still useful.
                 self.log.violate("nemesis", &network::name(fault.node), format!("{error:#}"));
@@ -211,7 +216,9 @@ impl Nemesis {
                     self.cluster.network.heal(*member)?;
                 }
             }
-            Action::Members(_) => anyhow::bail!("membership changes cannot be nested"),
+            Action::LostDatacenter { .. } | Action::Members(_) => {
+                anyhow::bail!("membership changes cannot be nested")
+            }
             Action::FailedSync => self.fail_syncs(fault, entry).await?,
             Action::FullDisk => self.fill(fault, entry).await?,
             Action::LostDisk => {
@@ -441,7 +448,7 @@ impl Nemesis {
 fn describe(fault: &Fault) -> String {
     let length = format!("{:.1} s", fault.length.as_secs_f64());
     match &fault.action {
-        Action::Members(_) => "a membership change".into(),
+        Action::LostDatacenter { .. } | Action::Members(_) => "a membership change".into(),
         Action::Kill => format!("kill -9, started again after {length}"),
         Action::Pause => format!("SIGSTOP, SIGCONT after {length}"),
         Action::Cut { peers, direction } => {

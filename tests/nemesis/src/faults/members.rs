@@ -148,7 +148,7 @@ impl Nemesis {
         let done = async {
             let operator = Operator::new(&self.cluster, self.rebuild.timeout);
             for joiner in &edits.joiners {
-                operator.invite(*joiner).await?;
+                operator.invite(*joiner, None).await?;
                 self.log.comes_up(*joiner, self.clock.now());
             }
             let dead = self.kill_replaced(change, &mut edits).await?;
@@ -298,7 +298,7 @@ impl Nemesis {
     }
 }
 
-fn name_of(phase: Phase) -> String {
+pub(super) fn name_of(phase: Phase) -> String {
     phase.as_str_name().trim_start_matches("PHASE_").to_lowercase()
 }
 

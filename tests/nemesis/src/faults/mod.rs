@@ -5,8 +5,11 @@
 //! Faults stay within what N = 3 and W = 2 tolerate, because data loss beyond that is not a bug. There is one
 //! fault at a time, so it affects one node, or a minority that stays connected internally. No disk is lost or
 //! rolled back until the previous one is rebuilt, although other faults continue during the rebuild. A
-//! membership change does not count as a node fault, so one other fault may accompany it.
+//! membership change does not count as a node fault, so one other fault may accompany it. The same goes for the
+//! loss of a second datacenter. `administration` runs other commands beside all of them.
 
+mod administration;
+mod datacenter;
 pub(crate) mod inflict;
 mod members;
 mod operator;
@@ -45,13 +48,16 @@ pub(crate) enum Kind {
     Rot,
     /// The node's clock is shifted.
     Clock,
+    /// A second datacenter is added and destroyed, and the operator follows the cluster's advice, usually during
+    /// another fault.
+    LostDatacenter,
     /// A member joins, leaves, is replaced or changes its weight, usually together with another fault, an
     /// abort or a competing change.
     Members,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 11] = [
+    pub(crate) const ALL: [Kind; 12] = [
         Kind::Kill,
         Kind::Pause,
         Kind::Cut,
@@ -62,6 +68,7 @@ impl Kind {
         Kind::OldDisk,
         Kind::Rot,
         Kind::Clock,
+        Kind::LostDatacenter,
         Kind::Members,
     ];
 
@@ -78,6 +85,7 @@ impl Kind {
             Kind::OldDisk => "old-disk",
             Kind::Rot => "rot",
             Kind::Clock => "clock",
+            Kind::LostDatacenter => "lost-datacenter",
             Kind::Members => "members",
         }
     }
@@ -87,9 +95,15 @@ impl Kind {
         matches!(self, Kind::LostDisk | Kind::OldDisk | Kind::Rot)
     }
 
+    /// Returns whether this kind changes the members, and so needs spare machines.
+    pub(crate) fn changes_members(self) -> bool {
+        matches!(self, Kind::LostDatacenter | Kind::Members)
+    }
+
     fn possible(self, capabilities: &Capabilities) -> bool {
         match self {
-            Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot | Kind::Members => true,
+            Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot => true,
+            Kind::LostDatacenter | Kind::Members => true,
             Kind::Cut | Kind::Part => capabilities.partition,
             Kind::FailedSync => capabilities.trace,
             Kind::FullDisk => capabilities.fill,
@@ -133,6 +147,11 @@ pub(crate) enum Action {
     },
     Clock {
         offset_ms: i64,
+    },
+    /// The datacenter is destroyed in this phase of its addition.
+    LostDatacenter {
+        phase: Phase,
+        beside: Option<Box<Fault>>,
     },
     Members(Change),
 }
@@ -208,7 +227,7 @@ impl Plan {
                 }
                 let (role, phase) = self.targets.swap_remove(0);
                 let others: Vec<Kind> =
-                    self.kinds.iter().copied().filter(|kind| *kind != Kind::Members).collect();
+                    self.kinds.iter().copied().filter(|kind| !kind.changes_members()).collect();
                 let kind = others.choose(&mut self.rng).copied().unwrap_or(Kind::Kill);
                 Disturbance::Fault(role, phase, Box::new(self.fault(kind)))
             }
@@ -226,7 +245,7 @@ impl Plan {
             (Kind::Pause, _) => (500, 15_000),
             (Kind::Cut | Kind::Part | Kind::FullDisk, _) => (3_000, 25_000),
             (Kind::Clock, _) => (10_000, 25_000),
-            (Kind::FailedSync | Kind::Rot | Kind::Members, _) => (0, 5_000),
+            (Kind::FailedSync | Kind::Rot | Kind::LostDatacenter | Kind::Members, _) => (0, 5_000),
             (Kind::LostDisk | Kind::OldDisk, _) => (2_000, 12_000),
         };
         let length = Duration::from_millis(self.rng.random_range(shortest..=longest));
@@ -239,6 +258,14 @@ impl Plan {
         let rng = &mut self.rng;
         match kind {
             Kind::Members => Action::Members(self.change()),
+            Kind::LostDatacenter => {
+                let phase = PHASES[rng.random_range(0..PHASES.len())];
+                // A second lost disk could be the last voter's.
+                let mut kinds = self.kinds.clone();
+                kinds.retain(|kind| !kind.changes_members() && !kind.loses_data());
+                let beside = kinds.choose(rng).copied().map(|kind| Box::new(self.fault(kind)));
+                Action::LostDatacenter { phase, beside }
+            }
             Kind::Kill => Action::Kill,
             Kind::Pause => Action::Pause,
             Kind::FailedSync => Action::FailedSync,
@@ -300,11 +327,11 @@ mod tests {
 
     #[test]
     fn each_round_has_each_kind_and_victims_are_nodes() {
-        let plan: Vec<Fault> = Plan::new(1, Kind::ALL.to_vec(), 5, false).take(90).collect();
-        for round in plan.chunks(15) {
+        let plan: Vec<Fault> = Plan::new(1, Kind::ALL.to_vec(), 5, false).take(102).collect();
+        for round in plan.chunks(17) {
             let mut kinds: Vec<Kind> = round.iter().map(|fault| fault.kind).collect();
             kinds.sort();
-            assert_eq!((&kinds[..11], &kinds[10..]), (&Kind::ALL[..], &[Kind::Members; 5][..]));
+            assert_eq!((&kinds[..12], &kinds[11..]), (&Kind::ALL[..], &[Kind::Members; 6][..]));
         }
         for fault in plan {
             assert!(fault.node < 5);
@@ -320,7 +347,18 @@ mod tests {
     #[test]
     fn faults_without_the_needed_privileges_are_skipped() {
         let none = possible(&[], &Capabilities::default());
-        assert_eq!(none, [Kind::Kill, Kind::Pause, Kind::LostDisk, Kind::OldDisk, Kind::Rot, Kind::Members]);
+        assert_eq!(
+            none,
+            [
+                Kind::Kill,
+                Kind::Pause,
+                Kind::LostDisk,
+                Kind::OldDisk,
+                Kind::Rot,
+                Kind::LostDatacenter,
+                Kind::Members
+            ]
+        );
         let all = Capabilities {
             partition: true,
             fill: true,

@@ -35,7 +35,7 @@ impl Operator<'_> {
     }
 
     /// Calls `request` for one member after another until it succeeds or the timeout expires.
-    async fn retry<T, F>(&self, wanted: &str, request: impl Fn(usize) -> F) -> anyhow::Result<T>
+    pub(super) async fn retry<T, F>(&self, wanted: &str, request: impl Fn(usize) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = anyhow::Result<T>>,
     {
@@ -71,8 +71,8 @@ impl Operator<'_> {
     }
 
     /// Makes a spare machine a candidate.
-    pub(super) async fn invite(&self, spare: usize) -> anyhow::Result<()> {
-        let token = self.retry("invitation", |member| self.cluster.invite(member, spare)).await?;
+    pub(super) async fn invite(&self, spare: usize, datacenter: Option<&str>) -> anyhow::Result<()> {
+        let token = self.retry("invitation", |member| self.cluster.invite(member, spare, datacenter)).await?;
         self.cluster.join(spare, &token).await?;
         let name = &network::name(spare);
         let is_candidate = |member| async move {

@@ -56,6 +56,7 @@ pub(super) fn fault_color(kind: &str) -> RGBColor {
         Some(Kind::LostDisk) => RGBColor(255, 127, 14),
         Some(Kind::OldDisk) => RGBColor(188, 189, 34),
         Some(Kind::Rot) => RGBColor(23, 190, 207),
+        Some(Kind::LostDatacenter) => RGBColor(0, 90, 50),
         Some(Kind::Members) => RGBColor(44, 160, 44),
         Some(Kind::Clock) | None => RGBColor(127, 127, 127),
     }
