@@ -169,9 +169,13 @@ impl MetadataService {
             Phase::Settled => {}
         }
         // A lost member's new disk is sent keys before it is listed. Tombstone GC does not ask that member
-        // about keys outside its new scopes.
+        // about keys outside its new scopes. A node that is invited under a former name is sent none, and cannot
+        // be declared lost.
         let is_back = |(node, lost): &(&NodeId, &DiskId)| {
-            layout.is_absent(**node) && !layout.is_leaving(**node) && membership.has_replaced(**node, **lost)
+            layout.is_absent(**node)
+                && !layout.is_invited(**node)
+                && !layout.is_leaving(**node)
+                && membership.has_replaced(**node, **lost)
         };
         if layout.phase() == Some(Phase::Settled) {
             members.extend(layout.lost.iter().filter(is_back).map(|(node, _)| *node));
