@@ -11,7 +11,7 @@ from google.protobuf import any_pb2
 from google.rpc import status_pb2
 
 import merganser
-from merganser.v1 import keyspaces_pb2
+from merganser.v1 import conflicts_pb2, keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
 
@@ -25,7 +25,7 @@ class Node(grpc.GenericRpcHandler):
 
     def service(self, details):
         service, name = details.method.rsplit(".", 1)[1].split("/")
-        file = kv if service == "Kv" else keyspaces_pb2
+        file = {"Kv": kv, "Keyspaces": keyspaces_pb2, "Conflicts": conflicts_pb2}[service]
         method = file.DESCRIPTOR.services_by_name[service].methods_by_name[name]
 
         def handle(request, context):

@@ -271,6 +271,15 @@ def test_the_readme_shows_the_runnable_example():
     assert shown[1] in (root / "examples/python/quickstart.py").read_text()
 
 
+def test_an_undo_can_keep_later_edits(db, node, done):
+    node.replies["Undo"] = [kv.WriteReply(), kv.WriteReply()]
+    conflicts = db.keyspace("k").conflicts
+    done(conflicts.undo("entry", keep_later=True))
+    done(conflicts.undo("entry"))
+    sent = [(undo.id, undo.keep_later, undo.force) for undo in node.requests["Undo"]]
+    assert sent == [("entry", True, False), ("entry", False, False)]
+
+
 def test_calls_on_conflicts_check_their_arguments(db, done):
     conflicts = db.keyspace("k").conflicts
     calls = [

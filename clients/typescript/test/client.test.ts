@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
+import type { UndoRequest } from "../src/generated/merganser/v1/conflicts.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { AbortError, AlreadyExists, Changed, Closed, InvalidArgument, InvalidValue, Uncertain } from "../src/index.js";
@@ -200,4 +201,18 @@ test("items of a batch take request ids", async (t) => {
   const [result] = await db.keyspace("hits").batchWrite([{ apply: "home", operation: "+1", requestId }]);
   assert.ok(result.ok);
   assert.deepEqual(result.value.context, requestId);
+});
+
+test("an undo can keep later edits", async (t) => {
+  const undos: UndoRequest[] = [];
+  const { conflicts } = (await scripted(t, { undo: recording(undos) })).keyspace("lists");
+  await conflicts.undo("entry", { keepLater: true });
+  await conflicts.undo("entry");
+  assert.deepEqual(
+    undos.map(({ id, keepLater, force }) => [id, keepLater, force]),
+    [
+      ["entry", true, false],
+      ["entry", false, false],
+    ],
+  );
 });

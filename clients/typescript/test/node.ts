@@ -4,11 +4,17 @@ import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as grpc from "@grpc/grpc-js";
+import { ConflictsService } from "../src/generated/merganser/v1/conflicts.js";
 import { KeyspacesService } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { type Client, connect, type ConnectOptions } from "../src/index.js";
 
-const METHODS = { ...wire.KvService, create: KeyspacesService.create, describe: KeyspacesService.get };
+const METHODS = {
+  ...wire.KvService,
+  create: KeyspacesService.create,
+  describe: KeyspacesService.get,
+  undo: ConflictsService.undo,
+};
 
 type Methods = typeof METHODS;
 type RequestOf<Name extends keyof Methods> = ReturnType<Methods[Name]["requestDeserialize"]>;
