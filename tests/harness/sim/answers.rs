@@ -68,6 +68,7 @@ impl World {
             },
         );
         self.count(outcome_name(&outcome));
+        self.crossings.on_answer(ticket.0);
         let acks = match &outcome {
             Outcome::Wrote(reply) => Some(&reply.acks),
             Outcome::Got(reply) => Some(&reply.acks),

@@ -278,6 +278,10 @@ impl World {
         let is_edit = self.history.ledger.sent.contains_key(&op);
         let marks_retry = is_edit || (self.options.marks_retries == 1 && self.is_write(op));
         let facts = &mut self.history.ops[op];
+        let has_new_id = self.history.ledger.sent.get(&op).is_some_and(|edit| *edit != History::write_id(op));
+        if facts.acknowledged || has_new_id {
+            self.crossings.on_resend(facts.key, ticket);
+        }
         if marks_retry && facts.attempts > facts.refused {
             request.retry_of_ms_ago = Some((self.now_us - facts.begun_us).div_ceil(1000));
         }

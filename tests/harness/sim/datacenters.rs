@@ -202,9 +202,9 @@ impl World {
         }
     }
 
-    /// Returns whether C44 applies now: in a run without faults or resends, until its first requests are done.
+    /// Returns whether C44 applies now: in a run without faults, until its first requests are done.
     fn counts_crossings(&self) -> bool {
-        self.options.is_undisturbed() && self.options.repeat_permille == 0 && self.faults_enabled
+        self.options.is_undisturbed() && self.faults_enabled
     }
 
     /// Checks C44 for a message.
