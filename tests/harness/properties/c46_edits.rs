@@ -44,7 +44,7 @@ pub struct Ledger {
     pub deleted: BTreeSet<EditId>,
     /// The values that a client chose among siblings. Its put writes them anew.
     pub chosen: BTreeSet<EditId>,
-    /// The edits in the base of a put that a node stored before it had received that base.
+    /// The edits that a put had in its base, from a write that its coordinator had not received.
     pub unreceived: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,

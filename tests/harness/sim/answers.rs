@@ -78,9 +78,12 @@ impl World {
         // A numeric consistency level may exceed the size of a small cluster.
         let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
         // A patch needs a single value (docs/concepts/documents.md, "When readers get siblings").
-        let operation = &self.attempts[ticket.0 as usize].request.operation;
-        let is_patch = matches!(operation, Operation::Put { merge, .. } if merge.patch.is_some());
-        let may_fail = is_patch && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));
+        let is_patch = self.attempts[ticket.0 as usize].request.operation.is_patch();
+        let may_fail = match outcome {
+            Outcome::Failed(Problem::Unresolved { .. }) => is_patch,
+            Outcome::Failed(Problem::Overloaded { .. }) => self.has_waited_behind_edits(ticket.0 as usize),
+            _ => false,
+        };
         if !may_fail {
             self.check_local_level(node, ticket.0 as usize, &outcome, acks)?;
         }

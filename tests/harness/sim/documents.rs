@@ -18,7 +18,9 @@ use merganser_core::model::plugin::{PatchFormat, PluginAnswer, PluginCall};
 use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
-use merganser_core::model::version::{KeyState, Past, codec};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{DotSet, KeyState, Lineage, Past, codec};
+use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
 const SHARED_FIELDS: u64 = 2;
@@ -30,6 +32,8 @@ const WITH_BASE_PERMILLE: u64 = 200;
 const REFUSE_OVERLAP_PERMILLE: u64 = 150;
 /// The time within which a resolution that a reader got is in the conflict log.
 const LOGGED_US_MAX: u64 = 5_000_000;
+/// How much shorter a wait can be because nodes count whole milliseconds.
+const ROUNDING_MS: u64 = 2;
 
 impl Options {
     /// Makes all clients edit one or two documents. Some runs have no faults but partitions between datacenters.
@@ -235,27 +239,58 @@ impl World {
         Ok(shown)
     }
 
-    /// Records the base of a put that a node stores although it lacks part of that base.
+    /// Records the edits that are in the base of a new put, and came from a write that its coordinator does not have.
     pub(super) fn note_unreceived_edits(&mut self, node: usize, key: KeyIndex, state: &KeyState) {
         let KeyState::Causal(siblings) = state else { return };
-        for (_, version) in siblings.values().filter(|(dot, _)| !self.history.dots.contains_key(dot)) {
-            let op = version.request.and_then(|mark| self.history.op_marked(mark));
-            let Some(edit) = op.and_then(|op| self.history.ledger.sent.get(&op)) else { continue };
-            let base = self.history.ledger.edits[edit].base.tally.clone();
-            let mut missing = base.clone();
-            if let Ok(Some(record)) = self.read_now(node, &self.history.keys[key].storage_key)
-                && let Ok(KeyState::Causal(stored)) = codec::state(&record)
+        let history = &self.history;
+        let mut unreceived = Vec::new();
+        for (dot, version) in siblings.values().filter(|(dot, _)| !history.dots.contains_key(dot)) {
+            let op = version.request.and_then(|mark| history.op_marked(mark));
+            let Some(edit) = op.and_then(|op| history.ledger.sent.get(&op)) else { continue };
+            let base = &history.ledger.edits[edit].base;
+            let (documents, writes) = self.stored_at(node, key);
+            unreceived.extend(base.tally.keys().filter(|edit| !documents.iter().any(|it| it.has(**edit))));
+            // The node may have applied a resent edit itself, while the base has it from another node's write.
+            let missing = Lineage::of_version(*dot, version).dots.minus(&writes);
+            for (_, write) in history.dots.iter().filter(|(dot, it)| it.key == key && missing.contains(**dot))
             {
-                let values = stored.values().filter_map(|(_, version)| version.content.value());
-                for document in values.filter_map(|value| Document::decode(value)) {
-                    missing.retain(|edit, _| !document.has(*edit));
-                }
-            }
-            // The versions that the node lacks may also have had a second copy of an edit that it knows.
-            if !missing.is_empty() {
-                self.history.ledger.unreceived.extend(base.into_keys());
+                unreceived.extend(write.op.and_then(|op| history.ledger.sent.get(&op).copied()));
             }
         }
+        self.history.ledger.unreceived.extend(unreceived);
+    }
+
+    /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
+    fn stored_at(&self, node: usize, key: KeyIndex) -> (Vec<Document>, DotSet) {
+        let object = &self.history.keys[key].storage_key;
+        let read = |storage_key: &[u8]| self.read_now(node, storage_key).ok().flatten();
+        let mut records = Vec::from_iter(read(object));
+        for target in self.machines.iter() {
+            let hint = read(&storage_key::hint(target.id, object));
+            records.extend(hint.and_then(|hint| handoff::hint(&hint).ok()?.state));
+        }
+        let (mut documents, mut writes) = (Vec::new(), DotSet::new());
+        for record in records {
+            let Ok(KeyState::Causal(siblings)) = codec::state(&record) else { continue };
+            for (dot, version) in siblings.iter() {
+                documents.extend(version.content.value().and_then(|value| Document::decode(value)));
+                writes.join(&Lineage::of_version(*dot, version).dots);
+            }
+        }
+        (documents, writes)
+    }
+
+    /// Returns whether an edit was refused because it had waited behind others of its key for half of its timeout
+    /// (docs/concepts/documents.md, "Deletes, blind puts and busy keys").
+    pub(super) fn has_waited_behind_edits(&self, attempt: usize) -> bool {
+        let Attempt { op, entry, request, .. } = &self.attempts[attempt];
+        let is_edit = |op: &OpIndex| self.history.ledger.sent.contains_key(op);
+        let is_other =
+            |other: &OpIndex| other != op && is_edit(other) && self.history.ops[*other].key == entry.key;
+        let waited_ms = (self.now_us - entry.begun_us) / 1_000 + ROUNDING_MS;
+        let had_rival = self.attempts.iter().any(|it| !it.answered && is_other(&it.op))
+            || self.history.acknowledgements.iter().any(|it| it.at_us >= entry.begun_us && is_other(&it.op));
+        is_edit(op) && had_rival && request.timeout_ms.is_some_and(|timeout_ms| waited_ms >= timeout_ms / 2)
     }
 
     /// Checks the documents in a state that a node writes or sends.
@@ -321,8 +356,10 @@ fn resolve_by_hand(history: &History, siblings: &[Document]) -> (Document, Vec<E
         return (document.clone(), Vec::new());
     }
     let mut resolved = Document::default();
-    for edit in siblings.iter().flat_map(|sibling| sibling.tally.keys()) {
-        resolved.tally.insert(*edit, 1);
+    // A blind put may have been applied twice. If two clients each removed one copy, their merge would have none.
+    for (edit, count) in siblings.iter().flat_map(|sibling| &sibling.tally) {
+        let most = resolved.tally.entry(*edit).or_default();
+        *most = (*most).max(*count);
     }
     let mut values: Vec<(&Field, &EditId)> = siblings.iter().flat_map(|sibling| &sibling.fields).collect();
     values

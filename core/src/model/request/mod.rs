@@ -248,6 +248,11 @@ impl Operation {
         )
     }
 
+    /// Returns whether the operation is a put whose value is a patch.
+    pub fn is_patch(&self) -> bool {
+        matches!(self, Operation::Put { merge, .. } if merge.patch.is_some())
+    }
+
     /// Returns the oldest protocol in which the operation can be forwarded.
     pub fn protocol(&self) -> Protocol {
         match self {

@@ -5,6 +5,7 @@
 //! (R20). [`fold`] runs wherever plugins are called.
 
 mod replay;
+mod resends;
 
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
@@ -12,6 +13,7 @@ use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, Lineage, Past, Siblings};
 use bytes::Bytes;
+use resends::Resends;
 use std::collections::BTreeMap;
 
 /// The maximum number of plugin calls that one read spends on merging ancestors.
@@ -28,9 +30,9 @@ pub(crate) fn bases(
     mutant: Option<Mutant>,
 ) -> Vec<Base> {
     if settings.merge_at_write
-        && let Some(bases) = replay::bases(state, shown, mutant)
+        && let Some(replay) = replay::plan(state, shown, mutant)
     {
-        return bases;
+        return vec![replay];
     }
     let pasts: Vec<Past> = state.iter().map(|(dot, version)| Past::of(*dot, version)).collect();
     let lineage_of = |sibling: &PluginSibling| {
@@ -44,7 +46,8 @@ pub(crate) fn bases(
             places.entry(ancestor.lineage.clone()).or_default().push((version, index));
         }
     }
-    Search { pasts, places: &places, calls_left: INNER_CALLS_MAX, mutant }.bases(lineages)
+    let resends = Resends::of(&pasts, mutant);
+    Search { pasts, resends, places: &places, calls_left: INNER_CALLS_MAX, mutant }.bases(lineages)
 }
 
 /// The index of a version, and of an ancestor in its past.
@@ -52,6 +55,7 @@ type Place = (usize, usize);
 
 struct Search<'a> {
     pasts: Vec<Past>,
+    resends: Resends,
     /// Where the value of each lineage is kept.
     places: &'a BTreeMap<Lineage, Vec<Place>>,
     calls_left: usize,
@@ -64,7 +68,9 @@ impl Search<'_> {
         let mut left = lineages.next().unwrap_or_default();
         let mut bases = Vec::new();
         for right in lineages {
-            bases.push(left.intersection(&right).and_then(|common| self.base(&common)).unwrap_or(Base::Lost));
+            // Applying a resent edit twice could undo what followed it.
+            let common = left.intersection(&right).filter(|it| !self.resends.would_repeat(it, &left, &right));
+            bases.push(common.and_then(|common| self.base(&common)).unwrap_or(Base::Lost));
             left = Lineage::union(vec![left, right]);
         }
         bases

@@ -7,10 +7,10 @@
 //! A step is used only if the lineage of `before` is exactly what `after` shares with the result so far. No write
 //! is therefore skipped or applied twice. See `docs/decisions/merging-at-write.md`.
 
-use super::{Place, RESTORED_BYTES_MAX, last_dot};
+use super::{Place, RESTORED_BYTES_MAX, Resends, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, DotSet, EditId, Edits, Lineage, Past, Siblings};
+use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -19,41 +19,25 @@ const TRUNKS_MAX: usize = 3;
 /// How often the versions are gone through. A step may depend on one that comes later in the order.
 const PASSES_MAX: usize = 4;
 
-/// Returns the bases that join `shown`, or `None` if they must be searched among the ancestors instead.
-pub(super) fn bases(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Vec<Base>> {
+/// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
+pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Base> {
     if shown.len() < 2 || shown.iter().any(|sibling| sibling.content.is_none()) {
         return None;
     }
-    let pasts: Vec<Past> = state.values().map(|(dot, version)| Past::of(*dot, version)).collect();
-    let mut duplicates = Edits::duplicates(&Vec::from_iter(pasts.iter().map(|past| &past.edits)));
-    if mutant!(mutant, ReplaysResends) {
-        duplicates.clear();
-    }
-    match plan(pasts, &duplicates, mutant) {
-        Some(replay) => Some(vec![replay]),
-        None if duplicates.is_empty() => None,
-        // A merge from the common ancestor would apply a resent edit twice, and could undo what followed it.
-        None => Some(vec![Base::Lost; shown.len() - 1]),
-    }
-}
-
-/// Returns the steps that join these versions and leave out `duplicates`, or `None` if one is no longer kept.
-fn plan(mut pasts: Vec<Past>, duplicates: &[EditId], mutant: Option<Mutant>) -> Option<Base> {
+    let mut pasts: Vec<Past> = state.values().map(|(dot, version)| Past::of(*dot, version)).collect();
     // The order decides which of two conflicting edits wins. It follows the actors, because an order by time would
     // change with every unrelated write. Blind puts continue no chain, so they follow in the order of time.
     pasts.sort_by_key(|past| {
         let own = &past.ancestors()[0];
         let is_blind = own.edit.is_none() && past.ancestors().len() == 1;
-        // A put that was stored unmerged makes a poor trunk, because it does not know which edits its base has.
-        let is_unmerged = own.lineage.follows_merge() || past.edits.lacks_all_earlier();
-        (is_unmerged, is_blind.then_some(own.stamp), own.dot)
+        (own.lineage.follows_merge(), is_blind.then_some(own.stamp), own.dot)
     });
     if mutant!(mutant, NewestIsTrunk) {
         pasts.sort_by_key(|past| Reverse(past.ancestors()[0].stamp));
     }
-    let kept = Kept::of(&pasts);
-    let (trunk, steps) = (0..pasts.len().min(TRUNKS_MAX))
-        .find_map(|trunk| Some((trunk, Replay::onto(&kept, trunk, mutant).finish(duplicates)?)))?;
+    let kept = Kept::of(&pasts, mutant);
+    let (trunk, steps) =
+        (0..pasts.len().min(TRUNKS_MAX)).find_map(|trunk| Some((trunk, Replay::onto(&kept, trunk)?)))?;
 
     let mut siblings = vec![restore(&mut pasts, (trunk, 0))?];
     let mut bases = Vec::new();
@@ -91,17 +75,18 @@ fn restore(pasts: &mut [Past], (version, index): Place) -> Option<PluginSibling>
 struct Kept<'a> {
     pasts: &'a [Past],
     by_lineage: BTreeMap<&'a Lineage, Vec<Place>>,
+    resends: Resends,
 }
 
 impl<'a> Kept<'a> {
-    fn of(pasts: &'a [Past]) -> Kept<'a> {
+    fn of(pasts: &'a [Past], mutant: Option<Mutant>) -> Kept<'a> {
         let mut by_lineage: BTreeMap<&Lineage, Vec<Place>> = BTreeMap::new();
         for (version, past) in pasts.iter().enumerate() {
             for (index, ancestor) in past.ancestors().iter().enumerate() {
                 by_lineage.entry(&ancestor.lineage).or_default().push((version, index));
             }
         }
-        Kept { pasts, by_lineage }
+        Kept { pasts, by_lineage, resends: Resends::of(pasts, mutant) }
     }
 
     fn at(&self, (version, index): Place) -> &'a Ancestor {
@@ -128,48 +113,29 @@ struct Replay<'a> {
     steps: Vec<Step>,
     /// The writes that the result contains after `steps`.
     lineage: Lineage,
-    /// The versions that the result contains entirely.
-    joined: Vec<usize>,
-    /// The edits whose steps were left out, because the result already had them.
-    skipped: Vec<EditId>,
-    mutant: Option<Mutant>,
 }
 
 impl<'a> Replay<'a> {
-    fn onto(kept: &'a Kept<'a>, trunk: usize, mutant: Option<Mutant>) -> Replay<'a> {
-        let lineage = kept.at((trunk, 0)).lineage.clone();
-        Replay { kept, steps: Vec::new(), lineage, joined: vec![trunk], skipped: Vec::new(), mutant }
-    }
-
-    fn finish(mut self, duplicates: &[EditId]) -> Option<Vec<Step>> {
-        let versions = self.kept.pasts.len();
+    /// Returns the steps, or `None` if one of them is no longer kept.
+    fn onto(kept: &'a Kept<'a>, trunk: usize) -> Option<Vec<Step>> {
+        let mut replay = Replay { kept, steps: Vec::new(), lineage: kept.at((trunk, 0)).lineage.clone() };
+        let mut unjoined = Vec::from_iter(0..kept.pasts.len());
         for _ in 0..PASSES_MAX {
-            for version in 0..versions {
-                if !self.joined.contains(&version) && self.join(version) {
-                    self.joined.push(version);
-                }
-            }
+            unjoined.retain(|version| !replay.join(*version));
         }
-        // A duplicate that was not skipped lies within a step of several writes.
-        for duplicate in duplicates {
-            let index = self.skipped.iter().position(|skipped| skipped == duplicate)?;
-            self.skipped.swap_remove(index);
-        }
-        (self.joined.len() == versions).then_some(self.steps)
+        unjoined.is_empty().then_some(replay.steps)
     }
 
     /// Applies as many of a version's writes as possible. Returns whether the result then has them all.
     fn join(&mut self, version: usize) -> bool {
+        if self.step_to((version, 0)) {
+            return true;
+        }
         let mut missing = Vec::new();
         for (index, ancestor) in self.kept.pasts[version].ancestors().iter().enumerate() {
             if ancestor.has_value && !ancestor.lineage.within(&self.lineage) {
                 missing.push((ancestor, (version, index)));
             }
-        }
-        // A single step would apply a resent edit again.
-        let has_resend = missing.iter().any(|(ancestor, _)| self.has_edit_of(ancestor));
-        if !has_resend && self.step_to((version, 0)) {
-            return true;
         }
         missing.sort_by_cached_key(|(ancestor, _)| ancestor.lineage.depth());
         for (_, place) in missing {
@@ -178,7 +144,8 @@ impl<'a> Replay<'a> {
         self.kept.at((version, 0)).lineage.within(&self.lineage)
     }
 
-    /// Adds the step that ends at this value. Returns false if the value at which it would start is not kept.
+    /// Adds the step that ends at this value. Returns false if the value at which it would start is not kept, or if
+    /// it has a resent edit among other writes.
     fn step_to(&mut self, after: Place) -> bool {
         let ancestor = self.kept.at(after);
         if ancestor.lineage.within(&self.lineage) {
@@ -189,8 +156,11 @@ impl<'a> Replay<'a> {
         if before.is_none() && common != Lineage::default() {
             return false;
         }
-        if self.is_resend(ancestor, &common) {
-            self.skipped.extend(ancestor.edit.map(|edit| edit.id));
+        if self.kept.resends.would_repeat(&common, &self.lineage, &ancestor.lineage) {
+            // The result already has the edit, so a step that consists of it is left out.
+            if !is_one_edit(ancestor, &common) {
+                return false;
+            }
         } else {
             match self.steps.last_mut() {
                 Some(last) if Some(last.after) == before => last.after = after,
@@ -200,22 +170,11 @@ impl<'a> Replay<'a> {
         self.lineage = Lineage::union(vec![std::mem::take(&mut self.lineage), ancestor.lineage.clone()]);
         true
     }
+}
 
-    /// Returns whether all that `ancestor` adds to `common` is an edit that another coordinator has applied too.
-    fn is_resend(&self, ancestor: &Ancestor, common: &Lineage) -> bool {
-        let (Some(dot), Some(edit)) = (ancestor.dot, ancestor.edit) else { return false };
-        edit.previous < dot.counter
-            && ancestor.lineage.dots.minus(&common.dots).within(&DotSet::single(dot, edit.previous))
-            && self.has_edit_of(ancestor)
-    }
-
-    fn has_edit_of(&self, ancestor: &Ancestor) -> bool {
-        let Some(edit) = ancestor.edit.filter(|_| !mutant!(self.mutant, ReplaysResends)) else {
-            return false;
-        };
-        // A put that was stored unmerged inherits no ids, so only the kept values show which edits it has.
-        let mut kept = self.kept.pasts.iter().flat_map(Past::ancestors);
-        kept.any(|other| other.edit.is_some_and(|it| it.id == edit.id) && other.lineage.within(&self.lineage))
-            || self.joined.iter().any(|version| self.kept.pasts[*version].edits.contains(edit.id))
-    }
+/// Returns whether all that `ancestor` adds to `common` is its own edit.
+fn is_one_edit(ancestor: &Ancestor, common: &Lineage) -> bool {
+    let (Some(dot), Some(edit)) = (ancestor.dot, ancestor.edit) else { return false };
+    edit.previous < dot.counter
+        && ancestor.lineage.dots.minus(&common.dots).within(&DotSet::single(dot, edit.previous))
 }

@@ -1,30 +1,29 @@
 //! The edits that a version contains, by which a keyspace that merges at write recognizes a resent put.
 //!
 //! ```text
-//!   per edit, oldest first:  time in hundredths of a second, 5 B │ id, 7 B
+//!   per edit, oldest first:  index of the actor │ the actor, if it is new │ counter │ time │ id, 7 B
 //! ```
+//!
+//! The counter is stored as the difference from the actor's previous one, and the time as the difference from the
+//! previous edit's, because every put stores and replicates the whole list.
 //!
 //! A put is identified by its value and its base, not by its request id. A device that lost a reply, and sends
 //! the same sync again days later, therefore needs to have stored no id.
 
 use super::Parent;
-use crate::base::id::{Millis, RequestId};
-use bytes::{Bytes, BytesMut};
+use crate::base::id::{ActorId, Dot, Millis, RequestId};
+use crate::base::wire::{Writer, take_array, take_varint};
+use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// How many edits a version remembers.
 pub const EDITS_MAX: usize = 1_024;
-const TIME_BYTES: usize = 5;
-const TIME_UNIT_MS: u64 = 10;
 const ID_BYTES: usize = 7;
-
-/// The id of an entry which says that edits from before its time may be missing.
-const GAP: EditId = EditId([0; ID_BYTES]);
-
-type Entry = [u8; TIME_BYTES + ID_BYTES];
+/// The usual size of an encoded edit.
+const EDIT_BYTES: usize = 12;
 
 /// Identifies an edit, whichever node coordinates it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EditId(pub(super) [u8; ID_BYTES]);
 
 impl EditId {
@@ -48,137 +47,124 @@ impl EditId {
     }
 }
 
-/// The newest edits that a version contains. They stay encoded, because most puts only append one.
+/// A write that applied an edit. An edit has several if it was resent to a coordinator that did not know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AppliedEdit {
+    pub(crate) at: Millis,
+    pub(crate) dot: Dot,
+    pub(crate) id: EditId,
+}
+
+/// The newest edits that a version contains. They stay encoded, because most reads do not need them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Edits(pub(super) Bytes);
 
 impl Edits {
-    /// Stands for the ids that a new version cannot inherit, because it is based on a version that is not live here.
-    pub(crate) fn gap(at: Millis) -> Edits {
-        Edits(Bytes::copy_from_slice(&entry(GAP, at)))
-    }
-
     /// Returns the newest `limit` edits of `inherited` and `new`.
-    pub(crate) fn join(inherited: &[&Edits], new: Option<(EditId, Millis)>, limit: usize) -> Edits {
-        let mut entries: Vec<Entry> = Vec::new();
-        for edits in inherited {
-            entries.reserve(edits.entries().len() + 1);
-            entries.extend_from_slice(edits.entries());
-        }
-        if inherited.len() > 1 {
-            entries.sort();
-            entries.dedup();
-            let newest_gap = entries.iter().rfind(|entry| is_gap(entry)).copied();
-            entries.retain(|entry| !is_gap(entry) || Some(*entry) == newest_gap);
-        }
-        entries.extend(new.map(|(id, at)| entry(id, at)));
-        let excess_bytes = entries.len().saturating_sub(limit) * size_of::<Entry>();
-        Edits(Bytes::from(entries.into_flattened()).slice(excess_bytes..))
+    pub(crate) fn join(mut inherited: Vec<AppliedEdit>, new: Option<AppliedEdit>, limit: usize) -> Edits {
+        inherited.sort();
+        inherited.dedup();
+        inherited.extend(new);
+        Edits::encode(&inherited[inherited.len().saturating_sub(limit)..])
     }
 
-    /// Returns whether the version inherited no id, although it is based on other writes.
-    pub(crate) fn lacks_all_earlier(&self) -> bool {
-        self.entries().len() <= 2 && self.contains(GAP)
+    fn encode(edits: &[AppliedEdit]) -> Edits {
+        let mut buffer = BytesMut::with_capacity(edits.len() * EDIT_BYTES);
+        let (mut last_dots, mut last_at) = (Vec::<Dot>::new(), 0);
+        for AppliedEdit { at, dot, id } in edits {
+            let index = last_dots.iter().rposition(|last| last.actor == dot.actor).unwrap_or(last_dots.len());
+            buffer.varint(index as u64);
+            if index == last_dots.len() {
+                buffer.put_u64(dot.actor.0);
+                last_dots.push(Dot { actor: dot.actor, counter: 0 });
+            }
+            put_difference(&mut buffer, &mut last_dots[index].counter, dot.counter);
+            put_difference(&mut buffer, &mut last_at, at.0);
+            buffer.put_slice(&id.0);
+        }
+        Edits(buffer.freeze())
+    }
+
+    /// Returns the edits, oldest first. It stops at a malformed one.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = AppliedEdit> {
+        let (mut rest, mut last_dots, mut last_at) = (&self.0[..], Vec::<Dot>::new(), 0);
+        std::iter::from_fn(move || {
+            let index = usize::try_from(take_varint(&mut rest)?).ok()?;
+            if index == last_dots.len() {
+                last_dots
+                    .push(Dot { actor: ActorId(u64::from_be_bytes(take_array(&mut rest)?)), counter: 0 });
+            }
+            let dot = last_dots.get_mut(index)?;
+            take_difference(&mut rest, &mut dot.counter)?;
+            take_difference(&mut rest, &mut last_at)?;
+            Some(AppliedEdit { at: Millis(last_at), dot: *dot, id: EditId(take_array(&mut rest)?) })
+        })
+        .take(EDITS_MAX)
     }
 
     pub(crate) fn contains(&self, id: EditId) -> bool {
-        self.entries().iter().any(|entry| entry[TIME_BYTES..] == id.0)
-    }
-
-    /// Returns the edits that these versions have applied independently of each other, once for each surplus copy.
-    ///
-    /// Versions that inherited an edit from the same write have the same entry for it, including its time.
-    pub(crate) fn duplicates(versions: &[&Edits]) -> Vec<EditId> {
-        let mut entries: Vec<(&[u8], usize, &Entry)> = Vec::new();
-        for (version, edits) in versions.iter().enumerate() {
-            entries.extend(edits.entries().iter().map(|entry| (&entry[TIME_BYTES..], version, entry)));
-        }
-        entries.sort_unstable();
-        let mut duplicates = Vec::new();
-        let newest_gap = entries.iter().map(|(.., entry)| *entry).filter(|entry| is_gap(entry)).max();
-        for copies in entries.chunk_by(|one, other| one.0 == other.0) {
-            // A version with a gap may have joined the copies without knowing both.
-            let may_be_joined =
-                |gap: &Entry| copies.iter().any(|(.., it)| it[..TIME_BYTES] <= gap[..TIME_BYTES]);
-            if newest_gap.is_some_and(may_be_joined) {
-                continue;
-            }
-            // A version that has several entries for an edit has already joined them.
-            let mut groups: Vec<Vec<&Entry>> = Vec::new();
-            for of_version in copies.chunk_by(|one, other| one.1 == other.1) {
-                let mut group: Vec<&Entry> = of_version.iter().map(|(.., entry)| *entry).collect();
-                let shared: Vec<_> =
-                    groups.extract_if(.., |other| other.iter().any(|it| group.contains(it))).collect();
-                group.extend(shared.into_iter().flatten());
-                groups.push(group);
-            }
-            let id = EditId(std::array::from_fn(|at| copies[0].0[at]));
-            duplicates.extend(std::iter::repeat_n(id, groups.len() - 1));
-        }
-        duplicates
+        self.iter().any(|edit| edit.id == id)
     }
 
     /// Returns whether an edit that was made at this time may have been evicted.
     pub(crate) fn may_have_evicted(&self, at: Millis) -> bool {
-        self.entries().len() >= EDITS_MAX && encode_time(at)[..] <= self.0[..TIME_BYTES]
-    }
-
-    fn entries(&self) -> &[Entry] {
-        self.0.as_chunks().0
+        self.iter().next().is_some_and(|oldest| at <= oldest.at) && self.iter().count() == EDITS_MAX
     }
 }
 
-fn entry(id: EditId, at: Millis) -> Entry {
-    let mut entry = Entry::default();
-    entry[..TIME_BYTES].copy_from_slice(&encode_time(at));
-    entry[TIME_BYTES..].copy_from_slice(&id.0);
-    entry
+/// Appends the difference from `last` to `value` in zigzag encoding, and makes `value` the last one.
+fn put_difference(buffer: &mut BytesMut, last: &mut u64, value: u64) {
+    let difference = value.wrapping_sub(*last).cast_signed();
+    buffer.varint(((difference << 1) ^ (difference >> 63)).cast_unsigned());
+    *last = value;
 }
 
-fn is_gap(entry: &Entry) -> bool {
-    entry[TIME_BYTES..] == GAP.0
-}
-
-fn encode_time(at: Millis) -> [u8; TIME_BYTES] {
-    let [_, _, _, time @ ..] = (at.0 / TIME_UNIT_MS).to_be_bytes();
-    time
+/// Reads such a difference, and adds it to `last`.
+fn take_difference(bytes: &mut &[u8], last: &mut u64) -> Option<()> {
+    let zigzag = take_varint(bytes)?;
+    *last = last.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
+    Some(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const RESENT: EditId = EditId([1; ID_BYTES]);
-    const OTHER: EditId = EditId([2; ID_BYTES]);
-
-    fn after(inherited: &[&Edits], id: EditId, at_ms: u64) -> Edits {
-        Edits::join(inherited, Some((id, Millis(at_ms))), EDITS_MAX)
+    fn edit(at_ms: u64, actor: u64, counter: u64) -> AppliedEdit {
+        let dot = Dot { actor: ActorId(actor), counter };
+        AppliedEdit { at: Millis(at_ms), dot, id: EditId::hash(&actor.to_be_bytes(), counter) }
     }
 
     #[test]
-    fn inherited_edit_is_no_duplicate() {
-        let first = after(&[], RESENT, 100);
-        assert_eq!(Edits::duplicates(&[&first, &after(&[&first], OTHER, 200)]), []);
+    fn any_order_round_trips() {
+        let edits = [edit(900, 7, 50), edit(5, 3, u64::MAX), edit(u64::MAX, 7, 2), edit(0, 3, 1)];
+        assert_eq!(Vec::from_iter(Edits::encode(&edits).iter()), edits);
     }
 
     #[test]
-    fn each_surplus_copy_is_a_duplicate() {
-        let copies = [100, 200, 300].map(|at_ms| after(&[], RESENT, at_ms));
-        assert_eq!(Edits::duplicates(&copies.each_ref()), [RESENT, RESENT]);
-    }
-
-    #[test]
-    fn gap_hides_only_earlier_copies() {
-        let other = after(&[], RESENT, 300);
-        for (gap_ms, expected) in [(50, vec![RESENT]), (400, vec![])] {
-            let one = after(&[&after(&[], RESENT, 100), &Edits::gap(Millis(gap_ms))], OTHER, 400);
-            assert_eq!(Edits::duplicates(&[&one, &other]), expected);
+    fn damaged_list_keeps_its_start() {
+        let edits = [edit(100, 7, 1), edit(200, 3, 1)];
+        let (first, whole) = (Edits::encode(&edits[..1]).0, Edits::encode(&edits).0);
+        for length in first.len()..whole.len() {
+            assert_eq!(Vec::from_iter(Edits(whole.slice(..length)).iter()), edits[..1]);
         }
+        let unknown_actor = [&first[..], &[9; EDIT_BYTES]].concat();
+        assert_eq!(Vec::from_iter(Edits(unknown_actor.into()).iter()), edits[..1]);
     }
 
     #[test]
-    fn joined_copies_are_no_duplicates() {
-        let (one, other) = (after(&[], RESENT, 100), after(&[], RESENT, 200));
-        assert_eq!(Edits::duplicates(&[&one, &other, &after(&[&one, &other], OTHER, 300)]), []);
+    fn join_keeps_the_newest_once() {
+        let [old, shared, other, new] = [1, 2, 3, 4].map(|number| edit(number, 7, number));
+        let joined = Edits::join(vec![shared, other, old, shared], Some(new), 3);
+        assert_eq!(Vec::from_iter(joined.iter()), [shared, other, new]);
+    }
+
+    #[test]
+    fn only_a_full_list_evicts() {
+        let edits = Vec::from_iter((1..=EDITS_MAX as u64).map(|number| edit(1_000 * number, 7, 20 * number)));
+        assert!(!Edits::encode(&edits[1..]).may_have_evicted(Millis(0)));
+        let full = Edits::encode(&edits);
+        assert!(full.may_have_evicted(Millis(1_000)) && !full.may_have_evicted(Millis(1_001)));
+        assert!(full.0.len() <= EDITS_MAX * EDIT_BYTES);
     }
 }

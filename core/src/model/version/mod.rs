@@ -39,7 +39,7 @@ pub use clock::{DotSet, Span};
 pub(crate) use context::BadToken;
 pub use context::{Context, TokenSigner};
 pub use done::{Done, DoneSet};
-pub(crate) use edits::Edits;
+pub(crate) use edits::{AppliedEdit, Edits};
 pub use edits::{EDITS_MAX, EditId};
 pub(crate) use fill::{filled, squeezed};
 pub use fragments::{Fragment, Fragments};

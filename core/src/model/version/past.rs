@@ -23,9 +23,11 @@ pub(crate) const PAST_ENTRIES_MAX: usize = 250;
 const HAS_DOT: u8 = 1;
 const TYPED: u8 = 2;
 const HAS_VALUE: u8 = 4;
-/// This flag and the two below it exist since protocol 8.
+/// This flag and those below it exist since protocol 8.
 const HAS_EDIT: u8 = 8;
 const PINNED: u8 = 16;
+/// Set in a header whose edits have dots. A list without them, from a development build of 0.1.3, is ignored.
+const EDIT_DOTS: u8 = 32;
 const HEADER: u8 = 128;
 
 /// What a version records of its history.
@@ -168,9 +170,9 @@ impl Past {
         let mut buffer =
             BytesMut::with_capacity(delta_bytes + self.edits.0.len() + 96 * self.ancestors.len());
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        if !self.edits.0.is_empty() {
-            let Ancestor { edit, pin, .. } = self.ancestors[0];
-            buffer.put_u8(HEADER | flag(edit.is_some(), HAS_EDIT) | flag(pin.is_some(), PINNED));
+        let Ancestor { edit, pin, .. } = self.ancestors[0];
+        if !self.edits.0.is_empty() || pin.is_some() {
+            buffer.put_u8(HEADER | EDIT_DOTS | flag(edit.is_some(), HAS_EDIT) | flag(pin.is_some(), PINNED));
             put_edit(&mut buffer, edit);
             put_pin(&mut buffer, pin);
             buffer.bytes(&self.edits.0);
@@ -232,7 +234,8 @@ fn read_pin(reader: &mut Reader, flags: u8) -> Result<Option<Pin>, Malformed> {
 
 fn read_header(reader: &mut Reader) -> Result<(Option<StoredEdit>, Option<Pin>, Edits), Malformed> {
     let flags = reader.u8("past flags")?;
-    Ok((read_edit(reader, flags)?, read_pin(reader, flags)?, Edits(reader.bytes("edits")?)))
+    let (edit, pin, edits) = (read_edit(reader, flags)?, read_pin(reader, flags)?, reader.bytes("edits")?);
+    Ok((edit, pin, if flags & EDIT_DOTS != 0 { Edits(edits) } else { Edits::default() }))
 }
 
 fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
@@ -258,5 +261,21 @@ impl Version {
     pub fn past(&self) -> &Bytes {
         static NONE: Bytes = Bytes::new();
         self.ancestry.as_ref().map_or(&NONE, |ancestry| &ancestry.past)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_without_dots_are_skipped() {
+        let (id, previous, list) = ([7; 7], [4], [0; 12]);
+        let past = [&[HEADER | HAS_EDIT][..], &id, &previous, &[list.len() as u8], &list, b"next"].concat();
+        let mut reader = Reader::new(past.into());
+        let (edit, pin, edits) = read_header(&mut reader).unwrap();
+        assert_eq!((edit, pin), (Some(StoredEdit { id: EditId(id), previous: 4 }), None));
+        assert!(edits.0.is_empty());
+        assert_eq!(reader.remaining(), b"next".len());
     }
 }

@@ -1,7 +1,7 @@
 //! Gives a new version its lineage, and chooses the earlier values that it keeps (R20).
 //!
-//! The candidates are the value that the client had, and all values in the coordinator's state that lie within
-//! the client's lineage. They are kept in this order until the space is used up:
+//! The candidates are the value that the client had, and all values that lie within the client's lineage, from the
+//! coordinator's state and from the inputs of a merge. They are kept in this order until the space is used up:
 //!
 //! 1. The parent and, if the keyspace merges at write, the values that replay needs (see `pins`).
 //! 2. The common ancestor with each sibling that the write leaves live.
@@ -19,8 +19,8 @@ use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::model::version::{
-    Ancestor, Ancestry, DotSet, EDITS_MAX, Edits, Lineage, PAST_ENTRIES_MAX, Parent, Past, Pin, Shown,
-    Siblings, StoredEdit,
+    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, Edits, Lineage, PAST_ENTRIES_MAX, Parent, Past, Pin,
+    Shown, Siblings, StoredEdit,
 };
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
@@ -60,6 +60,11 @@ impl Write {
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
+        for (dot, version) in self.inputs.iter().flat_map(|inputs| inputs.iter()) {
+            if !version.is_expired(wall) && siblings.iter().all(|(live, _)| live != dot) {
+                pasts.push(Past::of(*dot, version));
+            }
+        }
         lineage.dots.join(&own_span(ctx, membership, &pasts, issued));
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
@@ -110,17 +115,10 @@ impl Write {
         };
         let mut edits = Edits::default();
         if self.target.entry.settings.merge_at_write {
-            let is_replaced = |past: &&Past| past.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
-            let replaced = pasts.iter().filter(is_replaced);
-            let mut inherited: Vec<&Edits> = replaced.clone().map(|past| &past.edits).collect();
-            let known = Lineage::union(replaced.map(|past| past.ancestors()[0].lineage.clone()).collect());
-            let gap = Edits::gap(Millis(issued.stamp.millis).max(wall));
-            if !read.within(&known) && read != known.shortened() {
-                inherited.push(&gap);
-            }
             let id = self.merge.as_ref().and_then(|merge| merge.edit);
+            let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
-            edits = Edits::join(&inherited, id.map(|id| (id, wall)), limit);
+            edits = Edits::join(inherited_edits(&pasts, &seen, &read), new, limit);
             own.edit = id.map(|id| StoredEdit { id, previous: issued.previous });
             let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
             let settled_at = is_last.then(|| self.settled_at(ctx, membership));
@@ -186,6 +184,18 @@ fn own_span(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: 
         true => issued.claim(),
         false => DotSet::single(issued.dot, issued.dot.counter - 1),
     }
+}
+
+/// Returns the known edits that a client's value contains: those of the versions that it has `seen`, and those
+/// that other versions share with its lineage.
+fn inherited_edits(pasts: &[Past], seen: &DotSet, lineage: &Lineage) -> Vec<AppliedEdit> {
+    let mut edits = Vec::new();
+    for past in pasts {
+        // A lineage does not list the writes from before its era.
+        let is_replaced = past.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
+        edits.extend(past.edits.iter().filter(|edit| is_replaced || lineage.dots.contains(edit.dot)));
+    }
+    edits
 }
 
 /// Returns the values that lie within `lineage`, once each and oldest first.

@@ -8,6 +8,7 @@ use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, 
 use crate::model::three_way::fold;
 use crate::model::version::Context;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use crate::protocol::event::Event;
 use crate::scenario::{Cluster, MockReply, named, values};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -148,6 +149,39 @@ fn replay_leaves_out_a_retry() {
 #[test]
 fn inseparable_resend_stays_unresolved() {
     assert!(is_lost(&mut resend_across_partition(None)));
+}
+
+#[test]
+fn merge_keeps_the_ids_of_a_lost_input() {
+    let policy = Policy::Resolver(named("three-way"));
+    let cluster = &mut cluster_with(Settings { policy, merge_at_write: true, ..settings(2) });
+    let cart = create(cluster, "milk");
+    let earlier_disks = cluster.disks.clone();
+    cart.edit(cluster, 0, "+tea");
+
+    cluster.plugin_override = |call| matches!(call, PluginCall::Resolve { .. }).then_some(MockReply::Hang);
+    let put = Operation::Put {
+        value: "eggs milk".into(),
+        content_type: None,
+        basis: Basis::Context(cart.1.clone()),
+        request_id: RequestId([7; 16]),
+        ttl_ms: None,
+        base: None,
+        merge: Default::default(),
+    };
+    cluster.send(0, Request::strict("k".into(), cluster.key.clone(), Level::All, put));
+    let (coordinator, ticket, call) = cluster.unanswered.pop().unwrap();
+    // This is what a failed disk write leaves, after the merge has read the new version from memory.
+    cluster.disks[coordinator].clone_from(&earlier_disks[coordinator]);
+    cluster.plugin_override = three_way;
+    let Some(MockReply::Answer(answer)) = three_way(&call) else { panic!("{call:?}") };
+    cluster.queue.push_back((coordinator, Event::PluginDone { ticket, answer }));
+    cluster.run();
+
+    read(cluster, 0, Level::All).edit(cluster, 0, "-tea");
+    let resent = cluster.wrote(0, Level::All, "milk tea", Basis::Context(cart.1));
+    assert!(resent.merge.is_some_and(|merge| merge.is_duplicate));
+    assert_eq!(merged(cluster), "eggs milk");
 }
 
 #[test]

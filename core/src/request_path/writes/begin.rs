@@ -13,7 +13,7 @@ use crate::model::quorum::{Count, Scope};
 use crate::model::recent::{RecentWrite, recent_id};
 use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet};
+use crate::model::version::{Context, DotSet, Siblings};
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
@@ -53,6 +53,7 @@ impl Write {
             condition: None,
             change,
             merge: None,
+            inputs: None,
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             unvalidated: None,
@@ -115,20 +116,9 @@ impl Writes {
             | Operation::Import { .. }
             | Operation::GetOutcome(_) => return Ok(()),
         };
-        let is_patch = matches!(&request.operation, Operation::Put { merge, .. } if merge.patch.is_some());
-        let context = match basis {
-            Basis::Unsaid if is_patch => None,
-            Basis::Blind if is_patch => return Err(Problem::ContextRequired),
-            _ => context_of(cluster_view, &admitted.target, &basis, &change)?,
-        };
+        let context =
+            context_of(cluster_view, &admitted.target, &basis, &change, request.operation.is_patch())?;
         check_base(context.as_ref(), &change)?;
-        let is_of_patch = context.as_ref().is_some_and(|it| it.requires.is_some() && it.parent.is_none());
-        if is_of_patch && !is_patch && !basis.is_condition() && matches!(change, Change::Put { .. }) {
-            // The put would be merged as a new document, and so could remove nothing.
-            let reason =
-                "is from the reply to a patch, which did not show the document; read the key before a put";
-            return Err(Problem::InvalidArgument { field: "context", reason: reason.into() });
-        }
         ctx.counters.writes += 1;
         let mut write = Write {
             request_id: Some(request_id),
@@ -196,7 +186,7 @@ impl Writes {
             cluster_view,
             Origin::Collection,
             target,
-            Context::default(),
+            (Context::default(), None),
             Change::Checkpoint { actors, did },
         );
     }
@@ -208,7 +198,7 @@ impl Writes {
         cluster_view: &ClusterView,
         origin: Origin,
         target: Target,
-        context: Context,
+        (context, inputs): (Context, Option<Box<Siblings>>),
         change: Change,
     ) {
         if !cluster_view.primaries(&target).contains(&ctx.config.node) {
@@ -222,7 +212,7 @@ impl Writes {
             Some(context),
             change,
         );
-        self.register(ctx, cluster_view, write);
+        self.register(ctx, cluster_view, Write { inputs, ..write });
     }
 
     /// Registers a write, and has the plugin validate a client's value if the keyspace has one.

@@ -71,6 +71,7 @@ pub(super) fn context_of(
     target: &Target,
     basis: &Basis,
     change: &Change,
+    is_patch: bool,
 ) -> Result<Option<Context>, Problem> {
     let policy = &target.entry.settings.policy;
     if matches!(change, Change::Op(_)) {
@@ -101,8 +102,17 @@ pub(super) fn context_of(
         Basis::Context(token) | Basis::Unchanged(token) => {
             // Any timestamp is accepted, because only nodes create contexts. A client that saw one far in the
             // future writes above it.
-            cluster_view.verify_context_token(target, token).map(Some)
+            let context = cluster_view.verify_context_token(target, token)?;
+            let is_from_patch = context.requires.is_some() && context.parent.is_none();
+            if is_from_patch && !(is_patch || is_delete || basis.is_condition()) {
+                // The put would be merged as a new document, and so could remove nothing.
+                let reason = "is from the reply to a patch, which did not show the document; read the key before a put";
+                return Err(Problem::InvalidArgument { field: "context", reason: reason.into() });
+            }
+            Ok(Some(context))
         }
+        Basis::Unsaid if is_patch => Ok(None),
+        Basis::Blind if is_patch => Err(Problem::ContextRequired),
         Basis::Blind if !is_delete || *policy == Policy::Lww => Ok(None),
         Basis::Unsaid if !is_delete && matches!(policy, Policy::Lattice(_)) => Ok(None),
         Basis::Blind | Basis::Unsaid => Err(Problem::ContextRequired),

@@ -43,7 +43,7 @@ use crate::model::quorum::Need;
 use crate::model::recent::Recent;
 use crate::model::request::{Acks, Level, Request};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark};
+use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark, Siblings};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Issued};
@@ -134,6 +134,9 @@ struct Write {
     change: Change,
     /// Set for a put that may have to be merged before it is stored.
     merge: Option<Box<Merge>>,
+    /// In a keyspace that merges at write, the versions from which this node computed the value. Its state may lack
+    /// them by the time that the value is stored: a newer version has arrived, or a write to its disk has failed.
+    inputs: Option<Box<Siblings>>,
     deadline: Millis,
     /// The deadline in node uptime. No dot is issued after it.
     until_ms: u64,

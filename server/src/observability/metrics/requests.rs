@@ -75,7 +75,7 @@ impl Requests {
         };
         let kind = match request.operation {
             Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Inspect => 0,
-            Operation::Put { merge, .. } if merge.patch.is_some() => 8,
+            Operation::Put { .. } if request.operation.is_patch() => 8,
             Operation::Put { .. } => 1,
             Operation::Delete { .. } => 2,
             Operation::Apply { .. } => 3,

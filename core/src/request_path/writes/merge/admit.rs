@@ -68,6 +68,7 @@ impl Writes {
             }
             return Ok(Admission::Resend(issued));
         }
+        write.inputs = Some(Box::new(siblings.clone()));
         self.begin_merge(ctx, cluster_view, op, work);
         Ok(Admission::Wait)
     }

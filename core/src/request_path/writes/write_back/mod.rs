@@ -293,7 +293,8 @@ impl Writes {
             seen: pre_read.state.seen(),
             ..Context::of_state(&pre_read.state, pre_read.viewed_at, shown)
         };
-        self.begin_internal(ctx, cluster_view, Origin::Owner, pre_read.target, context, change);
+        let inputs = entry.settings.merge_at_write.then(|| Box::new(siblings.clone()));
+        self.begin_internal(ctx, cluster_view, Origin::Owner, pre_read.target, (context, inputs), change);
     }
 }
 
