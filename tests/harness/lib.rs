@@ -4,6 +4,7 @@
 //! ```text
 //!   sim/               nodes, network, disks, plugins, clients and faults; one clock, one seed
 //!   history            client requests and replies, and the writes observed in states
+//!   atomic_history     the requests and replies of atomic keys
 //!   document           the documents that clients edit, and their three-way merge
 //!   models             reference models of the built-in types
 //!   losses             power and disk losses, and the data loss that they permit
@@ -20,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod anti_entropy_cost;
+pub mod atomic_history;
 pub mod document;
 pub mod history;
 pub mod losses;

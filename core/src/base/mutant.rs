@@ -342,7 +342,7 @@ impl Mutant {
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`.
-    pub const ALL: [Mutant; 110] = [
+    pub const ALL: [Mutant; 128] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -453,5 +453,23 @@ impl Mutant {
         Mutant::MergeNotLogged,
         Mutant::OverlapAccepted,
         Mutant::ChangeIgnoresLoss,
+        Mutant::ReadsHighest,
+        Mutant::ReadIgnoresPromise,
+        Mutant::ReadsUnsynced,
+        Mutant::PromiseUnsynced,
+        Mutant::RefusesWithoutAccept,
+        Mutant::RepairDropsPromise,
+        Mutant::ReadsOneSet,
+        Mutant::AcceptsOneSet,
+        Mutant::OldPlanVotes,
+        Mutant::RebuildingVotes,
+        Mutant::NoFloor,
+        Mutant::BallotWithoutPlan,
+        Mutant::ExpiresLocally,
+        Mutant::RetryWithoutMarks,
+        Mutant::ForgottenIsChanged,
+        Mutant::ScanShowsUnchosen,
+        Mutant::JoinsRunningRound,
+        Mutant::LocalMajority,
     ];
 }

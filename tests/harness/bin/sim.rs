@@ -33,7 +33,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    datacenters (one to three, with network partitions between them and changes of copies),
                    documents (clients edit documents in a keyspace that merges at write),
                    losses (machines are destroyed during a change, and the operator follows the advice),
-                   administration (all operators at once, with two datacenters, full disks and losses)
+                   administration (all operators at once, with two datacenters, full disks and losses),
+                   atomic (clients use atomic keys, whose histories must be linearizable)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

@@ -13,6 +13,8 @@
 //!   on_dropped, on_left    membership changes                       c32 c33
 //!   on_saved, on_restored  a backup is committed, or restored       c38 c39
 //!   on_placement           members are lost during a change         c47
+//!   on_history             the requests for an atomic key           c48 c49 c50
+//!   on_unserved, on_vote   an atomic key fails, or gets a vote      c51 c52
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
 //!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46
@@ -63,7 +65,12 @@ pub mod c44_one_crossing;
 pub mod c45_lag;
 pub mod c46_edits;
 pub mod c47_way_out;
+pub mod c48_linearizable;
+pub mod c49_revisions;
 pub mod c4_no_resurrection;
+pub mod c50_chosen_values;
+pub mod c51_atomic_progress;
+pub mod c52_votes;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;
 pub mod c7_hints;

@@ -46,6 +46,9 @@ impl World {
         if ticket.0 & WATCH_TICKET_BIT != 0 {
             return self.on_watch_reply(ticket, outcome);
         }
+        if ticket.0 & super::atomic::TICKET_BIT != 0 {
+            return self.on_atomic_reply(ticket, outcome);
+        }
         if listers::is_scan_ticket(ticket) {
             return self.on_page_reply(ticket, outcome);
         }

@@ -21,6 +21,9 @@ impl World {
         if self.backups.is_restored(keyspace) || self.administration.is_scratch(keyspace) {
             return Ok(());
         }
+        if keyspace == self.atomic.keyspace {
+            return self.check_atomic_state(key, record);
+        }
         let mut logs =
             self.first.catalog.keyspaces.values().filter(|it| KeyspaceEntry::is_log_name(&it.name));
         if !logs.any(|log| log.id == keyspace) {

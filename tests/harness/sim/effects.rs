@@ -454,7 +454,10 @@ impl World {
                 self.send_broken(node, peer, message);
             }
         }
-        let fate = self.network.send(&self.options, node, peer);
+        let mut fate = self.network.send(&self.options, node, peer);
+        if let Message::Atomic(_, message) = message {
+            self.on_round_message((node, peer), message, &mut fate)?;
+        }
         let bytes = message.encode();
         let hash = hash_bytes(&bytes);
         let (from, name) = (&self.machines[node].name, &self.machines[peer].name);

@@ -368,6 +368,7 @@ impl World {
             && is_known
             && is_verified
             && self.is_converged()
+            && self.has_all_votes()
             && self.is_catalog_replicated()
         {
             self.history.losses.repaired(self.now_us);

@@ -63,6 +63,9 @@ impl World {
             self.count(if before.disks == metadata.layout.disks { "decree" } else { "decree about disks" });
         }
         self.metadata_log.on_metadata(&name, &metadata)?;
+        if self.metadata_log.is_forked || self.metadata_log.has_lost_version {
+            self.void_atomic_history()?;
+        }
         self.follow_members(node, &metadata)?;
         if self.options.stand_ins > 0 {
             self.check_scope_of_disk(node)?;

@@ -18,6 +18,7 @@ mod administration;
 mod ancestors;
 mod answers;
 mod arcs;
+mod atomic;
 mod backups;
 pub mod bug;
 mod chunks;

@@ -112,7 +112,7 @@ options! {
     late_request_permille,
     /// One acknowledgement in this many is verified against the disk images of a power loss; 0 disables that.
     image_one_in,
-    /// The percentage of requests to a built-in type that are reads; 0 means 35.
+    /// The percentage of requests to a built-in type or an atomic key that are reads; 0 means 35.
     type_reads_percent,
     /// How often hints are replayed; 0 means every 100 ms.
     hint_period_ms,
@@ -198,13 +198,23 @@ options! {
     editors,
     /// The share of the requests for a document that are patches.
     patch_permille,
-    /// The share of the writes of a document that delete it.
+    /// The share of the writes of a document or an atomic key that delete it.
     delete_permille,
     /// If 1, the run ends with a stage in which machines are destroyed during a change (C47).
     disaster,
     /// The mean time between two steps of the operator of `administration`; 0 disables it. It also gives the disks
     /// a ballast, and keeps clients and operators at work during a disaster.
     administration_period_us,
+    /// How long an atomic key remembers a write; 0 means the production value.
+    retry_window_ms,
+    /// The share of the messages for atomic keys that are lost, in addition to `loss_permille`.
+    round_loss_permille,
+    /// The share of those messages that are delayed by up to 400 ms.
+    round_delay_permille,
+    /// The share of the requests for atomic keys whose client stops waiting at once.
+    abandon_permille,
+    /// The share of the reads of atomic keys that are scans, and of the others that are watches.
+    scan_permille,
 }
 
 impl Options {

@@ -157,6 +157,9 @@ impl World {
         match notice {
             Notice::Joined { .. } => {
                 self.second_serves(node);
+                if self.machines[node].is_rolled_back || node == self.machines.spare() {
+                    self.void_atomic_history()?;
+                }
                 if let Some(process) = &mut self.machines[node].process {
                     process.joined = true;
                 }

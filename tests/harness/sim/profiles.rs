@@ -48,11 +48,13 @@ pub enum Profile {
     Losses,
     /// All operators work at once, in two datacenters and on disks that fill up. Most runs end as in `Losses`.
     Administration,
+    /// Clients use atomic keys. Most runs also change members or copies, or have datacenters or backups.
+    Atomic,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 17] = [
+    pub const ALL: [Profile; 18] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -70,6 +72,7 @@ impl Profile {
         Profile::Documents,
         Profile::Losses,
         Profile::Administration,
+        Profile::Atomic,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -97,6 +100,7 @@ impl Profile {
             Profile::Documents => options.tune_for_documents(rng),
             Profile::Losses => options.tune_for_losses(rng),
             Profile::Administration => options.tune_for_administration(rng),
+            Profile::Atomic => options.tune_for_atomic(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

@@ -23,6 +23,7 @@ pub const LEGEND: &str = "\
   ->  c sends a request   <-  c gets a reply   ??  c gives up
   >>  n sends (Lost: dropped, Partitioned: by a partition)   >|  n receives
   w+  n submits a write   w=  n's group commit is done   rd  n's read is done   pl  plugin answers
+  a>  c sends a request for an atomic key   <a  its reply
   dc  a version of a document is written or sent
   up  boots   KI killed   PW loses power   SD shuts down cleanly   PA paused   RE resumed
   **  a fault, or its end    !!  a notice of core    ==  phase";

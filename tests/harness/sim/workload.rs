@@ -20,7 +20,7 @@ use merganser_core::model::version::{Kind, Stamp};
 use merganser_core::protocol::event::Durability;
 
 /// The kinds of keyspaces, by their bit in `Options::keyspaces`.
-pub(super) const KEYSPACES: [&str; 12] = [
+pub(super) const KEYSPACES: [&str; 13] = [
     "siblings",
     "resolver",
     "views",
@@ -33,9 +33,13 @@ pub(super) const KEYSPACES: [&str; 12] = [
     "latest",
     "values",
     "documents",
+    ATOMIC_NAME,
 ];
 /// The bit of the keyspace that merges at write.
 pub(super) const DOCUMENTS: u64 = 1 << 11;
+/// The bit and the name of the atomic keyspace, whose keys are in `atomic`.
+pub(super) const ATOMIC: u64 = 1 << 12;
+pub(super) const ATOMIC_NAME: &str = "atomic";
 /// The number of distinct elements of a set, or fields of a map.
 pub(crate) const PLACES: u8 = 5;
 
@@ -46,6 +50,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         "values" => Policy::Resolver(Plugin::Values.reference()),
         "documents" => Policy::Resolver(Plugin::Documents.reference()),
         "lww" => Policy::Lww,
+        ATOMIC_NAME => Policy::Atomic,
         "set" | "resets" => Policy::Lattice(Plugin::Set.reference()),
         "counter" => Policy::Lattice(Plugin::Counter.reference()),
         "tags" => Policy::Lattice(Plugin::OrSet.reference()),
@@ -71,6 +76,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
         "documents" => settings.merge_at_write = true,
+        ATOMIC_NAME => settings.sloppy = false,
         "resets" => settings.delete_semantics = DeleteSemantics::DeleteWins,
         _ => {}
     }
@@ -83,6 +89,14 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
 /// The partition key of all keys that have sort keys.
 pub(super) const PARTITION: &[u8] = b"p";
 
+/// Returns a key that all clients share.
+pub(super) fn key_of(options: &Options, index: u64) -> Bytes {
+    match (format!("k{index}"), options.sorted) {
+        (name, 0) => Bytes::from(name),
+        (name, _) => key::joined(PARTITION, name.as_bytes()).expect("a partition key and a sort key"),
+    }
+}
+
 /// Returns the catalog that every node begins with, and the keys of the run.
 pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
     let mut catalog = Catalog::default();
@@ -94,11 +108,8 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
         let settings = settings(bit, name, options);
         let id = KeyspaceEntry::id_of(name);
         let solo = (*name == "siblings").then_some((Bytes::from_static(b"solo"), Some(0)));
-        let key_of = |index: u64| match (format!("k{index}"), options.sorted) {
-            (name, 0) => Bytes::from(name),
-            (name, _) => key::joined(PARTITION, name.as_bytes()).expect("a partition key and a sort key"),
-        };
-        let shared = (0..options.keys).map(|index| (key_of(index), None));
+        let count = if *name == ATOMIC_NAME { 0 } else { options.keys };
+        let shared = (0..count).map(|index| (key_of(options, index), None));
         for (key, solo) in shared.chain(solo) {
             keys.push(Key {
                 keyspace: (*name).to_string(),

@@ -4,6 +4,7 @@
 //! handles it: `effects` for nodes, `clients`, `faults` and so on. `settle` heals the cluster at the end.
 
 use super::administration::Administration;
+use super::atomic::Atomic;
 use super::backups::Backups;
 use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
@@ -75,6 +76,8 @@ pub(super) enum Due {
     Repeat { client: usize, ticket: u64 },
     /// A client times out.
     GiveUp { client: usize, ticket: u64 },
+    /// A client stops waiting for a request for an atomic key.
+    AtomicGiveUp { request: usize },
     /// An operator changes a keyspace.
     Operator,
     /// The next step of the operator who uses scratch keyspaces and users.
@@ -160,6 +163,7 @@ pub(super) struct World {
     pub(super) operators: Operators,
     pub(super) administration: Administration,
     pub(super) listers: Listers,
+    pub(super) atomic: Atomic,
     pub(super) backups: Backups,
     pub(super) watchers: Watchers,
     pub(super) conflict_log: Log,
@@ -253,6 +257,7 @@ impl World {
             moves: Moves::new(&first, &history.keys, rng.fork(8)),
             disaster: Disaster::default(),
             history,
+            atomic: Atomic::new(&options),
             backups: Backups::default(),
             watchers: Watchers::new(rng.fork(9)),
             conflict_log: Log::default(),
@@ -336,8 +341,10 @@ impl World {
             c14_progress::on_clients(self.now_us)?;
             self.step()?;
         }
+        self.check_atomic_history()?;
         self.heal()?;
         self.check_progress()?;
+        self.check_atomic_keys()?;
         self.converge()?;
         if self.options.disaster != 0 {
             return self.check_disaster();
@@ -417,6 +424,11 @@ impl World {
             | Due::Disk { .. }
             | Due::Unlogged { .. }
             | Due::Timer { .. } => Ok(()),
+            Due::Client { client } if self.options.is_atomic() => {
+                self.step_atomic_client(client);
+                Ok(())
+            }
+            Due::AtomicGiveUp { request } => self.atomic_client_gives_up(request),
             Due::Client { client } => self.step_client(client),
             Due::Repeat { client, ticket } => self.repeat(client, ticket),
             Due::GiveUp { client, ticket } => self.client_gives_up(client, ticket),
@@ -490,6 +502,9 @@ impl World {
         // GC markers must outlast late duplicates of messages.
         config.collect_period_ms = self.options.collect_period_ms;
         config.gc_marker_ms = GC_MARKER_MS;
+        if self.options.retry_window_ms > 0 {
+            config.atomic_retry_window_ms = self.options.retry_window_ms;
+        }
         // Treat every key as hot, so that concurrent reads are coalesced.
         config.shared_reads_per_s = 0;
         #[cfg(debug_assertions)]

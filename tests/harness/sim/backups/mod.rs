@@ -9,6 +9,7 @@ mod cluster;
 #[path = "../../../../cli/src/backup/codec.rs"]
 mod codec;
 mod restore;
+mod restore_atomic;
 mod store;
 
 use super::bug::Bug;

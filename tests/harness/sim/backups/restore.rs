@@ -11,7 +11,7 @@ use crate::properties::{Check, Violation, violated};
 use crate::sim::faults::{FaultKind, Undo};
 use crate::sim::plugins::{self, Plugin};
 use crate::sim::rng::SeededRng;
-use crate::sim::workload::KEYSPACES;
+use crate::sim::workload::{ATOMIC_NAME, KEYSPACES};
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster as _, CreateOptions, Error, Replicas, Restore};
@@ -24,7 +24,7 @@ use merganser_core::model::version::KeyState;
 /// The keyspaces whose values C39 understands: one for each policy, and the counter.
 const KEYSPACE_BITS: [usize; 5] = [0, 1, 3, 4, 6];
 /// Long enough that nothing expires in the rest of the run.
-const EXTEND_TTL_MS: u64 = 1 << 40;
+pub(super) const EXTEND_TTL_MS: u64 = 1 << 40;
 /// How often a step is tried under faults, and again without.
 const ATTEMPTS_MAX: usize = 25;
 /// The faults during a restore, of those that the run allows. No disk is lost, so no loss of data is excused.
@@ -76,7 +76,11 @@ impl World {
 
 impl Stage<'_> {
     /// Repeats a step until it succeeds. If faults prevent that for long, they are ended.
-    async fn insist<T>(&self, what: &str, step: impl AsyncFn() -> Result<T, Cause>) -> Result<T, Violation> {
+    pub(super) async fn insist<T>(
+        &self,
+        what: &str,
+        step: impl AsyncFn() -> Result<T, Cause>,
+    ) -> Result<T, Violation> {
         let mut text = String::new();
         for attempt in 0..2 * ATTEMPTS_MAX {
             if attempt == ATTEMPTS_MAX {
@@ -91,10 +95,12 @@ impl Stage<'_> {
         Err(Violation { property: "C39", text })
     }
 
-    /// Raises a keyspace's policy epoch and takes one more backup. Returns any remaining backup of it.
-    async fn choose_backup(&self, source: &str) -> Result<Contents, Violation> {
+    /// Raises a keyspace's policy epoch, if it can have a plugin, and takes one more backup. Returns any remaining backup of it.
+    pub(super) async fn choose_backup(&self, source: &str) -> Result<Contents, Violation> {
         let change = Change { plugin_config: Some("another epoch".into()), ..Change::default() };
-        self.insist("an update", async || self.update(source, change.clone()).await).await?;
+        if source != ATOMIC_NAME {
+            self.insist("an update", async || self.update(source, change.clone()).await).await?;
+        }
         self.insist("a backup", async || {
             let mut created =
                 self.repository().create(&self.connect(None), &CreateOptions::default()).await?;
@@ -108,6 +114,9 @@ impl Stage<'_> {
     }
 
     async fn restore_and_use(&self) -> Check {
+        if self.world().options.is_atomic() {
+            return self.restore_atomic_keys().await;
+        }
         let sources = Vec::from_iter(KEYSPACE_BITS.iter().filter_map(|bit| self.entry(KEYSPACES[*bit])));
         let Some(source) = sources.get(self.below(sources.len() as u64) as usize) else { return Ok(()) };
         let contents @ Contents { manifest, states } = &self.choose_backup(&source.name).await?;
@@ -158,7 +167,7 @@ impl Stage<'_> {
         self.check_late_import(key, state).await
     }
 
-    async fn restore(&self, restore: &Restore<'_>) -> Check {
+    pub(super) async fn restore(&self, restore: &Restore<'_>) -> Check {
         let attempt = async || match self
             .unless_killed(self.repository().restore(&self.connect(None), restore, None))
             .await

@@ -4,6 +4,7 @@ use super::{Stage, cluster::unix_ms, codec};
 use crate::history::Key;
 use crate::properties::{Check, Violation, c38_backups, violated};
 use crate::quorums::Quorum;
+use crate::sim::workload::ATOMIC_NAME;
 use crate::sim::world::World;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -163,8 +164,21 @@ impl World {
                 }
             }
         }
+        new.iter().try_for_each(|(_, contents)| self.note_saved_atomic_keys(contents))?;
         self.backups.bucket.committed.extend(new);
         Ok(())
+    }
+
+    fn note_saved_atomic_keys(&mut self, contents: &Contents) -> Check {
+        let name = ATOMIC_NAME.to_owned();
+        if contents.keyspace(&name).is_none() || contents.manifest.failed.contains(&name) {
+            return Ok(());
+        }
+        let begun_us = (contents.manifest.began_ms - unix_ms(0)) * 1_000;
+        self.atomic.keys.clone().into_iter().try_for_each(|key| {
+            let saved = contents.states.get(&(name.clone(), key.clone())).map(decoded);
+            self.note_saved(begun_us, &key, saved.as_ref())
+        })
     }
 
     fn check_saved(&self, contents: &Contents) -> Check {

@@ -1,0 +1,102 @@
+//! The options of `--profile atomic`, and the conditions that trigger each mutant of atomic keys.
+
+use crate::sim::bug::Bug;
+use crate::sim::faults::FaultKind;
+use crate::sim::options::Options;
+use crate::sim::rng::SeededRng;
+use crate::sim::workload::ATOMIC;
+use merganser_core::base::mutant::Mutant;
+
+/// The other keyspace of these runs. Nobody writes it, but many checks need a key.
+const LWW: u64 = 1 << 3;
+
+fn mask(kinds: &[FaultKind]) -> u64 {
+    kinds.iter().fold(0, |mask, kind| mask | kind.bit())
+}
+
+impl Options {
+    /// Returns whether the clients use an atomic keyspace.
+    pub(in crate::sim) fn is_atomic(&self) -> bool {
+        self.keyspaces & ATOMIC != 0
+    }
+
+    /// Makes the clients use atomic keys. Most runs also change members or copies, or have datacenters or backups.
+    pub(in crate::sim) fn tune_for_atomic(&mut self, rng: &mut SeededRng) {
+        self.use_atomic_keys(rng);
+        match rng.below(10) {
+            0..=2 => self.tune_for_moves(rng),
+            3..=5 => self.tune_for_datacenters(rng),
+            6 => self.tune_for_backups(rng),
+            _ => {}
+        }
+        if self.backup_period_us > 0 && rng.chance(300) {
+            self.tune_for_backups_of_datacenters(rng);
+        } else if self.backup_period_us > 0 && rng.chance(300) {
+            self.tune_for_moves(rng);
+        }
+        if self.calm == 1 {
+            (self.round_loss_permille, self.round_delay_permille) = (0, 0);
+        }
+        (self.keyspaces, self.watchers, self.conflict_log) = (ATOMIC | LWW, 0, 0);
+    }
+
+    fn use_atomic_keys(&mut self, rng: &mut SeededRng) {
+        let mut sometimes = |low, high| if rng.chance(600) { rng.between(low, high) } else { 0 };
+        (self.round_loss_permille, self.round_delay_permille) = (sometimes(10, 200), sometimes(10, 200));
+        (self.abandon_permille, self.ttl_permille) = (sometimes(20, 300), sometimes(20, 400));
+        (self.scan_permille, self.value_files) = (sometimes(50, 400), sometimes(1, 1));
+        (self.keyspaces, self.keys, self.clients) = (ATOMIC | LWW, rng.between(1, 3), rng.between(2, 6));
+        (self.type_reads_percent, self.delete_permille) = (rng.between(20, 70), rng.between(50, 600));
+        (self.blind_permille, self.condition_permille) = (rng.between(50, 500), rng.between(100, 500));
+        // A retry without a base revision is uncertain unless the window exceeds the clocks' allowed skew.
+        self.retry_window_ms = [1, 30, 700, 2_000][rng.below(4) as usize];
+        (self.read_quorum, self.write_quorum) = (self.replicas / 2 + 1, self.replicas / 2 + 1);
+        (self.upgrade, self.list_period_us, self.ops) = (0, 0, self.ops.min(200));
+        self.think_us_max = self.think_us_max.max(10_000);
+        if rng.chance(700) {
+            // A copied disk often voids the guarantee for the rest of its run.
+            self.faults &= !mask(&[FaultKind::RolledBackDisk, FaultKind::SecondProcess]);
+        }
+    }
+
+    /// If the run has a mutant of atomic keys, creates the conditions that trigger it.
+    pub(in crate::sim) fn tune_for_atomic_mutant(&mut self) {
+        use Mutant::*;
+        let Some(Bug::Core(
+            mutant @ (ReadsHighest | ReadIgnoresPromise | ReadsUnsynced | PromiseUnsynced
+            | RefusesWithoutAccept | RepairDropsPromise | ReadsOneSet | AcceptsOneSet
+            | OldPlanVotes | RebuildingVotes | NoFloor | BallotWithoutPlan | ExpiresLocally
+            | RetryWithoutMarks | ForgottenIsChanged | ScanShowsUnchosen | JoinsRunningRound
+            | LocalMajority),
+        )) = self.bug
+        else {
+            return;
+        };
+        let rng = &mut SeededRng::new(self.seed).fork(9);
+        self.replicas = 3;
+        self.use_atomic_keys(rng);
+        // Rounds stop halfway, and nodes disagree about which primary comes first.
+        (self.keys, self.round_loss_permille, self.round_delay_permille) = (1, 300, 100);
+        self.faults = mask(&[FaultKind::FalseLinkDown, FaultKind::Partition, FaultKind::Kill]);
+        (self.anti_entropy_period_ms, self.forget_ms, self.operator_period_us) = (2_000, 0, 0);
+        (self.disk_full_permille, self.abandon_permille, self.retry_permille) = (0, 200, 800);
+        match mutant {
+            RepairDropsPromise | ReadsOneSet | AcceptsOneSet | OldPlanVotes | BallotWithoutPlan => {
+                self.tune_for_moves(rng)
+            }
+            RebuildingVotes => self.faults |= FaultKind::DiskLoss.bit(),
+            ExpiresLocally => (self.ttl_permille, self.ttl_ms_max, self.skew_ms_max) = (800, 50, 200),
+            ForgottenIsChanged => self.retry_window_ms = 1,
+            ScanShowsUnchosen => self.scan_permille = 600,
+            LocalMajority => self.place_in_datacenters(2, rng),
+            _ => {}
+        }
+        if let NoFloor | BallotWithoutPlan = mutant {
+            // Keys are collected often, and ballots start from clocks that differ.
+            (self.collect_period_ms, self.retry_window_ms, self.delete_permille) = (5, 1, 600);
+            (self.clients, self.think_us_max, self.blind_permille, self.skew_ms_max) = (2, 200_000, 900, 400);
+            (self.faults, self.fault_period_us) = (FaultKind::ClockJump.bit(), 200_000);
+            (self.round_loss_permille, self.round_delay_permille, self.loss_permille) = (0, 0, 0);
+        }
+    }
+}
