@@ -6,6 +6,7 @@
 
 use crate::Node;
 use crate::base::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
+use crate::base::mutant::Mutant;
 use crate::base::ring::{Datacenter, RingNode, VNODES_DEFAULT};
 use crate::model::boot;
 use crate::model::catalog::{Change, PluginEntry, PluginRef, Policy, Revision, Settings};
@@ -55,6 +56,10 @@ pub(crate) struct Cluster {
     /// Undelivered events, each with the index of its node.
     pub(crate) queue: VecDeque<(usize, Event)>,
     pub(crate) blocked_links: BTreeSet<(usize, usize)>,
+    /// Selects, by receiver and content, the messages that are delayed until [`Cluster::release`].
+    pub(crate) holds: fn(usize, &Message) -> bool,
+    pub(crate) held: Vec<(usize, Event)>,
+    mutant: Option<Mutant>,
     /// Nodes that receive no events, because they are dead or paused.
     pub(crate) stopped: BTreeSet<usize>,
     members: Vec<Member>,
@@ -149,6 +154,9 @@ impl Cluster {
             full: BTreeSet::new(),
             queue: VecDeque::new(),
             blocked_links: BTreeSet::new(),
+            holds: |_, _| false,
+            held: Vec::new(),
+            mutant: None,
             stopped: BTreeSet::new(),
             members,
             boots: 0,
@@ -214,6 +222,7 @@ impl Cluster {
         config.invited_at = self.invited_at.get(&node).copied();
         config.address = format!("{}:7401", member.name);
         config.collect_period_ms = 200;
+        config.mutant = self.mutant;
         config.built_in_compiled = self.built_in_compiled;
         config.built_in = vec![
             plugin(UNION, "union", World::Resolver),
@@ -383,6 +392,19 @@ impl Cluster {
         self.members.iter().position(|member| member.ring.id == id).unwrap()
     }
 
+    /// Enables a mutant on all nodes, also after their restarts.
+    pub(crate) fn set_mutant(&mut self, mutant: Option<Mutant>) {
+        self.mutant = mutant;
+        self.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = mutant);
+    }
+
+    /// Delivers the delayed messages, and delays no more.
+    pub(crate) fn release(&mut self) {
+        self.holds = |_, _| false;
+        self.queue.extend(self.held.drain(..));
+        self.run();
+    }
+
     /// Delivers all queued events.
     pub(crate) fn run(&mut self) {
         self.run_until(|_| false);
@@ -420,7 +442,9 @@ impl Cluster {
                     Message::Scrub(_, check) => self.checks.push(check.clone()),
                     _ => {}
                 }
-                if !self.blocked_links.contains(&(at, to)) {
+                if (self.holds)(to, &message) {
+                    self.held.push((to, Event::Message { from, message }));
+                } else if !self.blocked_links.contains(&(at, to)) {
                     self.queue.push_back((to, Event::Message { from, message }));
                 }
             }

@@ -245,6 +245,20 @@ fn no_edit_is_lost_in_silence() {
 }
 
 #[test]
+fn atomic_keys_are_linearizable() {
+    let outcomes = [
+        "atomic key read by a Backup",
+        "atomic key read by a Scan",
+        "atomic key read by a Watch",
+        "atomic keys collected at the end",
+        "atomic retry failed conclusively",
+        "atomic vote during a rebuild",
+        "write to a restored atomic key",
+    ];
+    assert_profile_holds(Profile::Atomic, 300, &outcomes.map(|what| (what, 10)));
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

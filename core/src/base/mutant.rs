@@ -304,8 +304,6 @@ pub enum Mutant {
     ReadsOneSet,
     /// A write of a moving atomic key is chosen by one set of primaries.
     AcceptsOneSet,
-    /// A replica casts a queued vote although its plan has changed since, or is not durable.
-    OldPlanVotes,
     /// A replica votes although it may have lost earlier votes.
     RebuildingVotes,
     /// A disk is rebuilt without a new plan.
@@ -341,8 +339,9 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
-    /// `RebuildWaitsForRemote`.
-    pub const ALL: [Mutant; 128] = [
+    /// `RebuildWaitsForRemote`, and `atomic/schedules_test` the mutants of conditions and atomic keys that are not
+    /// listed here.
+    pub const ALL: [Mutant; 116] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -454,22 +453,10 @@ impl Mutant {
         Mutant::OverlapAccepted,
         Mutant::ChangeIgnoresLoss,
         Mutant::ReadsHighest,
-        Mutant::ReadIgnoresPromise,
         Mutant::ReadsUnsynced,
         Mutant::PromiseUnsynced,
-        Mutant::RefusesWithoutAccept,
-        Mutant::RepairDropsPromise,
-        Mutant::ReadsOneSet,
-        Mutant::AcceptsOneSet,
-        Mutant::OldPlanVotes,
-        Mutant::RebuildingVotes,
-        Mutant::NoFloor,
-        Mutant::BallotWithoutPlan,
-        Mutant::ExpiresLocally,
         Mutant::RetryWithoutMarks,
         Mutant::ForgottenIsChanged,
-        Mutant::ScanShowsUnchosen,
-        Mutant::JoinsRunningRound,
         Mutant::LocalMajority,
     ];
 }

@@ -17,6 +17,8 @@
 mod atomic_test;
 mod evaluate;
 mod round;
+#[cfg(test)]
+mod schedules_test;
 mod tally;
 mod waiting;
 

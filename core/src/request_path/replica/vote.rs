@@ -115,7 +115,7 @@ impl ActiveKey {
 fn abstention(ctx: &StepContext, cluster_view: &ClusterView, plan: PlanVersion) -> Option<Vote> {
     let ClusterView { metadata_service, membership, config, .. } = cluster_view;
     // The key may already have been handed to its next replicas, which would never learn of this vote.
-    if (plan != ctx.plan || !metadata_service.is_plan_durable()) && !mutant!(ctx, OldPlanVotes) {
+    if plan != ctx.plan || !metadata_service.is_plan_durable() {
         return Some(Vote::Unable);
     }
     if mutant!(ctx, RebuildingVotes) {

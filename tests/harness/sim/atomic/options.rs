@@ -23,6 +23,11 @@ impl Options {
     /// Makes the clients use atomic keys. Most runs also change members or copies, or have datacenters or backups.
     pub(in crate::sim) fn tune_for_atomic(&mut self, rng: &mut SeededRng) {
         self.use_atomic_keys(rng);
+        if rng.chance(250) {
+            // A disk is lost only while all nodes run, so most other faults would make that rare.
+            self.faults = mask(&[FaultKind::DiskLoss, FaultKind::BitRot, FaultKind::FalseLinkDown]);
+            (self.anti_entropy_period_ms, self.memtable_bytes) = (300, 4 << 10);
+        }
         match rng.below(10) {
             0..=2 => self.tune_for_moves(rng),
             3..=5 => self.tune_for_datacenters(rng),
@@ -63,10 +68,7 @@ impl Options {
     pub(in crate::sim) fn tune_for_atomic_mutant(&mut self) {
         use Mutant::*;
         let Some(Bug::Core(
-            mutant @ (ReadsHighest | ReadIgnoresPromise | ReadsUnsynced | PromiseUnsynced
-            | RefusesWithoutAccept | RepairDropsPromise | ReadsOneSet | AcceptsOneSet
-            | OldPlanVotes | RebuildingVotes | NoFloor | BallotWithoutPlan | ExpiresLocally
-            | RetryWithoutMarks | ForgottenIsChanged | ScanShowsUnchosen | JoinsRunningRound
+            mutant @ (ReadsHighest | ReadsUnsynced | PromiseUnsynced | RetryWithoutMarks | ForgottenIsChanged
             | LocalMajority),
         )) = self.bug
         else {
@@ -81,22 +83,9 @@ impl Options {
         (self.anti_entropy_period_ms, self.forget_ms, self.operator_period_us) = (2_000, 0, 0);
         (self.disk_full_permille, self.abandon_permille, self.retry_permille) = (0, 200, 800);
         match mutant {
-            RepairDropsPromise | ReadsOneSet | AcceptsOneSet | OldPlanVotes | BallotWithoutPlan => {
-                self.tune_for_moves(rng)
-            }
-            RebuildingVotes => self.faults |= FaultKind::DiskLoss.bit(),
-            ExpiresLocally => (self.ttl_permille, self.ttl_ms_max, self.skew_ms_max) = (800, 50, 200),
             ForgottenIsChanged => self.retry_window_ms = 1,
-            ScanShowsUnchosen => self.scan_permille = 600,
             LocalMajority => self.place_in_datacenters(2, rng),
             _ => {}
-        }
-        if let NoFloor | BallotWithoutPlan = mutant {
-            // Keys are collected often, and ballots start from clocks that differ.
-            (self.collect_period_ms, self.retry_window_ms, self.delete_permille) = (5, 1, 600);
-            (self.clients, self.think_us_max, self.blind_permille, self.skew_ms_max) = (2, 200_000, 900, 400);
-            (self.faults, self.fault_period_us) = (FaultKind::ClockJump.bit(), 200_000);
-            (self.round_loss_permille, self.round_delay_permille, self.loss_permille) = (0, 0, 0);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::sim::world::{Due, World};
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::key;
-use merganser_core::model::request::{GetReply, Item, Outcome, Presence, Problem, ScanReply};
+use merganser_core::model::request::{GetReply, Item, Operation, Outcome, Presence, Problem, ScanReply};
 use merganser_core::model::version::{Ballot, KeyState};
 
 /// The bit that distinguishes the tickets of these clients.
@@ -102,8 +102,10 @@ impl World {
             return violated("C51", format!("request {number} is valid, but gets: {problem}"));
         }
         // Exemption: a write is uncertain if its proposer stops being a primary meanwhile (limitations.md, P9).
-        let is_displaced =
-            matches!(problem, Some(Problem::Uncertain { .. })) && !self.moves.is_still_since(begun_us);
+        let is_uncertain = matches!(problem, Some(Problem::Uncertain { .. }));
+        // A new plan may also tell a watcher to ask again.
+        let is_watch = matches!(self.atomic.sent[number].request.operation, Operation::Watch(_));
+        let is_displaced = (is_uncertain || is_watch) && !self.moves.is_still_since(begun_us);
         let is_calm =
             self.options.wan_fault_period_us == 0 && self.is_calm_at(node, begun_us) && !is_displaced;
         if begun_in_health || is_calm {
