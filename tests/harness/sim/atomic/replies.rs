@@ -103,9 +103,10 @@ impl World {
         }
         // Exemption: a write is uncertain if its proposer stops being a primary meanwhile (limitations.md, P9).
         let is_uncertain = matches!(problem, Some(Problem::Uncertain { .. }));
-        // A new plan may also tell a watcher to ask again.
+        // Exemption: new metadata can end a watch's poll, which its client repeats (api.md, "Watches").
         let is_watch = matches!(self.atomic.sent[number].request.operation, Operation::Watch(_));
-        let is_displaced = (is_uncertain || is_watch) && !self.moves.is_still_since(begun_us);
+        let is_displaced = (is_uncertain && !self.moves.is_still_since(begun_us))
+            || (is_watch && matches!(problem, Some(Problem::Overloaded { .. })));
         let is_calm =
             self.options.wan_fault_period_us == 0 && self.is_calm_at(node, begun_us) && !is_displaced;
         if begun_in_health || is_calm {
