@@ -6,7 +6,7 @@ use crate::cluster::{self, Cluster, NODES, create_named_keyspace};
 use crate::{point::Policy, process, runner::Settings};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{try_join, try_join_all};
-use merganser_client::{Context, Error, Keyspace, proto as v1};
+use merganser_client::{Client, Context, Error, Keyspace, proto as v1};
 use rand::{Rng, RngCore};
 use serde_json::json;
 use std::collections::HashMap;
@@ -82,9 +82,12 @@ pub(crate) async fn run(settings: Settings) -> Result<()> {
     for clients in [1, CLIENTS] {
         println!("{clients} updating one key: {:.0} commits/s", contend(&atomic, clients, &settings).await?);
     }
+    // The cluster's own client never retries.
+    let retrying = Client::builder().connect(cluster.addresses()).await?.keyspace(KEYSPACE);
     for node in 0..NODES {
         let pause =
-            longest_pause(&mut Writer::several(&atomic, WRITERS_IN_FAILOVER), || cluster.kill(node)).await?;
+            longest_pause(&mut Writer::several(&retrying, WRITERS_IN_FAILOVER), || cluster.kill(node))
+                .await?;
         println!("node {} of {NODES} killed: writes paused for {} ms", node + 1, pause.as_millis());
         cluster.restart(node)?;
         tokio::time::sleep(AFTER_RESTART).await;
