@@ -20,7 +20,9 @@ async fn fill(cell: &Cell<'_>, count: usize) -> Result<()> {
             _ => Write::PutBlind { key, value: number.to_string().into() },
         });
     }
-    for written in cell.observer.with_write(Quorum::All).batch_write(writes).await {
+    // An atomic keyspace refuses ALL, and its scans see every write anyway.
+    let level = if matches!(cell.policy, Policy::Atomic) { Quorum::Majority } else { Quorum::All };
+    for written in cell.observer.with_write(level).batch_write(writes).await {
         written?;
     }
     Ok(())
