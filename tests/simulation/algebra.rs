@@ -121,11 +121,10 @@ fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, rng: &m
         KeyState::Lww(register) => register.sync(&Register::of(dot, version(dot, stamp, rng.below(4) == 0))),
         KeyState::Atomic(acceptor) => {
             let ballot = Ballot::of_dot(dot);
-            let mut round = Acceptor::of_promise(ballot);
-            if rng.below(3) > 0 {
-                round.accepted = ballot;
-                round.register = Register::of(dot, version(dot, stamp, rng.below(4) == 0));
-            }
+            // A later round may have got a promise already.
+            let mut round = Acceptor::of_promise(Ballot { number: ballot.number + rng.below(3), ..ballot });
+            round.accepted = ballot;
+            round.register = Register::of(dot, version(dot, stamp, rng.below(4) == 0));
             acceptor.sync(&round)
         }
         KeyState::Lattice(fragments) => match rng.below(6) {
