@@ -85,14 +85,7 @@ impl Writes {
         issued: Issued,
     ) {
         let (Some(write), Some(state)) = (self.writes.get_mut(&op), draft.state()) else { return };
-        // The list of replaced requests can outlive a retired actor's dots.
-        let is_listed = match (state, write.request_id) {
-            (KeyState::Causal(siblings), Some(id)) => {
-                siblings.of_request(id).is_some_and(|done| done.dot == issued.dot)
-            }
-            _ => false,
-        };
-        if !is_listed && !state.covers(issued.dot, issued.stamp) {
+        if !state.covers(issued.dot, issued.stamp) {
             // The first attempt was replicated but not stored here, so its outcome is unknown.
             let applied_write = AppliedWrite { issued, seen: DotSet::new(), parent: None, siblings: 0 };
             write.awaits = Awaits::Replicas { applied_write, replication: None };
