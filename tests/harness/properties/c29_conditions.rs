@@ -63,7 +63,10 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
         let is_covered = context.stamp.map_or(context.seen.contains(ack.dot), |seen| stamp <= seen);
         let is_missed = !is_covered && !history.was_collected(key, ack.dot, stamp);
-        if is_missed && !is_replaced(history, ack.dot, context) {
+        // Another write may have replaced it, which the context need not cover if that was a delete.
+        let is_dead = history.dead_at.get(&dot).is_some_and(|dead| dead.contains(&ack.dot))
+            && history.came_after(ack.dot).iter().any(|later| *later != dot);
+        if is_missed && !is_dead && !is_replaced(history, ack.dot, context) {
             let earlier = history.name(ack.dot);
             return violated(
                 "C29",
