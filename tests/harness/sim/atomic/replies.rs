@@ -86,7 +86,7 @@ impl World {
         Ok(())
     }
 
-    /// Handles the end of a client's patience.
+    /// Handles a client's timeout.
     pub(in crate::sim) fn atomic_client_gives_up(&mut self, number: usize) -> Check {
         if self.atomic.sent[number].is_awaited {
             self.trace.note(self.now_us, "??", [number as u64, 0, 0], || format!("request {number}"));
