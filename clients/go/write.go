@@ -105,6 +105,7 @@ func (k *Keyspace) newPut(key string, value []byte, basis Basis) *write {
 		Keyspace: k.name, Key: []byte(key), Value: value, RequestId: w.id, Write: k.quorum(k.write),
 		Context: basis.context, Blind: basis.blind || basis.replacesNone, IfUnchangedSince: basis.unchangedSince, IfAbsent: basis.absent,
 		Base: basis.base, ContentType: k.contentType, TtlMs: k.ttlMs, ExpiresAtMs: k.expiresAtMs,
+		MayBeRetry: k.requestID != nil,
 	}
 	// The base is only an aid, and must not make a valid put too large.
 	if put.Base != nil && proto.Size(put) > maxPutBytes {
@@ -119,7 +120,7 @@ func (k *Keyspace) newDelete(key string, basis Basis) *write {
 	w := k.newWrite(key, nil, basis)
 	w.message = &pb.DeleteRequest{
 		Keyspace: k.name, Key: []byte(key), RequestId: w.id, Write: k.quorum(k.write),
-		Context: basis.context, Blind: basis.blind, IfUnchangedSince: basis.unchangedSince,
+		Context: basis.context, Blind: basis.blind, IfUnchangedSince: basis.unchangedSince, MayBeRetry: k.requestID != nil,
 	}
 	return w
 }

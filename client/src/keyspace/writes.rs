@@ -194,6 +194,7 @@ impl Keyspace {
             value,
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
+            may_be_retry: self.options.request_id.is_some(),
             content_type: self.options.content_type.clone(),
             ttl_ms,
             expires_at_ms,
@@ -225,6 +226,7 @@ impl Keyspace {
             key: Bytes::copy_from_slice(key),
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
+            may_be_retry: self.options.request_id.is_some(),
             ..basis.delete()
         }
     }

@@ -1829,6 +1829,10 @@ type PutRequest struct {
 	// increments exact. Writes that the coordinator has not received yet are not checked. Ignored unless the
 	// keyspace merges at write.
 	RefuseOverlap bool `protobuf:"varint,19,opt,name=refuse_overlap,json=refuseOverlap,proto3" json:"refuse_overlap,omitempty"`
+	// Set if `request_id` may have been sent before at an unknown time, for example by a process that crashed.
+	// An atomic key that may have forgotten that attempt then answers a put with a context with `Uncertain`
+	// instead of `Changed`. Other keyspaces ignore this.
+	MayBeRetry    bool `protobuf:"varint,20,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1992,6 +1996,13 @@ func (x *PutRequest) GetCanSendBase() bool {
 func (x *PutRequest) GetRefuseOverlap() bool {
 	if x != nil {
 		return x.RefuseOverlap
+	}
+	return false
+}
+
+func (x *PutRequest) GetMayBeRetry() bool {
+	if x != nil {
+		return x.MayBeRetry
 	}
 	return false
 }
@@ -2171,7 +2182,9 @@ type DeleteRequest struct {
 	// See `PutRequest.if_unchanged_since`.
 	IfUnchangedSince []byte `protobuf:"bytes,10,opt,name=if_unchanged_since,json=ifUnchangedSince,proto3" json:"if_unchanged_since,omitempty"`
 	// See `GetRequest.sort_key`.
-	SortKey       []byte `protobuf:"bytes,11,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
+	SortKey []byte `protobuf:"bytes,11,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
+	// See `PutRequest.may_be_retry`.
+	MayBeRetry    bool `protobuf:"varint,12,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2281,6 +2294,13 @@ func (x *DeleteRequest) GetSortKey() []byte {
 		return x.SortKey
 	}
 	return nil
+}
+
+func (x *DeleteRequest) GetMayBeRetry() bool {
+	if x != nil {
+		return x.MayBeRetry
+	}
+	return false
 }
 
 type ApplyRequest struct {
@@ -6368,7 +6388,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04lastB\a\n" +
-	"\x05frame\"\x95\x05\n" +
+	"\x05frame\"\xb7\x05\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -6392,7 +6412,9 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04base\x18\x10 \x01(\fH\x01R\x04base\x88\x01\x01\x12'\n" +
 	"\rexpires_at_ms\x18\x11 \x01(\x04H\x02R\vexpiresAtMs\x88\x01\x01\x12\"\n" +
 	"\rcan_send_base\x18\x12 \x01(\bR\vcanSendBase\x12%\n" +
-	"\x0erefuse_overlap\x18\x13 \x01(\bR\rrefuseOverlapB\t\n" +
+	"\x0erefuse_overlap\x18\x13 \x01(\bR\rrefuseOverlap\x12 \n" +
+	"\fmay_be_retry\x18\x14 \x01(\bR\n" +
+	"mayBeRetryB\t\n" +
 	"\a_ttl_msB\a\n" +
 	"\x05_baseB\x10\n" +
 	"\x0e_expires_at_ms\"\xc7\x04\n" +
@@ -6419,7 +6441,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x12FORMAT_MERGE_PATCH\x10\x01\x12\x15\n" +
 	"\x11FORMAT_JSON_PATCH\x10\x02B\a\n" +
 	"\x05_baseB\t\n" +
-	"\a_ttl_ms\"\xf3\x02\n" +
+	"\a_ttl_ms\"\x95\x03\n" +
 	"\rDeleteRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -6434,7 +6456,9 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x0fretry_of_ms_ago\x18\t \x01(\x04R\fretryOfMsAgo\x12,\n" +
 	"\x12if_unchanged_since\x18\n" +
 	" \x01(\fR\x10ifUnchangedSince\x12\x19\n" +
-	"\bsort_key\x18\v \x01(\fR\asortKey\"\x97\x02\n" +
+	"\bsort_key\x18\v \x01(\fR\asortKey\x12 \n" +
+	"\fmay_be_retry\x18\f \x01(\bR\n" +
+	"mayBeRetry\"\x97\x02\n" +
 	"\fApplyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +

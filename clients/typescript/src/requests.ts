@@ -36,6 +36,8 @@ export interface Basis {
 export interface Target extends KeyParts {
   readonly keyspace: string;
   readonly requestId: Buffer;
+  /** Whether the caller chose the id, and so may have sent it before. */
+  readonly mayBeRetry: boolean;
 }
 
 /** A node's limit on a request, less room for all fields but the value, the base and the context. */
@@ -69,6 +71,7 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     key: target.key,
     sortKey: target.sortKey,
     requestId: target.requestId,
+    mayBeRetry: target.mayBeRetry,
     value: toValue("the value", value),
     context: orEmpty("the context", context),
     ifUnchangedSince: orEmpty("the context", ifUnchangedSince),

@@ -46,7 +46,8 @@ export class Store {
   }
 
   target({ key, sortKey }: KeyParts, { requestId }: WriteOptions): Target {
-    return { keyspace: this.name, key, sortKey, requestId: this.cluster.requestId(requestId) };
+    const mayBeRetry = requestId !== undefined;
+    return { keyspace: this.name, key, sortKey, requestId: this.cluster.requestId(requestId), mayBeRetry };
   }
 
   /** Makes a call that changes nothing. */

@@ -108,6 +108,7 @@ fn one_request_id_for_two_keys_means_two_writes() {
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,

@@ -3,6 +3,7 @@
 use super::{Cell, MILK, TEA};
 use crate::rust::text;
 use anyhow::{Result, ensure};
+use merganser_core::model::version::acceptor::HISTORY_MAX;
 use serde_json::json;
 
 pub(super) async fn context_is_a_condition(cell: &mut Cell<'_>) -> Result<()> {
@@ -24,5 +25,21 @@ pub(super) async fn revisions_grow(cell: &mut Cell<'_>) -> Result<()> {
     ensure!(revisions.is_sorted_by(|one, next| one < next), "{revisions:?}");
     same!(cell.driver.ok(cell.key.get()).await?["revision"], revisions[2]);
     same!(cell.stored().await?.revision().map(|revision| revision.to_string()), revisions.pop());
+    Ok(())
+}
+
+/// `changed` would make the caller repeat a write that has taken effect.
+pub(super) async fn forgotten_retry(cell: &mut Cell<'_>) -> Result<()> {
+    let create = cell.with_request_id().await?.put(MILK, "if_absent");
+    cell.driver.ok(create.clone()).await?;
+    cell.values().await?;
+    let swap = cell.with_request_id().await?.put(TEA, "context");
+    cell.driver.ok(swap.clone()).await?;
+    for _ in 0..=HISTORY_MAX {
+        cell.stored().await?.put("{}").await?;
+    }
+    same!(cell.driver.code(create).await?, "ok");
+    same!(cell.driver.code(swap).await?, "uncertain");
+    same!(cell.values().await?, json!(["{}"]));
     Ok(())
 }

@@ -51,6 +51,7 @@ pub(crate) const TABLE: &[Row] = table! {
     versions::lattice_refusals => &[Lattice],
     atomic::context_is_a_condition => &[Atomic],
     atomic::revisions_grow => &[Atomic],
+    atomic::forgotten_retry => &[Atomic],
     updates::metadata_stays => &[Siblings, Lww, Atomic],
     updates::metadata_can_be_set => &[Siblings, Lww],
     updates::untouched_fields_stay => &[Resolver],

@@ -164,6 +164,7 @@ fn scratch_put(keyspace: String, rng: &mut SeededRng) -> Request {
         timeout_ms: Some(500),
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation,
     }
 }

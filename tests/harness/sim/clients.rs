@@ -199,6 +199,7 @@ impl World {
             timeout_ms: Some(timeout_ms),
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             operation,
         }
     }

@@ -150,6 +150,7 @@ class Scope:
         elif blind or context is not None:
             request.blind = True
         request.request_id = self._request_id(request_id)
+        request.may_be_retry = request_id is not None
         return request
 
     def patch_request(
@@ -203,6 +204,7 @@ class Scope:
             blind=blind,
             write=self.write_quorum,
             request_id=self._request_id(request_id),
+            may_be_retry=request_id is not None,
         )
 
     def apply_request(

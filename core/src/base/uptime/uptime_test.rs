@@ -41,6 +41,7 @@ fn put(level: Level, until: Option<Uptime>) -> Request {
         timeout_ms: Some(1_000),
         until,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,

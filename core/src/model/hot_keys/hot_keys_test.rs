@@ -16,6 +16,7 @@ fn get(level: Level, timeout_ms: u64) -> Request {
         timeout_ms: Some(timeout_ms),
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
     }
 }

@@ -112,6 +112,8 @@ pub struct Request {
     pub until: Option<Uptime>,
     /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
     pub retry_of_ms_ago: Option<u64>,
+    /// Whether the write may have been sent before, at an unknown time. Only atomic keyspaces use this.
+    pub may_be_retry: bool,
     /// The operation to perform.
     pub operation: Operation,
 }
@@ -128,6 +130,7 @@ impl Request {
             timeout_ms: None,
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             operation,
         }
     }

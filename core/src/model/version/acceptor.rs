@@ -11,8 +11,10 @@ use super::{Content, Register, RequestMark, Version};
 use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::ring::PlanVersion;
 
-/// How many writes a key remembers.
+/// How many recent writes a key remembers.
 pub const HISTORY_MAX: usize = 32;
+/// How many writes a key remembers however old they are, for a client that retries after a crash.
+const HISTORY_MIN: usize = 8;
 /// How many ballot numbers there are in a millisecond.
 const NUMBERS_PER_MS: u64 = 1_000;
 /// The bits of a term that hold the plan. The generation is above them.
@@ -84,6 +86,9 @@ pub struct History {
     pub writes: Vec<PastWrite>,
     /// The newest write that was dropped from the list. Without one, the list begins with the key's creation.
     pub forgotten: Option<PastWrite>,
+    /// The last write that gave the key a value when it had none. It outlasts the list, so that a late retry of
+    /// an `if_absent` put does not take its own key for somebody else's.
+    pub creation: Option<PastWrite>,
     /// The key is not collected before this time, because a retry of its last write may still come.
     pub kept_until: Millis,
 }
@@ -97,8 +102,14 @@ impl History {
         self.kept_until = write.at.after(window_ms);
         self.writes.push(write);
         let outdated = self.writes.partition_point(|past| past.at.after(window_ms) < write.at);
-        let dropped = outdated.max(self.writes.len().saturating_sub(HISTORY_MAX));
+        let kept = (self.writes.len() - outdated).clamp(HISTORY_MIN, HISTORY_MAX);
+        let dropped = self.writes.len().saturating_sub(kept);
         self.forgotten = self.writes.drain(..dropped).next_back().or(self.forgotten);
+    }
+
+    /// Returns the writes that a retry can find.
+    pub fn known(&self) -> impl Iterator<Item = &PastWrite> {
+        self.writes.iter().chain(&self.creation)
     }
 
     /// Returns whether the list has every write that followed this revision.
@@ -222,8 +233,8 @@ mod tests {
 
     #[test]
     fn history_knows_what_it_dropped() {
-        let aged = history([0, 1, 500]);
-        assert_eq!((aged.writes.len(), aged.kept_until), (1, Millis(600)));
+        let aged = history([0; HISTORY_MIN + 1].into_iter().chain([500]));
+        assert_eq!((aged.writes.len(), aged.kept_until), (HISTORY_MIN, Millis(600)));
         assert_eq!([10, 11].map(|number| aged.reaches_back_to(ballot(number))), [false, true]);
 
         let full = history([0; HISTORY_MAX + 2]);

@@ -23,6 +23,8 @@ const EACH_QUORUM: u64 = LOCAL_ONE + 2;
 /// The most siblings in one outcome, over all its keys. A sibling is much larger once decoded, so the size of a
 /// message does not bound memory well enough.
 const SIBLINGS_MAX: usize = 1 << 18;
+/// A flag in the byte of a request's sloppiness. Only requests for atomic keys have it, and so only protocol 8.
+const MAY_BE_RETRY: u8 = 0x80;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -38,11 +40,12 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
         Level::EachQuorum => EACH_QUORUM,
     };
     b.varint(level);
-    b.put_u8(match request.sloppiness {
+    let sloppiness = match request.sloppiness {
         Sloppiness::Keyspace => 0,
         Sloppiness::Strict => 1,
         Sloppiness::Sloppy => 2,
-    });
+    };
+    b.put_u8(if request.may_be_retry { sloppiness | MAY_BE_RETRY } else { sloppiness });
     b.varint(request.timeout_ms.map_or(0, |timeout| timeout.saturating_add(1)));
     Uptime::put(request.until, b);
     b.varint(request.retry_of_ms_ago.map_or(0, |ago| ago.saturating_add(1)));
@@ -144,7 +147,9 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         EACH_QUORUM => Level::EachQuorum,
         count => Level::Count(u32::try_from(count - 4).map_err(|_| Malformed("level"))?),
     };
-    let sloppiness = match r.u8("sloppiness")? {
+    let flags = r.u8("sloppiness")?;
+    let may_be_retry = flags & MAY_BE_RETRY != 0;
+    let sloppiness = match flags & !MAY_BE_RETRY {
         0 => Sloppiness::Keyspace,
         1 => Sloppiness::Strict,
         2 => Sloppiness::Sloppy,
@@ -197,7 +202,17 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         }),
         _ => return Err(Malformed("operation")),
     };
-    Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
+    Ok(Request {
+        keyspace,
+        key,
+        level,
+        sloppiness,
+        timeout_ms,
+        until,
+        retry_of_ms_ago,
+        may_be_retry,
+        operation,
+    })
 }
 
 fn read_want(r: &mut Reader) -> Result<Want, Malformed> {

@@ -127,6 +127,33 @@ fn a_retry_gets_its_first_revision() {
 }
 
 #[test]
+fn a_late_retry_is_never_told_changed() {
+    let mut cluster = cluster(Policy::Atomic);
+    let saved = |request| Request { may_be_retry: true, ..request };
+    let create = saved(put(&cluster, "a", Basis::Absent, 200, None));
+    let Outcome::Wrote(created) = cluster.call(0, create.clone()) else { panic!() };
+    let swap = saved(put(&cluster, "b", Basis::Unchanged(created.context.clone()), 201, None));
+    let Outcome::Wrote(swapped) = cluster.call(0, swap.clone()) else { panic!() };
+
+    const HOUR_MS: u64 = 3_600_000;
+    cluster.ahead_ms = vec![HOUR_MS as _; 3];
+    cluster.wrote(1, LEVEL, "c", Basis::Blind);
+    assert!(matches!(cluster.call(2, swap.clone()), Outcome::Wrote(again) if again.dot == swapped.dot));
+
+    for _ in 0..HISTORY_MAX {
+        cluster.wrote(1, LEVEL, "c", Basis::Blind);
+    }
+    for node in 0..3 {
+        assert!(matches!(cluster.call(node, swap.clone()), Outcome::Failed(Problem::Uncertain { .. })));
+        assert!(
+            matches!(cluster.call(node, create.clone()), Outcome::Wrote(again) if again.dot == created.dot)
+        );
+    }
+    let rival = saved(put(&cluster, "d", Basis::Absent, 202, None));
+    assert!(matches!(cluster.call(0, rival), Outcome::Failed(Problem::Changed { .. })));
+}
+
+#[test]
 fn a_retry_needs_no_history_if_the_key_is_unchanged() {
     let mut cluster = cluster(Policy::Atomic);
     let base = cluster.wrote(0, LEVEL, "a", Basis::Absent).context;

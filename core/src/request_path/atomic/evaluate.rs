@@ -33,7 +33,7 @@ pub(super) enum Verdict {
 
 impl Write {
     pub(super) fn verdict(&self, ctx: &StepContext, state: &Acceptor, wall: Millis) -> Verdict {
-        let earlier = state.history.writes.iter().find(|past| past.request.id_hash() == self.mark.id_hash());
+        let earlier = state.history.known().find(|past| past.request.id_hash() == self.mark.id_hash());
         if let Some(past) = earlier.filter(|_| !mutant!(ctx, RetryWithoutMarks)) {
             return if past.request == self.mark {
                 Verdict::Applied(past.revision)
@@ -44,13 +44,7 @@ impl Write {
         if self.may_be_forgotten(ctx, state, wall) && !mutant!(ctx, ForgottenIsChanged) {
             return Verdict::Unknown;
         }
-        let current = state.value().map(|(revision, _)| revision);
-        let holds = match self.condition {
-            Condition::Always => true,
-            Condition::Absent => current.is_none(),
-            Condition::Revision(base) => current == Some(base),
-        };
-        if holds { Verdict::Applies } else { Verdict::Changed }
+        if self.condition.holds(state) { Verdict::Applies } else { Verdict::Changed }
     }
 
     /// Returns whether an earlier attempt may have taken effect although the key's history lacks it.
@@ -60,13 +54,12 @@ impl Write {
         if self.first_ballot.zip(forgotten).is_some_and(|(first, past)| past.revision >= first) {
             return true;
         }
-        let Some(first_attempt) = self.first_attempt else { return false };
         if let Condition::Revision(base) = self.condition {
             // A restored key has no history, but a write that took effect would have changed its revision.
-            let is_unchanged = state.value().is_some_and(|(revision, _)| revision == base);
-            return !is_unchanged && !state.history.reaches_back_to(base);
+            return self.may_be_retry && !self.condition.holds(state) && !state.history.reaches_back_to(base);
         }
         // Without a base revision, only the clocks can say where the first attempt would lie.
+        let Some(first_attempt) = self.first_attempt else { return false };
         let earliest = Millis(first_attempt.0.saturating_sub(SKEW_MS_MAX));
         let may_be_collected = earliest.after(ctx.config.atomic_retry_window_ms) <= wall;
         may_be_collected || forgotten.is_some_and(|past| past.at >= earliest)
@@ -85,9 +78,13 @@ impl Write {
             expires_at: self.ttl_ms.map(|ttl_ms| wall.after(ttl_ms)),
             ancestry: None,
         };
+        let creates = state.value().is_none() && self.content != Content::Tombstone;
         state.register = Register::of(ballot.dot(), version);
         let past = PastWrite { revision: ballot, at: wall, request: self.mark };
         state.history.push(past, ctx.config.atomic_retry_window_ms);
+        if creates {
+            state.history.creation = state.history.writes.last().copied();
+        }
     }
 }
 
@@ -121,7 +118,7 @@ impl Chosen<'_> {
             Verdict::Applied(revision) => return Some(self.wrote(cluster_view, write, revision)),
             Verdict::Changed => {
                 // A revision never returns, but a key can become absent again while an earlier attempt is under way.
-                let is_conclusive = write.first_attempt.is_some() && write.condition != Condition::Absent;
+                let is_conclusive = write.may_be_retry && write.condition != Condition::Absent;
                 Problem::Changed { context: self.context(cluster_view), is_conclusive }
             }
             Verdict::Unknown => waiting.uncertain(ctx),
@@ -175,7 +172,7 @@ impl Chosen<'_> {
             WriteId::Dot(dot) => past.revision.dot() == dot,
         };
         let current = self.state.register.winner.as_ref().and_then(|(_, version)| version.request);
-        match self.state.history.writes.iter().find(is_it) {
+        match self.state.history.known().find(is_it) {
             None => WriteEffect::Unknown,
             Some(past) if current == Some(past.request) => WriteEffect::Live(past.revision.dot()),
             Some(past) => WriteEffect::Replaced(past.revision.dot()),

@@ -254,6 +254,8 @@ fn a_moving_key_needs_both_majorities() {
 #[test]
 fn a_delayed_retry_is_not_applied_again() {
     let mut cluster = cluster(Policy::Atomic, None);
+    // A key never forgets its creation, so the retried write must be a later one.
+    cluster.wrote(0, LEVEL, "created", Basis::Blind);
     let first = put(&cluster, Basis::Blind, 200);
     assert!(matches!(cluster.call(0, first.clone()), Outcome::Wrote(_)));
     for _ in 0..HISTORY_MAX {

@@ -3,7 +3,7 @@
 use crate::base::id::Millis;
 use crate::model::request::{Acks, Basis, Operation, Problem, Request, Want, WriteId};
 use crate::model::target::Target;
-use crate::model::version::{Ballot, Content, RequestMark};
+use crate::model::version::{Acceptor, Ballot, Content, RequestMark};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
@@ -40,7 +40,9 @@ pub(super) struct Write {
     pub(super) mark: RequestMark,
     /// The node's uptime from which the write must not be proposed, because its client may have given up.
     pub(super) until_ms: u64,
-    /// For a client's retry, the time of its first attempt.
+    /// Whether the client may have sent the write before.
+    pub(super) may_be_retry: bool,
+    /// For a client's retry, the time of its first attempt, if the client knows it.
     pub(super) first_attempt: Option<Millis>,
     /// The ballot in which this node first asked replicas to accept the write.
     pub(super) first_ballot: Option<Ballot>,
@@ -152,6 +154,7 @@ impl Write {
             condition,
             mark: RequestMark::new(*request_id, fingerprint),
             until_ms: membership.running_ms_at(ctx.now, admitted.deadline),
+            may_be_retry: request.may_be_retry || request.retry_of_ms_ago.is_some(),
             first_attempt: request.retry_of_ms_ago.map(|ago_ms| Millis(sent_ms.saturating_sub(ago_ms))),
             first_ballot: None,
         })
@@ -159,6 +162,15 @@ impl Write {
 }
 
 impl Condition {
+    pub(super) fn holds(self, state: &Acceptor) -> bool {
+        let current = state.value().map(|(revision, _)| revision);
+        match self {
+            Condition::Always => true,
+            Condition::Absent => current.is_none(),
+            Condition::Revision(base) => current == Some(base),
+        }
+    }
+
     /// Returns the condition of a write. A plain context is one too, because an atomic key has no siblings.
     fn of(cluster_view: &ClusterView, target: &Target, basis: &Basis) -> Result<Condition, Problem> {
         match basis {

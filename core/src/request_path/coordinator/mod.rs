@@ -159,6 +159,9 @@ impl Coordinator {
         let mut need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if entry.settings.policy == Policy::Atomic {
             need = atomic::need(&entry.settings, &request, need)?;
+        } else {
+            // The request may be forwarded to an earlier release, which does not know this flag.
+            request.may_be_retry = false;
         }
         if matches!(origin, Origin::Peer { node, .. } if cluster_view.is_remote(node))
             && need.scope == Scope::Local

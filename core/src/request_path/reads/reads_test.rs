@@ -19,6 +19,7 @@ fn request(level: Level, operation: Operation) -> Request {
         timeout_ms: Some(3_000),
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation,
     }
 }

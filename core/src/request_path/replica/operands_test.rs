@@ -91,6 +91,7 @@ fn send(cluster: &mut Cluster, node: usize, ticket: ClientTicket, level: Level, 
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation,
     };
     cluster.queue.push_back((node, Event::Client { ticket, request }));

@@ -32,6 +32,7 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: Some(ago_ms),
+        may_be_retry: false,
         operation,
     };
     cluster.queue.push_back((node, Event::Client { ticket, request }));

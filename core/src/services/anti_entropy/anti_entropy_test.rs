@@ -29,6 +29,7 @@ impl Cluster {
             timeout_ms: None,
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             operation: Operation::Put {
                 value: Bytes::copy_from_slice(value.as_bytes()),
                 content_type: None,

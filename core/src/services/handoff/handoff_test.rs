@@ -142,6 +142,7 @@ impl Scene {
             timeout_ms: None,
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             operation,
         };
         let ticket = ClientTicket(99_000);
@@ -210,6 +211,7 @@ fn a_silent_primary_is_given_up_on_after_a_while_and_counts_once_when_it_speaks_
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation: put("v"),
     };
     let ticket = ClientTicket(500);

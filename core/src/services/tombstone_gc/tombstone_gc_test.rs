@@ -431,6 +431,7 @@ fn many_keys_are_collected_in_few_rounds() {
             timeout_ms: None,
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             sloppiness: crate::model::request::Sloppiness::Keyspace,
             operation,
         };

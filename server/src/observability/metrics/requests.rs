@@ -192,6 +192,7 @@ mod tests {
             timeout_ms: None,
             until: None,
             retry_of_ms_ago: None,
+            may_be_retry: false,
             operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
         }
     }

@@ -62,14 +62,10 @@ pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Pro
             patch: None,
         },
     };
-    request(
-        put.keyspace,
-        whole_key(put.key, &put.sort_key)?,
-        put.write,
-        "write",
-        (put.timeout_ms, put.until, put.retry_of_ms_ago),
-        operation,
-    )
+    let times = (put.timeout_ms, put.until, put.retry_of_ms_ago);
+    let key = whole_key(put.key, &put.sort_key)?;
+    let request = request(put.keyspace, key, put.write, "write", times, operation)?;
+    Ok(Request { may_be_retry: put.may_be_retry, ..request })
 }
 
 pub(crate) fn patch(patch: v1::PatchRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -99,14 +95,10 @@ pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Req
         basis: basis(delete.context, delete.blind, delete.if_unchanged_since, false)?,
         request_id: ids.of(&delete.request_id)?,
     };
-    request(
-        delete.keyspace,
-        whole_key(delete.key, &delete.sort_key)?,
-        delete.write,
-        "write",
-        (delete.timeout_ms, delete.until, delete.retry_of_ms_ago),
-        operation,
-    )
+    let times = (delete.timeout_ms, delete.until, delete.retry_of_ms_ago);
+    let key = whole_key(delete.key, &delete.sort_key)?;
+    let request = request(delete.keyspace, key, delete.write, "write", times, operation)?;
+    Ok(Request { may_be_retry: delete.may_be_retry, ..request })
 }
 
 pub(crate) fn apply(apply: v1::ApplyRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -237,7 +229,17 @@ pub(crate) fn request(
     let timeout_ms = (timeout_ms != 0).then_some(timeout_ms.into());
     let until = until.map(|v1::Moment { session, running_ms }| Uptime { boot_id: session, running_ms });
     let retry_of_ms_ago = (retry_of_ms_ago != 0).then_some(retry_of_ms_ago);
-    Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
+    Ok(Request {
+        keyspace,
+        key,
+        level,
+        sloppiness,
+        timeout_ms,
+        until,
+        retry_of_ms_ago,
+        may_be_retry: false,
+        operation,
+    })
 }
 
 /// Returns what a write is based on. Nodes of earlier releases see a conditional write as having no basis,

@@ -80,7 +80,7 @@ pub(super) const RETRY_OF: &Param = &query(
     "retry_of_ms_ago",
     Kind::I64,
     "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win. \
-     An atomic keyspace needs it to rule out a second effect.",
+     An atomic keyspace needs it to rule out a second effect. 0 marks a first attempt.",
 );
 pub(super) const CONTEXT: &Param =
     &header("Merganser-Context", Kind::Hex, "The context of the read or write that this write is based on.");
@@ -383,6 +383,7 @@ impl KeyWrite<'_> {
             _ => Bytes::new(),
         };
         let retry_of_ms_ago = args.number(RETRY_OF).unwrap_or(0);
+        let may_be_retry = args.all(IDEMPOTENCY_KEY).next().is_some() && args.number(RETRY_OF).is_none();
         // `until` stays unset, so the node derives it, and refuses a write that may have waited through a pause.
         match self.kind {
             Write::Put => {
@@ -405,6 +406,7 @@ impl KeyWrite<'_> {
                     timeout_ms,
                     request_id,
                     retry_of_ms_ago,
+                    may_be_retry,
                     ..Default::default()
                 };
                 kv.put(service_request(head, put)).await
@@ -446,6 +448,7 @@ impl KeyWrite<'_> {
                     timeout_ms,
                     request_id,
                     retry_of_ms_ago,
+                    may_be_retry,
                     until: None,
                 };
                 kv.delete(service_request(head, delete)).await

@@ -167,6 +167,12 @@ impl World {
         if let Some(write) = write.map(|write| &mut history.writes[write]) {
             let first_us = write.effective_attempts().next().map(|first| first.begun_us);
             request.retry_of_ms_ago = first_us.map(|first_us| (self.now_us - first_us).div_ceil(1_000));
+            // A client that continues with a saved request id does not know when its first attempt was sent.
+            let has_revision = matches!(write.condition, Condition::Revision(_));
+            request.may_be_retry = first_us.is_some_and(|first_us| has_revision && first_us % 2 == 0);
+            if request.may_be_retry {
+                request.retry_of_ms_ago = None;
+            }
             write.attempts.push(Attempt {
                 begun_us: self.now_us,
                 ended_us: until_us,

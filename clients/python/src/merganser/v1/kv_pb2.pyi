@@ -237,7 +237,7 @@ class GetFrame(_message.Message):
     def __init__(self, header: _Optional[_Union[GetReply, _Mapping]] = ..., chunk: _Optional[_Union[GetFrame.Chunk, _Mapping]] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap")
+    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap", "may_be_retry")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -257,6 +257,7 @@ class PutRequest(_message.Message):
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CAN_SEND_BASE_FIELD_NUMBER: _ClassVar[int]
     REFUSE_OVERLAP_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     value: bytes
@@ -276,7 +277,8 @@ class PutRequest(_message.Message):
     expires_at_ms: int
     can_send_base: bool
     refuse_overlap: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ...) -> None: ...
+    may_be_retry: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ...) -> None: ...
 
 class PatchRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago")
@@ -319,7 +321,7 @@ class PatchRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key")
+    __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key", "may_be_retry")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
@@ -331,6 +333,7 @@ class DeleteRequest(_message.Message):
     RETRY_OF_MS_AGO_FIELD_NUMBER: _ClassVar[int]
     IF_UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     context: bytes
@@ -342,7 +345,8 @@ class DeleteRequest(_message.Message):
     retry_of_ms_ago: int
     if_unchanged_since: bytes
     sort_key: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ...) -> None: ...
+    may_be_retry: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: bool = ...) -> None: ...
 
 class ApplyRequest(_message.Message):
     __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key")

@@ -8,6 +8,10 @@ use bytes::{BufMut, BytesMut};
 
 /// A ballot, a time and a mark take at least this many bytes.
 const WRITE_BYTES_MIN: usize = 19;
+/// How the creation is stored: not at all, after the list, or as `LISTED` plus its index in the list.
+const NO_CREATION: u8 = 0;
+const UNLISTED: u8 = 1;
+const LISTED: u8 = 2;
 
 pub(crate) fn put_ballot(buffer: &mut BytesMut, ballot: Ballot) {
     buffer.varint(ballot.term);
@@ -23,10 +27,22 @@ pub(super) fn put_history(head: &mut BytesMut, history: &History) {
     head.put_u8(u8::from(history.forgotten.is_some()));
     head.varint(history.writes.len() as u64);
     for write in history.forgotten.iter().chain(&history.writes) {
-        put_ballot(head, write.revision);
-        head.varint(write.at.0);
-        head.put_slice(&write.request.0);
+        put_write(head, write);
     }
+    let Some(creation) = &history.creation else { return head.put_u8(NO_CREATION) };
+    match history.writes.iter().position(|write| write == creation) {
+        Some(index) => head.put_u8(LISTED + index as u8),
+        None => {
+            head.put_u8(UNLISTED);
+            put_write(head, creation);
+        }
+    }
+}
+
+fn put_write(head: &mut BytesMut, write: &PastWrite) {
+    put_ballot(head, write.revision);
+    head.varint(write.at.0);
+    head.put_slice(&write.request.0);
 }
 
 pub(super) fn read_history(head: &mut Reader) -> Result<History, Malformed> {
@@ -41,7 +57,12 @@ pub(super) fn read_history(head: &mut Reader) -> Result<History, Malformed> {
     for _ in 0..count {
         writes.push(read_write(head)?);
     }
-    Ok(History { writes, forgotten, kept_until })
+    let creation = match head.u8("creation")? {
+        NO_CREATION => None,
+        UNLISTED => Some(read_write(head)?),
+        listed => Some(*writes.get(usize::from(listed - LISTED)).ok_or(Malformed("creation"))?),
+    };
+    Ok(History { writes, forgotten, creation, kept_until })
 }
 
 fn read_write(head: &mut Reader) -> Result<PastWrite, Malformed> {

@@ -70,6 +70,7 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: None,
+        may_be_retry: false,
         operation: Operation::Query { path: Bytes::new(), at_least: Vec::new() },
     };
     let ticket = ClientTicket(999);

@@ -121,6 +121,7 @@ fn send_both(
             timeout_ms: None,
             until: None,
             retry_of_ms_ago,
+            may_be_retry: false,
             operation: Operation::Put {
                 value: Bytes::from_static(value.as_bytes()),
                 content_type: None,

@@ -186,6 +186,7 @@ export interface PutRequest {
   expiresAtMs?: bigint | undefined;
   canSendBase: boolean;
   refuseOverlap: boolean;
+  mayBeRetry: boolean;
 }
 
 export interface PatchRequest {
@@ -224,6 +225,7 @@ export interface DeleteRequest {
   retryOfMsAgo: bigint;
   ifUnchangedSince: Buffer;
   sortKey: Buffer;
+  mayBeRetry: boolean;
 }
 
 export interface ApplyRequest {
@@ -2073,6 +2075,7 @@ function createBasePutRequest(): PutRequest {
     expiresAtMs: undefined,
     canSendBase: false,
     refuseOverlap: false,
+    mayBeRetry: false,
   };
 }
 
@@ -2143,6 +2146,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.refuseOverlap !== false) {
       writer.uint32(152).bool(message.refuseOverlap);
+    }
+    if (message.mayBeRetry !== false) {
+      writer.uint32(160).bool(message.mayBeRetry);
     }
     return writer;
   },
@@ -2312,6 +2318,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.refuseOverlap = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.mayBeRetry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2356,6 +2370,7 @@ export const PutRequest: MessageFns<PutRequest> = {
       : undefined;
     message.canSendBase = object.canSendBase ?? false;
     message.refuseOverlap = object.refuseOverlap ?? false;
+    message.mayBeRetry = object.mayBeRetry ?? false;
     return message;
   },
 };
@@ -2611,6 +2626,7 @@ function createBaseDeleteRequest(): DeleteRequest {
     retryOfMsAgo: 0n,
     ifUnchangedSince: Buffer.alloc(0),
     sortKey: Buffer.alloc(0),
+    mayBeRetry: false,
   };
 }
 
@@ -2651,6 +2667,9 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
     }
     if (message.sortKey.length !== 0) {
       writer.uint32(90).bytes(message.sortKey);
+    }
+    if (message.mayBeRetry !== false) {
+      writer.uint32(96).bool(message.mayBeRetry);
     }
     return writer;
   },
@@ -2756,6 +2775,14 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
             message.sortKey = Buffer.from(reader.bytes());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.mayBeRetry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2790,6 +2817,7 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
       : 0n;
     message.ifUnchangedSince = object.ifUnchangedSince ?? Buffer.alloc(0);
     message.sortKey = object.sortKey ?? Buffer.alloc(0);
+    message.mayBeRetry = object.mayBeRetry ?? false;
     return message;
   },
 };
