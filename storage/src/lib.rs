@@ -41,7 +41,7 @@ pub use error::Error;
 pub use key_span::KeySpan;
 pub use loan::Borrower;
 pub use metrics::{Metrics, SYNC_BOUNDS_MICROS, SyncTimes};
-pub use names::is_database_file;
+pub use names::{ballast as ballast_path, is_database_file};
 pub use options::{Background, Options};
 pub use packed::PackedBody;
 pub use record::{

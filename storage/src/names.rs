@@ -71,7 +71,8 @@ pub fn is_database_file(name: &str) -> bool {
     name == CURRENT_TEMPORARY || name == BALLAST || file_kind(name).is_some()
 }
 
-pub(crate) fn ballast(dir: &Path) -> PathBuf {
+/// Returns the path of the file that reserves disk space. It is missing while the disk is full.
+pub fn ballast(dir: &Path) -> PathBuf {
     dir.join(BALLAST)
 }
 

@@ -154,14 +154,19 @@ fn existing(path: &Path) -> &Path {
     path.ancestors().find(|part| part.exists()).unwrap_or(Path::new("."))
 }
 
+/// Checks the space that is left for data. While the ballast is missing, as before the first start or on a full disk,
+/// the file system counts its space as free, but the node must reserve it before it accepts puts.
 fn disk_space(config: &Config, machine: &Machine) -> Option<Finding> {
-    let (free, size) = (machine.disk_free_bytes?, machine.disk_size_bytes?);
+    let Config { storage, .. } = config;
+    let held = std::fs::metadata(merganser_storage::ballast_path(&storage.dir)).map_or(0, |file| file.len());
+    let lacking = (storage.ballast_mb << 20).saturating_sub(held);
+    let (free, size) = ((machine.disk_free_bytes? - lacking as f64).max(0.0), machine.disk_size_bytes?);
     let percent = 100.0 * free / size.max(1.0);
-    let needed_mb = config.storage.ballast_mb + 2 * config.storage.memtable_mb;
-    let what = format!("{:.0} % of the disk is free ({:.1} GiB)", percent, free / f64::from(1 << 30));
+    let what =
+        format!("{:.0} % of the disk is free for data ({:.1} GiB)", percent, free / f64::from(1 << 30));
     let advice = "free up disk space, or move `storage.dir` to a larger disk; compaction also needs space";
     let verdict = match percent {
-        _ if free < (needed_mb << 20) as f64 => Verdict::Broken,
+        _ if free < ((2 * storage.memtable_mb) << 20) as f64 => Verdict::Broken,
         percent if percent < FREE_PERCENT.1 => Verdict::Broken,
         percent if percent < FREE_PERCENT.0 => Verdict::Warning,
         _ => return Some(sound("disk", what)),
@@ -349,12 +354,15 @@ fn peers(snapshot: &Snapshot, directory: &Directory) -> Vec<Finding> {
         let name = &member.name;
         let found = match (member.forgotten, member.linked, member.state) {
             (true, ..) => {
-                let what = format!("{name} was offline for so long that its disk is forgotten");
+                let what = format!(
+                    "the disk of {name} is forgotten, because it was declared lost or offline for too long"
+                );
                 finding(
                     "peers",
                     Verdict::Broken,
                     what,
-                    "start it; it moves its old data aside and is rebuilt from other replicas",
+                    "start it, so that it moves its old data aside and is rebuilt from other replicas, or remove it \
+                     as `merganser cluster status` advises",
                 )
             }
             (_, false, _) => {
@@ -405,4 +413,29 @@ fn plugins(snapshot: &Snapshot) -> Finding {
         what,
         "see the log for the cause; after fixing it, run `merganser plugin rearm KEYSPACE`",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ballast_is_not_free_space() {
+        let (dir, mut config) = (tempfile::tempdir().unwrap(), Config::default());
+        config.storage.dir = dir.path().into();
+        (config.storage.ballast_mb, config.storage.memtable_mb) = (100, 4);
+        let check = |free_mb: u32| {
+            let mut machine = Machine::default();
+            machine.disk_free_bytes = Some(f64::from(free_mb << 20));
+            machine.disk_size_bytes = Some(f64::from(500 << 20));
+            let Finding { verdict, what, .. } = disk_space(&config, &machine).unwrap();
+            (verdict, what.split_once(" %").unwrap().0.parse::<u32>().unwrap())
+        };
+        // A full disk has released its ballast.
+        assert_eq!(check(100), (Verdict::Broken, 0));
+        assert_eq!(check(150), (Verdict::Warning, 10));
+        let ballast = std::fs::File::create(merganser_storage::ballast_path(dir.path())).unwrap();
+        ballast.set_len(100 << 20).unwrap();
+        assert_eq!(check(100), (Verdict::Sound, 20));
+    }
 }
