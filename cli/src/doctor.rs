@@ -7,7 +7,10 @@
 
 use crate::{
     args::Global,
-    cluster::foreign::{self, Foreign},
+    cluster::{
+        datacenters,
+        foreign::{self, Foreign},
+    },
     connect,
     failure::Exit,
     output::{Output, table},
@@ -17,7 +20,7 @@ use clap::Args;
 use futures::future::join_all;
 use merganser_client::{
     Admin, Error,
-    proto::{Finding, NodeStatus, StatusReply, finding::Verdict},
+    proto::{Finding, Keyspace, NodeStatus, StatusReply, finding::Verdict},
 };
 use merganser_server::Config;
 use serde_json::json;
@@ -136,6 +139,10 @@ async fn examine(admin: &Admin) -> Result<Vec<NodeFinding>> {
         statuses.extend(status);
     }
     found.extend(check_versions(&statuses).map(|finding| (String::new(), finding)));
+    // A node that cannot list the keyspaces has a finding of its own already.
+    for keyspace in admin.keyspaces().await.unwrap_or_default() {
+        found.extend(check_copies(&keyspace, &asked).map(|finding| (String::new(), finding)));
+    }
     Ok(found)
 }
 
@@ -161,6 +168,29 @@ fn check_versions(statuses: &[StatusReply]) -> Option<Finding> {
         what: format!("nodes run {}", versions.into_iter().collect::<Vec<_>>().join(" and ")),
         advice: "finish the upgrade: upgrade all nodes to the newer version".into(),
     })
+}
+
+/// Reports a keyspace that has no copy outside lost members, or only one although the cluster could hold more.
+fn check_copies(keyspace: &Keyspace, status: &StatusReply) -> Option<Finding> {
+    let (name, lost) = (&keyspace.name, &status.members.as_ref()?.lost);
+    let holders = status.nodes.iter().filter(|node| node.weight > 0.0 && !lost.contains(&node.name));
+    let mut left = 0;
+    for copies in crate::keyspace::copies(keyspace.settings.as_ref()?) {
+        let there = holders.clone().filter(|node| datacenters::of(node) == copies.datacenter);
+        left += there.count().min(copies.n as usize);
+    }
+    let (verdict, what) = match left {
+        0 => (Verdict::Broken, format!("{name} has no copy, because its members are lost")),
+        1 if holders.count() > 1 => {
+            (Verdict::Warning, format!("{name} has only one copy, so the loss of a disk loses keys"))
+        }
+        _ => return None,
+    };
+    let advice = match lost.is_empty() {
+        true => format!("add copies with `merganser cluster preview --copies {name}:DATACENTER=N`"),
+        false => "follow the line `lost:` of `merganser cluster status`".to_owned(),
+    };
+    Some(Finding { area: "keyspaces".into(), verdict: verdict.into(), what, advice })
 }
 
 #[cfg(test)]

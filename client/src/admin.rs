@@ -440,13 +440,20 @@ impl Admin {
     /// Previews the effect of these membership edits without applying them. With no edits, previews adding
     /// all candidates.
     pub async fn preview(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
-        self.send_preview(v1::PreviewRequest { edits, queue: false }).await
+        self.send_preview(v1::PreviewRequest { edits, ..Default::default() }).await
     }
 
     /// Like [`Admin::preview`], but starts from the membership that will result from all running and queued
     /// changes.
     pub async fn preview_queued(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
-        self.send_preview(v1::PreviewRequest { edits, queue: true }).await
+        self.send_preview(v1::PreviewRequest { edits, queue: true, recovery: false }).await
+    }
+
+    /// Previews what [`Admin::recover`] would lose, without changing anything.
+    pub async fn preview_recovery(&self, lost: Vec<String>) -> Result<v1::PreviewReply, Error> {
+        let lose = |node| v1::Edit { node, change: Some(v1::edit::Change::Lose(v1::edit::Plain {})) };
+        let edits = lost.into_iter().map(lose).collect();
+        self.send_preview(v1::PreviewRequest { edits, queue: false, recovery: true }).await
     }
 
     async fn send_preview(&self, request: v1::PreviewRequest) -> Result<v1::PreviewReply, Error> {

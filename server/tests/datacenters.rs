@@ -56,7 +56,11 @@ async fn copies_are_previewed_and_a_join_bundle_names_datacenters() {
     let admin = ClusterClient::new(cluster.channel(0).await);
     let preview = async |node: &str, change| {
         let edits = vec![v1::Edit { node: node.into(), change: Some(change) }];
-        admin.clone().preview(v1::PreviewRequest { edits, queue: false }).await.map(|it| it.into_inner())
+        admin
+            .clone()
+            .preview(v1::PreviewRequest { edits, ..Default::default() })
+            .await
+            .map(|it| it.into_inner())
     };
     let to = |all| Change::Copies(v1::KeyspaceCopies { keyspace: "k".into(), copies: copies(all) });
     let (before, after) = (copies(&[("us", 1)]), copies(&[("us", 3)]));

@@ -109,7 +109,10 @@ async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_me
     cluster.console("kill b").await.unwrap();
     expect_output(&cluster, "keyspace create after", "cluster recover --help").await;
     expect_output(&cluster, "get before key --read one", "value").await;
-    expect_output(&cluster, "cluster recover --lost a,b", "add --yes").await;
+    for wanted in ["add --yes", "only on a, b are lost; that can be any write to before"] {
+        expect_output(&cluster, "cluster recover --lost a,b", wanted).await;
+    }
+    expect_output(&cluster, "cluster recover --lost a", "start b first").await;
     expect_output(&cluster, "cluster recover --lost a,b --yes", "of generation 2; voters: c").await;
     text(&run(&cluster, "keyspace create after").await);
     expect_output(&cluster, &format!("cluster outcome 2-{:032}", 0), "never will be").await;

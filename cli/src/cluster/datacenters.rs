@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Returns a node's datacenter, which earlier releases do not report.
-pub(super) fn of(node: &NodeStatus) -> &str {
+pub(crate) fn of(node: &NodeStatus) -> &str {
     const DEFAULT: &Datacenter = &Datacenter::DEFAULT;
     if node.datacenter.is_empty() { DEFAULT.as_str() } else { &node.datacenter }
 }

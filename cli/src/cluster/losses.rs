@@ -23,6 +23,12 @@ pub(super) fn advice(members: &Members) -> String {
     format!("start them with empty directories, or {otherwise}")
 }
 
+/// Formats a share of the keys, without rounding it to none or all.
+fn percent(share: f64) -> String {
+    let percent = if share < 1.0 { (share * 100.0).clamp(0.1, 99.9) } else { 100.0 };
+    format!("{percent:.1} %")
+}
+
 /// Returns the warnings of a preview about lost disks.
 pub(super) fn preview_lines(reply: &PreviewReply) -> Vec<String> {
     let mut lines = Vec::new();
@@ -35,14 +41,19 @@ pub(super) fn preview_lines(reply: &PreviewReply) -> Vec<String> {
             Some("is RESUMED, because the new replicas serve more keys than the old ones")
         }
         ChangeEffect::Replaced => Some("is REPLACED by this one, because some keys have only lost replicas"),
+        ChangeEffect::Continued => Some("GOES ON without the lost members"),
     };
     lines.extend(effect.map(|effect| format!("the running change {effect}")));
-    let percent = |share: f64| format!("{:.1} %", share * 100.0);
+    for change in &reply.dropped {
+        lines.push(format!("DROPPED: a queued change will not start ({change})"));
+    }
+    // A running change leaves copies on members that are not their key's replicas at present.
+    let bound = if effect.is_some() { "up to " } else { "" };
     for KeyspaceRisk { keyspace, lost_share, stranded_share, .. } in &reply.risks {
         if *lost_share > 0.0 {
             let share = percent(*lost_share);
             lines.push(format!(
-                "DATA LOSS in {keyspace}: for {share} of its keys, every replica is on a lost disk"
+                "DATA LOSS in {keyspace}: for {bound}{share} of its keys, every replica is on a lost disk"
             ));
         }
         if *stranded_share > 0.0 {
@@ -62,7 +73,9 @@ pub(super) fn preview_lines(reply: &PreviewReply) -> Vec<String> {
     }
     if effect.is_some() && reply.lost_share > 0.0 {
         lines.push(
-            "copies of those keys that other members still hold are used, but may lack recent writes".into(),
+            "keys that the running change has already copied to other members, or not yet removed from them, \
+             survive, but may lack recent writes"
+                .into(),
         );
     }
     if !reply.lost.is_empty() {
@@ -95,5 +108,23 @@ pub(super) fn effect_name(effect: ChangeEffect) -> Option<&'static str> {
         ChangeEffect::Aborted => Some("aborted"),
         ChangeEffect::Resumed => Some("resumed"),
         ChangeEffect::Replaced => Some("replaced"),
+        ChangeEffect::Continued => Some("continued"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_is_not_overstated() {
+        let line = |lost_share, effect: ChangeEffect| {
+            let risks = vec![KeyspaceRisk { keyspace: "k".into(), lost_share, ..Default::default() }];
+            preview_lines(&PreviewReply { risks, running_change: effect.into(), ..Default::default() })
+                .join("\n")
+        };
+        assert!(line(1.0, ChangeEffect::Unspecified).contains("for 100.0 % of"));
+        assert!(line(0.9999, ChangeEffect::Unspecified).contains("for 99.9 % of"));
+        assert!(line(1.0, ChangeEffect::Continued).contains("for up to 100.0 % of"));
     }
 }

@@ -3,9 +3,10 @@
 //!
 //! The cluster, not the CLI, decides whether a recovery is allowed.
 
+use super::losses;
 use crate::{
     args::Global,
-    failure::{Exit, Failure},
+    failure::{Exit, Failure, describe},
     output::Output,
 };
 use anyhow::Result;
@@ -18,13 +19,25 @@ pub(super) struct RecoverArgs {
     /// Stopped nodes whose disks are permanently lost. Leave out nodes that are running again on a new disk.
     #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = crate::args::list_item)]
     lost: Vec<String>,
-    /// Confirm the recovery. Keys and metadata changes that existed only on the lost disks are lost.
+    /// Confirm the recovery. Keys and metadata changes that existed only on the lost disks are lost [default: only
+    /// name the keyspaces at risk].
     #[arg(long)]
     yes: bool,
 }
 
+/// Describes what a recovery would put at risk.
+async fn risks(args: &RecoverArgs, global: &Global) -> Result<Vec<String>> {
+    let mut reply = global.admin().await?.preview_recovery(args.lost.clone()).await?;
+    reply.lost.sort();
+    Ok(losses::preview_lines(&reply))
+}
+
 pub(super) async fn recover(args: &RecoverArgs, global: &Global, output: Output) -> Result<Exit> {
     if !args.yes {
+        match risks(args, global).await {
+            Ok(lines) => lines.iter().for_each(|line| output.warn(line)),
+            Err(error) => output.warn(format_args!("no preview: {}", describe(&error).message)),
+        }
         let what = "a recovery loses the keys and metadata changes that existed only on the lost disks";
         return Err(Failure::usage(
             what,

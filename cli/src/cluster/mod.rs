@@ -3,7 +3,7 @@
 //! `cluster status` queries every node directly, because the other nodes notice a hung node only after a
 //! delay. The other subcommands are in submodules.
 
-mod datacenters;
+pub(crate) mod datacenters;
 mod disks;
 mod drain;
 pub(crate) mod foreign;

@@ -254,6 +254,7 @@ impl Estimate {
             "lost": reply.lost,
             "risks": reply.risks.iter().map(losses::risk_json).collect::<Vec<_>>(),
             "running_change": losses::effect_name(reply.running_change()),
+            "dropped": reply.dropped,
             "command": self.command(),
         })
     }

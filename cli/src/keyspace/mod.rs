@@ -407,10 +407,12 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         Action::Restore { name } => admin.restore_keyspace(&name).await?,
         Action::Truncate { name, yes, force } => {
             confirm(&name, &yes)?;
-            match force {
+            let keyspace = match force {
                 true => admin.force_truncate_keyspace(&name).await?,
                 false => admin.truncate_keyspace(&name).await?,
-            }
+            };
+            output.note(format!("{name} is truncated: it is empty now, and keeps its settings"));
+            keyspace
         }
     };
     let policy = keyspace.settings.as_ref().map_or("", |settings| &settings.policy);

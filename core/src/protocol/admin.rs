@@ -117,6 +117,11 @@ pub enum AdminRequest {
     /// Shows what the edits would do, without changing anything. With no edits, previews adding all
     /// candidates.
     Preview(Vec<Edit>, When),
+    /// Shows what [`AdminRequest::Recover`] would lose, without changing anything.
+    PreviewRecovery {
+        /// The names of the members whose disks are permanently lost.
+        lost: Vec<String>,
+    },
     /// Starts a previewed change, provided that the membership has not changed since the preview.
     Commit {
         /// The previewed edits.
@@ -189,8 +194,10 @@ pub struct Preview {
     pub lost: Vec<NodeId>,
     /// The keyspaces that lost disks put at risk.
     pub risks: Vec<KeyspaceRisk>,
-    /// What the edits do to the change in progress, unless it simply goes on.
+    /// What the edits do to the change in progress, if there is one.
     pub running_change: Option<ChangeEffect>,
+    /// Descriptions of the queued changes that would never begin.
+    pub dropped: Vec<String>,
     /// Unreachable members that the change would wait for.
     pub away: Vec<NodeId>,
 }
@@ -215,6 +222,8 @@ pub enum ChangeEffect {
     Resumed,
     /// It ends, and the new change does what is left of it.
     Replaced,
+    /// It goes on without the lost members.
+    Continued,
 }
 
 /// How a change affects the replication of one keyspace.

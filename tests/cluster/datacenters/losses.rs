@@ -60,12 +60,13 @@ async fn losing_the_destination_keeps_the_keys() {
         let refusal = printed(operator, &format!("keyspace {command}")).await;
         assert!(refusal.contains("us1 cannot be reached") && refusal.contains("--force"), "{refusal}");
     }
-    operator.run("keyspace truncate far --yes far --force").await;
+    let truncated = printed(operator, "keyspace truncate far --yes far --force").await;
+    assert!(truncated.contains("far is truncated"), "{truncated}");
     operator.run("keyspace drop far --yes far --force").await;
     operator.run("keyspace restore far").await;
     operator.run(&operator.preview("--copies k:us=1").await).await;
     let preview = until_it_says(operator, "cluster preview --lose-datacenter us", "next: ").await;
-    for wanted in ["change is ABORTED", "DATA LOSS in far: for 100.0 %", "any write to far, k that"] {
+    for wanted in ["change is ABORTED", "DATA LOSS in far: for up to 100.0 %", "any write to far, k that"] {
         assert!(preview.contains(wanted), "{preview}");
     }
     assert!(!preview.contains("DATA LOSS in k"), "{preview}");
@@ -86,6 +87,48 @@ async fn losing_the_destination_keeps_the_keys() {
     for wanted in ["keep its directory", "keep the directory"] {
         until_it_says(operator, "serve --name us1", wanted).await;
     }
+}
+
+#[tokio::test]
+async fn a_loss_between_two_steps_is_explained() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let operator = &Operator { dir: dir.path(), node: free_address() };
+    let _founder = operator.serve(&format!("--address {}", operator.node));
+    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let client = eventually("the founder serves", connect).await;
+    let _others = [operator.join("b").await, operator.join("c").await];
+    let mut us = Vec::new();
+    for name in ["us1", "us2"] {
+        us.push(operator.join_with(name, "--datacenter us").await);
+    }
+    operator.run(&format!("{} --wait", operator.preview("").await)).await;
+    operator.run("keyspace create k --policy siblings --copies us=2").await;
+
+    for node in &mut us {
+        node.kill().await.unwrap();
+    }
+    operator.run(&operator.preview("--copies k:default=2,us=2").await).await;
+    let preview = until_it_says(operator, "cluster preview --lose-datacenter us", "next: ").await;
+    for wanted in
+        ["change GOES ON", "will not start (copies k:default=2,us=2; step 2 of 2)", "for up to 100.0 %"]
+    {
+        assert!(preview.contains(wanted), "{preview}");
+    }
+    let row = preview.lines().find(|line| line.trim_start().starts_with("us1")).unwrap();
+    assert_eq!(Vec::from_iter(row.split_whitespace())[..5], ["us1", "100.0", "%", "0.0", "%"]);
+    operator.run(&operator.preview("--lose-datacenter us").await).await;
+
+    let flags = "--copies k:default=2 --leave us1 --leave us2";
+    until_it_says(operator, "cluster status", flags).await;
+    until_it_says(operator, "doctor", "k has only one copy").await;
+    operator.run(&format!("{} --wait", operator.preview(flags).await)).await;
+    let status = until_it_says(operator, "cluster status", "was lost when the change was due").await;
+    assert!(!status.contains("is lost"), "{status}");
+    assert!(!printed(operator, "doctor").await.contains("one copy"));
+    client.keyspace("k").with_write_level(Level::All).put_blind("again", "served").await.unwrap();
 }
 
 #[tokio::test]

@@ -18,6 +18,8 @@ use std::str::FromStr;
 pub const ZONE_BYTES_MAX: usize = 64;
 /// Maximum length of the stored summary of a change.
 const SUMMARY_CHARS_MAX: usize = 400;
+/// What follows a member's name in the refusal of a change that would give it keys.
+const IS_LOST: &str = " is lost and cannot receive keys";
 
 /// One edit of the membership or of a replication factor. Members and keyspaces are identified by name.
 ///
@@ -138,6 +140,18 @@ impl Layout {
         let candidates =
             self.members.iter().filter(|member| self.admission(member.ring.id) == Admission::Candidate);
         candidates.map(|member| Edit::Add(member.name.clone())).collect()
+    }
+
+    /// Returns why a queued change never began. The stored reason may advise what to do about a lost member, which
+    /// is left out once that member has left or returned.
+    pub fn refusal_of(&self, record: &MoveRecord) -> Option<String> {
+        let refusal = record.refusal.as_ref()?;
+        Some(match refusal.split_once(IS_LOST) {
+            Some((name, _)) if !self.is_absent(NodeId::from_name(name)) => {
+                format!("{name} was lost when the change was due")
+            }
+            _ => refusal.clone(),
+        })
     }
 
     /// Returns the digest of these edits on this layout.
@@ -346,7 +360,7 @@ impl RoleDraft<'_> {
         };
         match holders().find(|it| layout.is_absent(it.ring.id) && !is_being_vacated(it.ring.datacenter)) {
             Some(lost) => Err(format!(
-                "{0} is lost and cannot receive keys; start {0} with an empty directory, or let it \
+                "{0}{IS_LOST}; start {0} with an empty directory, or let it \
                  leave or replace it in the same change",
                 lost.name
             )),

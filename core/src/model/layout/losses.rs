@@ -256,6 +256,12 @@ impl Metadata {
             if kept.is_empty() {
                 kept.push((*largest, factor.most().min(*most)));
             }
+            // Single copies were safe only beside the lost ones. The first step of a change leaves such a copy.
+            if kept.iter().all(|(_, n)| *n == 1) {
+                for (datacenter, n) in &mut kept {
+                    *n = factor.most().min(holders[datacenter]);
+                }
+            }
             let kept = ReplicationFactor::new(kept).ok()?;
             if kept != factor {
                 copies.push(Edit::Copies(entry.name.clone(), kept));

@@ -140,7 +140,13 @@ fn a_recovery_checks_the_change_too() {
     cluster.crash(2, true);
     commit(&mut cluster, vec![Edit::CopiesInEach("k".into(), 1)]);
     kill(&mut cluster, &[1]);
-    cluster.admin_request(0, AdminRequest::Recover { lost: vec![name(1), name(2)] });
+    let lost = vec![name(1), name(2)];
+    let reply = cluster.admin_request(0, AdminRequest::PreviewRecovery { lost: lost.clone() });
+    let AdminReply::Preview(preview) = reply else { panic!("{reply:?}") };
+    assert_eq!(preview.running_change, Some(ChangeEffect::Aborted));
+    assert!(matches!(&preview.risks[..], [risk] if risk.has_unsent_writes && risk.shares.lost == 0.0));
+    assert!(layout(&cluster).lost.is_empty(), "a preview changes nothing");
+    cluster.admin_request(0, AdminRequest::Recover { lost });
     follow_advice(&mut cluster);
     assert!(layout(&cluster).ended[1].is_aborted);
     reads_all(&mut cluster, 0, Level::All);
@@ -191,10 +197,43 @@ fn keys_moving_both_ways_are_all_kept() {
     kill(&mut cluster, &US);
     let preview = preview(&mut cluster, lose_us());
     let shares = preview.risks.iter().map(|risk| (risk.shares.lost, risk.shares.stranded));
-    assert_eq!((preview.running_change, shares.collect()), (None, vec![(0.75, 0.25), (0.25, 0.0)]));
+    assert_eq!(shares.collect::<Vec<_>>(), [(0.75, 0.25), (0.25, 0.0)]);
+    assert_eq!(preview.running_change, Some(ChangeEffect::Continued));
     commit(&mut cluster, lose_us());
     until(&mut cluster, Some(Phase::Settled));
     ends_in_eu(&mut cluster);
+}
+
+#[test]
+fn a_loss_drops_the_second_step() {
+    for origin in ["eu", "us"] {
+        let mut cluster = eu_and_us(&[origin]);
+        commit(&mut cluster, vec![copies("k", &["eu", "us"])]);
+        until_moved(&mut cluster, Phase::Switch, 0.75);
+        kill(&mut cluster, &US);
+        let preview = preview(&mut cluster, lose_us());
+        assert_eq!(preview.running_change, Some(ChangeEffect::Continued), "{origin}");
+        assert_eq!(preview.dropped, ["copies k:eu=3,us=3; step 2 of 2"]);
+        commit(&mut cluster, lose_us());
+        // The advice restores three copies, also where the first step has left one.
+        ends_in_eu(&mut cluster);
+        let refusals = layout(&cluster).ended.iter().filter_map(|it| layout(&cluster).refusal_of(it));
+        assert!(
+            matches!(&Vec::from_iter(refusals)[..], [it] if it.ends_with("was lost when the change was due"))
+        );
+    }
+}
+
+#[test]
+fn a_second_step_that_needs_no_lost_member_stays() {
+    let mut cluster = eu_and_us(&["us"]);
+    commit(&mut cluster, vec![copies("k", &["eu"])]);
+    until_moved(&mut cluster, Phase::Switch, 0.75);
+    kill(&mut cluster, &US);
+    assert!(preview(&mut cluster, lose_us()).dropped.is_empty());
+    commit(&mut cluster, lose_us());
+    ends_in_eu(&mut cluster);
+    assert!(layout(&cluster).ended.iter().all(|record| record.refusal.is_none()));
 }
 
 #[test]

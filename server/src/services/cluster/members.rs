@@ -6,7 +6,9 @@ use crate::node::inbox::Snapshot;
 use crate::services::messages::{copies, problem};
 use merganser_core::base::id::NodeId;
 use merganser_core::model::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase, Remedy};
-use merganser_core::protocol::admin::{ChangeEffect, CopiesChange, KeyspaceRisk, Preview, When};
+use merganser_core::protocol::admin::{
+    AdminRequest, ChangeEffect, CopiesChange, KeyspaceRisk, Preview, When,
+};
 use merganser_proto::v1::{self, edit};
 use tonic::Status;
 
@@ -43,6 +45,21 @@ pub(super) fn when(queue: bool) -> When {
     if queue { When::Queued } else { When::Now }
 }
 
+pub(super) fn preview_request(request: v1::PreviewRequest) -> Result<AdminRequest, Status> {
+    let edits = edits(request.edits)?;
+    if !request.recovery {
+        return Ok(AdminRequest::Preview(edits, when(request.queue)));
+    }
+    if request.queue {
+        return Err(problem::invalid("queue", "a recovery cannot be queued"));
+    }
+    let name = |edit| match edit {
+        Edit::Lose(name) => Ok(name),
+        _ => Err(problem::invalid("edits", "a recovery takes only `lose`")),
+    };
+    Ok(AdminRequest::PreviewRecovery { lost: edits.into_iter().map(name).collect::<Result<_, _>>()? })
+}
+
 pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
     let Preview {
         digest,
@@ -54,13 +71,14 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         lost,
         risks,
         running_change,
+        dropped,
         away,
         keyspaces,
     } = preview;
     let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
         node: directory.name(node),
         before,
-        after,
+        after: if layout.is_absent(node) { 0.0 } else { after },
     };
     let flow = |((from, to), share)| v1::Flow { from: directory.name(from), to: directory.name(to), share };
     let keyspace = |CopiesChange { keyspace, before, after, r, w }| v1::CopiesChange {
@@ -81,13 +99,14 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         Some(ChangeEffect::Aborted) => v1::ChangeEffect::Aborted,
         Some(ChangeEffect::Resumed) => v1::ChangeEffect::Resumed,
         Some(ChangeEffect::Replaced) => v1::ChangeEffect::Replaced,
+        Some(ChangeEffect::Continued) => v1::ChangeEffect::Continued,
     };
     v1::PreviewReply {
         plan: digest.to_string(),
         edits: edits.iter().map(Edit::to_string).collect(),
         copies: forecast.copies as u32,
         shares: forecast.shares.into_iter().map(share).collect(),
-        flows: forecast.flows.into_iter().map(flow).collect(),
+        flows: forecast.flows.into_iter().filter(|((_, to), _)| !layout.is_absent(*to)).map(flow).collect(),
         voters: forecast.voters.into_iter().map(|node| directory.name(node)).collect(),
         awaited: directory.names(&layout.involved()),
         away: directory.names(&away),
@@ -97,6 +116,7 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         lost: directory.names(&lost),
         risks: risks.into_iter().map(risk).collect(),
         running_change: running_change.into(),
+        dropped,
         behind,
         keyspaces: keyspaces.into_iter().map(keyspace).collect(),
     }
@@ -133,7 +153,14 @@ pub(super) fn members(layout: &Layout, remedy: Option<&Remedy>) -> v1::Members {
         },
         blocked_by_lost: moving.is_some() && remedy.is_some(),
         moving,
-        ended: layout.ended.iter().map(ended).collect(),
+        ended: layout
+            .ended
+            .iter()
+            .map(|record| v1::Move {
+                refusal: layout.refusal_of(record).unwrap_or_default(),
+                ..ended(record)
+            })
+            .collect(),
         queued: layout
             .queued
             .iter()
@@ -148,7 +175,6 @@ fn ended(record: &MoveRecord) -> v1::Move {
         summary: record.summary.clone(),
         phase: v1::Phase::Ended.into(),
         aborted: record.is_aborted,
-        refusal: record.refusal.clone().unwrap_or_default(),
         began_ms: record.began.0,
         since_ms: record.since.0,
         ..v1::Move::default()

@@ -164,8 +164,7 @@ impl Cluster for ClusterService {
 
     async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {
         let requester = Requester::of(&call)?;
-        let PreviewRequest { edits, queue } = call.into_inner();
-        let request = AdminRequest::Preview(members::edits(edits)?, members::when(queue));
+        let request = members::preview_request(call.into_inner())?;
         let pick = |reply| if let AdminReply::Preview(preview) = reply { Some(preview) } else { None };
         Ok(Response::new(members::preview(
             *self.admin_request(&requester, request, pick).await?,

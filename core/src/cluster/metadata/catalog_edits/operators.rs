@@ -160,6 +160,9 @@ impl MetadataService {
             AdminRequest::Preview(edits, when) => self
                 .preview(membership, edits, when)
                 .map_or_else(AdminReply::Failed, |preview| AdminReply::Preview(Box::new(preview))),
+            AdminRequest::PreviewRecovery { lost } => self
+                .preview_recovery(ctx.config, membership, lost)
+                .map_or_else(AdminReply::Failed, |preview| AdminReply::Preview(Box::new(preview))),
             AdminRequest::Commit { edits, digest, when } => {
                 return self.propose(
                     ctx,

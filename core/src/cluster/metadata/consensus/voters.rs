@@ -125,6 +125,20 @@ impl MetadataService {
         lost: &[String],
         at: Millis,
     ) -> Result<Plan, AdminProblem> {
+        let (mut layout, survivors) = self.recovered_layout(config, membership, lost, at)?;
+        layout.disks.clear();
+        let terms = VoteConditions { recovers: true, ..VoteConditions::default() };
+        Ok(Plan { electorate: Electorate::Survivors(survivors), ..Plan::of_layout(layout, terms) })
+    }
+
+    /// Checks a recovery. Returns the layout in which these members are lost, and the members that take part.
+    pub(in crate::cluster::metadata) fn recovered_layout(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        lost: &[String],
+        at: Millis,
+    ) -> Result<(Layout, BTreeSet<NodeId>), AdminProblem> {
         if self.metadata().is_blank() {
             // Such a node has no users either, so the request may have come from anybody.
             let reason = "this node has no settings to recover, and would erase those of the others; start a node \
@@ -180,9 +194,7 @@ impl MetadataService {
         if !lost.is_empty() {
             self.check_change_after_loss(membership, &mut layout, at);
         }
-        layout.disks.clear();
-        let terms = VoteConditions { recovers: true, ..VoteConditions::default() };
-        Ok(Plan { electorate: Electorate::Survivors(survivors), ..Plan::of_layout(layout, terms) })
+        Ok((layout, survivors))
     }
 
     /// Returns the names of these members, separated by commas.

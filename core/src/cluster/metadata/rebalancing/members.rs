@@ -1,13 +1,13 @@
-//! Operators' membership requests: invite a node, preview edits, commit them, and pause, resume or abort the
+//! Operators' membership requests: invite a node, validate edits, commit them, and pause, resume or abort the
 //! change.
 //!
 //! Every refusal gives its reason and what to do about it. `layout` computes the effect of edits, and the
 //! rebalancer drives a committed change.
 
-use super::copies::{PendingCopies, check_known, in_each};
+use super::copies::{PendingCopies, check_known};
 use crate::base::id::{Millis, NodeId};
 use crate::base::mutant::mutant;
-use crate::base::ring::{Arcs, DATACENTERS_MAX, Datacenter, Factors};
+use crate::base::ring::{Arcs, Datacenter};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::attaching::needs_finalization;
@@ -16,40 +16,22 @@ use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::model::config::Config;
 use crate::model::layout::{
-    Admission, Away, Edit, Forecast, Layout, LostShares, MEMBERS_MAX, Newcomer, Phase, PlanDigest,
-    VoteConditions, ZONE_BYTES_MAX,
+    Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions, ZONE_BYTES_MAX,
 };
-use crate::protocol::admin::{
-    AdminProblem, ChangeControl, ChangeEffect, CopiesChange, Invitation, KeyspaceRisk, Preview, When,
-};
-use std::collections::BTreeSet;
-
-/// The copies in each datacenter that a preview assumes if the cluster has no keyspaces.
-const COPIES_DEFAULT: u32 = 3;
+use crate::protocol::admin::{AdminProblem, ChangeControl, CopiesChange, Invitation, When};
 
 /// Edits that have been validated.
-struct ValidatedEdits {
+pub(super) struct ValidatedEdits {
     /// All edits, including implied ones.
-    edits: Vec<Edit>,
-    digest: PlanDigest,
+    pub(super) edits: Vec<Edit>,
+    pub(super) digest: PlanDigest,
     /// The layout once the change has begun.
-    begun: Layout,
+    pub(super) begun: Layout,
     /// The layout with the change queued, or `None` if it can begin at once.
-    queued: Option<Layout>,
+    pub(super) queued: Option<Layout>,
     /// The replication factors that keyspaces have before the change, where the catalog differs.
-    pending: PendingCopies,
-    keyspaces: Vec<CopiesChange>,
-}
-
-/// Returns what becomes of the change in progress when the layout `before` is edited to `after`.
-fn effect_on_change(before: &Layout, after: &Layout) -> Option<ChangeEffect> {
-    let (before, after) = (&before.moving.as_ref()?.record, &after.moving.as_ref()?.record);
-    match (before.is_aborted, after.is_aborted) {
-        _ if before.digest != after.digest => Some(ChangeEffect::Replaced),
-        (false, true) => Some(ChangeEffect::Aborted),
-        (true, false) => Some(ChangeEffect::Resumed),
-        _ => None,
-    }
+    pub(super) pending: PendingCopies,
+    pub(super) keyspaces: Vec<CopiesChange>,
 }
 
 impl MetadataService {
@@ -199,13 +181,13 @@ impl MetadataService {
         Ok(())
     }
 
-    fn losses<'a>(&'a self, edits: &'a [Edit]) -> impl Iterator<Item = NodeId> + 'a {
+    pub(super) fn losses<'a>(&'a self, edits: &'a [Edit]) -> impl Iterator<Item = NodeId> + 'a {
         let layout = self.layout();
         layout.lost_by(edits).into_iter().filter_map(|name| layout.member(name)).map(|member| member.ring.id)
     }
 
     /// Validates edits and computes their layouts. An empty list adds all candidates.
-    fn validate_edits(
+    pub(super) fn validate_edits(
         &self,
         membership: &Membership,
         edits: &[Edit],
@@ -226,61 +208,6 @@ impl MetadataService {
         let (begun, keyspaces) = self.edited(membership, (base, &pending), &edits, at)?;
         let digest = if waits { present.digest_behind(&edits) } else { self.layout().digest_of(&edits) };
         Ok(ValidatedEdits { edits, digest, begun, queued, pending, keyspaces })
-    }
-
-    /// Returns what these edits would do, without changing anything.
-    pub(in crate::cluster::metadata) fn preview(
-        &self,
-        membership: &Membership,
-        edits: Vec<Edit>,
-        when: When,
-    ) -> Result<Preview, AdminProblem> {
-        let ValidatedEdits { edits, digest, begun: layout, queued, pending, keyspaces } =
-            self.validate_edits(membership, &edits, when, Millis(0))?;
-        let behind = self.layout().pending().filter(|_| queued.is_some());
-        let factors_of = |entry: &KeyspaceEntry| -> Factors {
-            let (stored, next) = layout.factors_of(entry);
-            (pending.get(&entry.name).cloned().unwrap_or(stored), next)
-        };
-        let holders = layout.holders_after();
-        let under_replicated = self.catalog().keyspaces.values().filter_map(|entry| {
-            let (factor, next) = factors_of(entry);
-            let factor = next.unwrap_or(factor);
-            let is_short = factor.iter().any(|(datacenter, n)| holders.get(&datacenter) < Some(&n));
-            is_short.then(|| (entry.name.clone(), factor.total()))
-        });
-        let distinct: BTreeSet<Factors> = self.editable_keyspaces().map(factors_of).collect();
-        let lost: BTreeSet<NodeId> = self.losses(&edits).collect();
-        let (shares, mut risks) = (layout.lost_shares(&distinct), Vec::new());
-        for entry in self.editable_keyspaces() {
-            let shares = shares.get(&factors_of(entry)).copied().unwrap_or_default();
-            let has_unsent_writes = self.could_acknowledge_alone(&lost, entry);
-            if has_unsent_writes || shares != LostShares::default() {
-                risks.push(KeyspaceRisk { keyspace: entry.name.clone(), shares, has_unsent_writes });
-            }
-        }
-        let forecasts: Vec<_> =
-            distinct.into_iter().map(|(factor, next)| layout.forecast(factor, next)).collect();
-        let changes_shares = |it: &Forecast| it.shares.values().any(|(before, after)| before != after);
-        let forecast = match forecasts.into_iter().max_by_key(|it| (changes_shares(it), it.copies)) {
-            Some(forecast) => forecast,
-            None => {
-                layout.forecast(in_each(holders.keys().copied().take(DATACENTERS_MAX), COPIES_DEFAULT)?, None)
-            }
-        };
-        Ok(Preview {
-            digest,
-            behind: behind.map(|record| record.summary.clone()).collect(),
-            under_replicated: under_replicated.collect(),
-            lost: lost.into_iter().collect(),
-            risks,
-            running_change: if queued.is_none() { effect_on_change(self.layout(), &layout) } else { None },
-            away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
-            edits,
-            keyspaces,
-            forecast,
-            layout,
-        })
     }
 
     /// Returns whether the change with this digest is pending or ended recently. Repeating its commit then
