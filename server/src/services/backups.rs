@@ -12,7 +12,7 @@ use crate::services::throttle::PageLimits;
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
 use merganser_core::base::wire::{Malformed, Reader};
-use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right};
+use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right, Settings};
 use merganser_core::model::request::{
     KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
     Segment, Show, Sloppiness, Want,
@@ -65,15 +65,15 @@ impl BackupsService {
             problem::status(problem)
         };
         let (arrival, (quorum, field)) = (self.shared.clock.now(), scope.quorum);
-        let (mut asked, varying_n) = (Vec::with_capacity(operations.len()), self.varying_n(scope).await?);
+        let (mut asked, spread) = (Vec::with_capacity(operations.len()), self.spread_settings(scope).await?);
         for (key, operation) in operations {
             let times = (TIMEOUT_MS, None, 0);
             let request =
                 convert::request(scope.keyspace.clone(), key.clone(), quorum, field, times, operation);
             let mut request = request.map_err(|problem| status(&key, problem))?;
             request.sloppiness = Sloppiness::Strict;
-            if let Some(n) = varying_n {
-                request.level = request.level.in_each_datacenter(n);
+            if let Some(settings) = &spread {
+                request.level = request.level.across_datacenters(settings);
             }
             self.shared.clock.fit(&mut request, arrival, None);
             let (reply, outcome) = oneshot::channel();
@@ -101,8 +101,8 @@ impl BackupsService {
         self.shared.throttle.page_limits().filter(|_| !is_unthrottled)
     }
 
-    /// Returns the keyspace's N if a key may have another number of replicas.
-    async fn varying_n(&self, scope: &Scope) -> Result<Option<u32>, Status> {
+    /// Returns the keyspace's settings if a key may have another number of replicas than its N.
+    async fn spread_settings(&self, scope: &Scope) -> Result<Option<Settings>, Status> {
         if !self.shared.directory.roster().copies_may_differ_from_n {
             return Ok(None);
         }

@@ -70,3 +70,37 @@ async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_
         assert_eq!(site.run(&format!("keyspace show {name}")).await["copies"], copies);
     }
 }
+
+#[tokio::test]
+async fn a_majority_of_atomic_copies_is_enough() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (path, options) = (dir.path().join("cluster"), ["--datacenters", "ap=1,eu=1,us=1"]);
+    let mut site =
+        Site::new(LocalCluster::start_with(executable(), &path, &options).await.unwrap(), dir).await;
+    site.run("keyspace create names --policy atomic --copies ap=1,eu=1,us=1").await;
+    let names = site.client.keyspace("names");
+    names.put_blind("ada", "tea").await.unwrap();
+    site.cluster.console("kill us1").await.unwrap();
+    eventually("a majority writes", async || Ok(names.put_blind("ben", "tea").await?)).await;
+
+    for (location, flags) in [("whole", ""), ("local", " --local --datacenter eu")] {
+        assert_eq!(site.run(&format!("backup create {location} --keyspace names{flags}")).await["keys"], 2);
+        site.run(&format!("backup restore {location} --as {location} --majority")).await;
+        for key in ["ada", "ben"] {
+            assert_eq!(
+                site.client.keyspace(location).get(key).await.unwrap().value().unwrap().unwrap(),
+                "tea"
+            );
+        }
+    }
+    site.cluster.console("kill eu1").await.unwrap();
+    site.fails(
+        "backup create local --local --datacenter ap --keyspace names",
+        "not_enough_replicas",
+        "names",
+    )
+    .await;
+}

@@ -13,7 +13,7 @@ use crate::base::id::{Dot, Millis, NodeId, PluginHash, RequestId};
 use crate::base::key::SortRange;
 use crate::base::record::{Durability, Record};
 use crate::base::uptime::Uptime;
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{Policy, Protocol, Settings};
 use crate::model::plugin::MergeReport;
 use bytes::Bytes;
 
@@ -70,11 +70,15 @@ impl Level {
         }
     }
 
-    /// Returns a level that reaches, in every datacenter, at least the share that this one is of `n` replicas. A
-    /// write may be acknowledged within any one datacenter, so a quorum of all replicas together could miss it.
-    pub fn in_each_datacenter(self, n: u32) -> Level {
+    /// Returns the level that a backup or restore needs where keys may not have N replicas, given one that is meant
+    /// for N. A write may be acknowledged within any one datacenter, so a quorum of all replicas together could miss
+    /// it. Only an atomic write always has a majority of all, and no single datacenter can tell what that chose.
+    pub fn across_datacenters(self, settings: &Settings) -> Level {
         match self {
-            Level::Count(count) if count > n / 2 + 1 => Level::All,
+            Level::Count(count) if count > settings.n / 2 + 1 => Level::All,
+            Level::Count(_) | Level::LocalQuorum | Level::Quorum if settings.policy == Policy::Atomic => {
+                Level::Quorum
+            }
             Level::Count(_) | Level::Quorum => Level::EachQuorum,
             other => other,
         }

@@ -116,11 +116,13 @@ impl Connection<'_, '_> {
     fn adjusted_level(&self, node: usize, request: &Request) -> Option<Level> {
         let world = self.stage.world();
         let metadata = world.machines[node].process.as_ref()?.node.metadata();
-        let n = metadata.catalog.keyspaces.get(&request.keyspace)?.settings.n;
+        let settings = &metadata.catalog.keyspaces.get(&request.keyspace)?.settings;
         match world.options.bug {
             Some(Bug::BackupIgnoresDatacenters) => None,
             Some(Bug::LocalBackupAtOne) if self.local.is_some() => Some(Level::LocalOne),
-            _ => metadata.layout.copies_may_differ_from_n().then(|| request.level.in_each_datacenter(n)),
+            _ => {
+                metadata.layout.copies_may_differ_from_n().then(|| request.level.across_datacenters(settings))
+            }
         }
     }
 
