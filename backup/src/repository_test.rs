@@ -336,7 +336,7 @@ fn a_selection_reads_exactly_its_keys() {
             keys.insert(key, state);
             Ok::<(), Error>(())
         };
-        now(fake.repository().read_keys(&manifest.keyspaces[0], &selection, visit)).unwrap();
+        now(fake.repository().read_keys(&manifest.keyspaces[0], &selection, None, visit)).unwrap();
         keys
     };
     let mut source = fake.source.take();

@@ -90,7 +90,9 @@ impl<S: Store> Repository<S> {
         let restored = match self.import(cluster, restore, &reached, salvage).await {
             // The cluster may have lost keys since the interruption.
             Err(Error::Differs(_)) if reached != nowhere => {
-                self.import(cluster, restore, &nowhere, salvage).await?
+                // The first pass has reported every loss.
+                let ignore: &dyn Fn(Loss) = &drop;
+                self.import(cluster, restore, &nowhere, salvage.and(Some(ignore))).await?
             }
             other => other?,
         };

@@ -110,12 +110,12 @@ fn now_ms() -> u64 {
 
 /// Prints a table of the backups that `read` returns, and the errors of those that are damaged.
 async fn show_each(
-    ids: Vec<u64>,
+    repository: &Repository<Objects>,
     output: Output,
     read: impl AsyncFn(u64) -> Result<Manifest, Error>,
 ) -> Result<Exit> {
     let (mut rows, mut backups, mut exit) = (Vec::new(), Vec::new(), Exit::Ok);
-    for id in ids {
+    for id in repository.ids().await? {
         match read(id).await {
             Ok(manifest) => {
                 let ((keys, bytes), began) = (totals(&manifest), crate::output::time(manifest.began_ms));
@@ -126,9 +126,18 @@ async fn show_each(
             }
             Err(error @ Error::Failed(..)) => return Err(error.into()),
             Err(error) => {
+                let is_salvageable = error.is_damage() && repository.manifest(id).await.is_ok();
                 let report = describe(&report::explain(error.into()));
-                output.note(format_args!("backup {id} cannot be restored: {}", report.message));
-                backups.push(json!({ "id": id, "error": report.json()["error"] }));
+                output.note(match is_salvageable {
+                    true => format!(
+                        "backup {id} is damaged: {}\n  next: `merganser backup restore LOCATION --id {id} --salvage` \
+                         restores its undamaged keys",
+                        report.message
+                    ),
+                    false => format!("backup {id} cannot be restored: {}", report.message),
+                });
+                let error = &report.json()["error"];
+                backups.push(json!({ "id": id, "error": error, "salvageable": is_salvageable }));
                 exit = Exit::Error;
             }
         }
@@ -140,7 +149,7 @@ async fn show_each(
 
 async fn list(at: LocationArgs, output: Output) -> Result<Exit> {
     let repository = open(&at).await?;
-    show_each(repository.ids().await?, output, async |id| repository.manifest(id).await).await
+    show_each(&repository, output, async |id| repository.manifest(id).await).await
 }
 
 async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
@@ -149,7 +158,7 @@ async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
     let verify =
         async |id| with_progress(output, &repository.progress, repository.verify(id, |_, _, _| {})).await;
     if args.all {
-        let exit = show_each(repository.ids().await?, output, verify).await?;
+        let exit = show_each(&repository, output, verify).await?;
         output.note("the backups in the table are intact");
         return Ok(exit);
     }

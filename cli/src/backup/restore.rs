@@ -156,7 +156,7 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         report::warn_if_older(saved, output);
     }
     check_names(&nodes, &plan).await?;
-    users::warn_if_open(&manifest, &client.admin(), output).await;
+    users::warn_if_open(&repository, &manifest, &client.admin(), output).await;
     for name in report::lacking(&manifest).filter(|_| args.keyspace.is_empty()) {
         output.warn(format_args!("warning: backup {id} lacks keyspace {name}, which it failed to read"));
     }
@@ -169,11 +169,16 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         match with_progress(output, &repository.progress, repository.restore(&nodes, restore, salvage)).await
         {
             Ok(restored) => {
+                let mut losses = losses.take();
+                if let Some(restored) = restored {
+                    losses.count_unnamed(restore.saved.keys(), restored.keys);
+                }
                 let mut json = show(restore, restored, output);
                 json["copies"] = copies_json(&nodes.copies[name]);
-                json["lost"] = losses.borrow().json();
+                json["lost"] = losses.json();
                 keyspaces.push(json);
-                failures.extend(losses.borrow().failure().map(|failure| (name.to_owned(), failure.into())));
+                let failure = losses.failure("the keyspace is open, but");
+                failures.extend(failure.map(|failure| (name.to_owned(), failure.into())));
             }
             Err(error) => {
                 let error = if_nodes_are_down(error, &args.hint(id, &topology));

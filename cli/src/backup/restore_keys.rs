@@ -3,7 +3,8 @@
 //! Their saved states cannot be imported, because the keyspace would know that it has replaced them. Their
 //! values are written again instead, as an import of an export does.
 
-use super::report::{self, with_progress};
+use super::report::{self, counted, with_progress};
+use super::salvage::Losses;
 use super::store::LocationArgs;
 use super::{codec, nodes, open};
 use crate::args::Global;
@@ -16,11 +17,12 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use futures::future::join_all;
-use merganser_backup::Selection;
+use merganser_backup::{Loss, Salvage, Selection};
 use merganser_client::proto::KeyspaceSettings;
 use merganser_client::{Level, Strictness};
 use merganser_core::model::version::{self, KeyState};
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
@@ -63,6 +65,9 @@ pub(super) struct RestoreKeysArgs {
     /// Replace keys that now hold a different value, which loses that value [default: keep them, and fail].
     #[arg(long)]
     overwrite: bool,
+    /// Go on if the backup is damaged: restore the other keys, list what is lost, and exit with 1.
+    #[arg(long)]
+    salvage: bool,
     /// Make the changes.
     #[arg(long)]
     yes: bool,
@@ -133,8 +138,9 @@ impl Writer {
         if self.pending.len() < CONCURRENCY { Ok(()) } else { self.flush().await }
     }
 
+    /// Writes the pending records and counts each. Fails if there is no point in going on.
     async fn flush(&mut self) -> Result<()> {
-        let records = std::mem::take(&mut self.pending);
+        let (records, mut result) = (std::mem::take(&mut self.pending), Ok(()));
         let outcomes = join_all(records.iter().map(|record| self.store.store(record.clone()))).await;
         for (Record { key, .. }, outcome) in records.iter().zip(outcomes) {
             match outcome {
@@ -148,10 +154,10 @@ impl Writer {
                 }
                 Ok(Outcome::Unchanged | Outcome::Superseded) => self.unchanged += 1,
                 Ok(Outcome::Expired) => self.expired += 1,
-                Err(error) => self.fail(key, error)?,
+                Err(error) => result = result.and(self.fail(key, error)),
             }
         }
-        Ok(())
+        result
     }
 
     fn list(&mut self, action: &str, key: &[u8]) {
@@ -165,9 +171,6 @@ impl Writer {
 
     fn fail(&mut self, key: &[u8], mut error: anyhow::Error) -> Result<()> {
         let code = describe(&error).code;
-        if FATAL_CODES.contains(&code) {
-            return Err(error);
-        }
         if code == "siblings" {
             let hint = "restore the keyspace under another name with `merganser backup restore LOCATION --as NAME`, and \
                 copy the key's resolved value from there";
@@ -176,7 +179,7 @@ impl Writer {
                     .into();
         }
         self.failures.add(&key::shown(key), key_json(key), &error, self.output);
-        Ok(())
+        if FATAL_CODES.contains(&code) { Err(error) } else { Ok(()) }
     }
 
     fn total(&self) -> u64 {
@@ -224,42 +227,88 @@ pub(super) async fn run(args: RestoreKeysArgs, global: &Global, output: Output) 
         changes: Vec::new(),
         failures: Failures::default(),
     };
+    let losses = RefCell::new(Losses::default());
+    let on_loss = |loss: Loss| losses.borrow_mut().add(&args.keyspace, loss, output);
+    let salvage: Salvage = if args.salvage { Some(&on_loss) } else { None };
     let restore = async {
         let visit = async |key, state| writer.push(record(key, &state, &saved_settings)?).await;
-        repository.read_keys(saved, &selection, visit).await?;
-        writer.flush().await
+        let read = repository.read_keys(saved, &selection, salvage, visit).await;
+        // The keys that were read before an error are sound.
+        let written = writer.flush().await;
+        read.and_then(|left_out| written.map(|()| left_out))
     };
-    with_progress(output, &repository.progress, restore).await?;
-    if writer.total() == 0 {
-        let what = format!("backup {id} has no such key in {}", args.keyspace);
-        let hint = "if it was deleted before that backup, choose an earlier one with --id";
-        return Err(Failure::new("not_found", what, hint).with_exit(Exit::NotFound).into());
+    let restored = with_progress(output, &repository.progress, restore).await;
+    let mut losses = losses.take();
+    if args.key.is_some() && writer.total() + losses.missing_keys > 0 {
+        losses.disregard_other_keys();
     }
+    let error = match restored {
+        Err(error) => Some(explain_stop(error)),
+        Ok(left_out) => {
+            let advice = (args.key.is_some() && args.sort.is_none() && left_out > 0).then(|| {
+                let others = counted(left_out, "key");
+                format!("the backup has {others} with sort keys in this partition; use --partition instead of --key")
+            });
+            let failure = losses.failure("the result");
+            if writer.total() == 0 && failure.is_none() {
+                let what = format!("backup {id} has no such key in {}", args.keyspace);
+                let earlier = "if it was deleted before that backup, choose an earlier one with --id";
+                let failure = Failure::new("not_found", what, advice.as_deref().unwrap_or(earlier));
+                return Err(failure.with_exit(Exit::NotFound).into());
+            }
+            if let Some(advice) = advice {
+                output.note(format_args!("note: {advice}"));
+            }
+            failure.map(Into::into)
+        }
+    };
 
     let Writer { created, replaced, unchanged, expired, changes, failures, .. } = writer;
-    let failed = failures.count;
+    let (failed, error) = (failures.count, error.map(|error| describe(&error)));
     let text = || {
-        let counts = format!(
-            "{created} created, {replaced} replaced, {unchanged} unchanged, {expired} expired, {failed} failed"
+        let mut text = format!(
+            "keys of backup {id} ({}) in {name}: {created} created, {replaced} replaced, {unchanged} unchanged, \
+             {expired} expired, {failed} failed",
+            time(manifest.began_ms)
         );
-        let end =
-            if args.yes { "" } else { "\nThis is a preview, and nothing was changed. Add --yes to restore." };
-        format!("keys of backup {id} ({}) in {name}: {counts}{end}", time(manifest.began_ms))
+        if args.salvage {
+            text += &format!(", {} missing", losses.missing_keys);
+        }
+        if !args.yes {
+            text += "\nThis is a preview, and nothing was changed. Add --yes to restore.";
+        }
+        text
     };
-    let json = || {
-        json!({
-            "id": id,
-            "keyspace": name,
-            "preview": !args.yes,
-            "created": created,
-            "replaced": replaced,
-            "unchanged": unchanged,
-            "expired": expired,
-            "changes": changes,
-            "failed": failures.listed,
-            "failed_count": failed,
-        })
-    };
-    output.result(text, json)?;
-    Ok(if failed == 0 { Exit::Ok } else { Exit::Error })
+    let mut json = json!({
+        "id": id,
+        "keyspace": name,
+        "preview": !args.yes,
+        "created": created,
+        "replaced": replaced,
+        "unchanged": unchanged,
+        "expired": expired,
+        "changes": changes,
+        "failed": failures.listed,
+        "failed_count": failed,
+        "lost": losses.json(),
+    });
+    if let Some(error) = &error {
+        json["error"] = error.json()["error"].take();
+    }
+    output.result(text, || json)?;
+    let Some(error) = error else { return Ok(if failed == 0 { Exit::Ok } else { Exit::Error }) };
+    output.note(format_args!("merganser: {}\n  next: {}", error.message, error.hint));
+    Ok(error.exit)
+}
+
+/// Says that an error has left some keys unread, and for damage, how to get past it.
+fn explain_stop(error: anyhow::Error) -> anyhow::Error {
+    let is_damage = error.downcast_ref().is_some_and(merganser_backup::Error::is_damage);
+    let mut error = report::explain(error);
+    if is_damage {
+        let report = describe(&error);
+        let hint = "add --salvage to restore the undamaged keys, or choose another backup with --id";
+        error = Failure::new(report.code, report.message, hint).into();
+    }
+    error.context("stopped early, so the counts may lack keys")
 }

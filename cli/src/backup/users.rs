@@ -4,13 +4,13 @@
 
 use super::open;
 use super::report::counted;
-use super::store::LocationArgs;
+use super::store::{LocationArgs, Objects};
 use crate::args::Global;
 use crate::failure::{Exit, Failure};
-use crate::output::{Output, table};
+use crate::output::{Output, table, time};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_backup::{Manifest, User, Users};
+use merganser_backup::{Manifest, Repository, User, Users};
 use merganser_client::proto::{AddPrincipalRequest, Principal};
 use merganser_client::{Admin, Error, Token};
 use serde_json::json;
@@ -58,19 +58,50 @@ async fn try_read(admin: &Admin) -> Result<Users, Error> {
     Ok(Users::Saved(admin.principals().await?.into_iter().map(convert).collect()))
 }
 
-/// Warns if data that only some users could read is restored into a cluster that is open to everyone.
-pub(super) async fn warn_if_open(manifest: &Manifest, admin: &Admin, output: Output) {
-    let advice = match &manifest.users {
-        Users::Saved(users) if !users.is_empty() => "`merganser backup restore-users` adds them",
-        Users::Hidden => "the backup lacks them, so add them with `merganser user add`",
-        Users::Saved(_) | Users::Unknown => return,
-    };
-    if admin.who_am_i().await.is_ok_and(|caller| caller.open) {
-        output.warn(format_args!(
-            "warning: the saved cluster had users, but this one has none, so every client may read and change \
-             the restored keys; {advice}"
-        ));
+fn has_users(manifest: &Manifest) -> bool {
+    matches!(&manifest.users, Users::Saved(users) if !users.is_empty())
+}
+
+/// Says how to get the users from the newest backup that has some. Backups that cannot be read are passed over.
+async fn advise_other_backup(repository: &Repository<Objects>) -> Option<String> {
+    for id in repository.ids().await.ok()?.into_iter().rev() {
+        if let Some(manifest) = repository.manifest(id).await.ok().filter(has_users) {
+            let began = time(manifest.began_ms);
+            return Some(format!(
+                "backup {id} ({began}) has users, and `merganser backup restore-users LOCATION --id {id}` adds them"
+            ));
+        }
     }
+    None
+}
+
+/// Warns if data that only some users could read is restored into a cluster that is open to everyone.
+pub(super) async fn warn_if_open(
+    repository: &Repository<Objects>,
+    manifest: &Manifest,
+    admin: &Admin,
+    output: Output,
+) {
+    if !admin.who_am_i().await.is_ok_and(|caller| caller.open) {
+        return;
+    }
+    let advice = match &manifest.users {
+        Users::Saved(users) if users.is_empty() => return,
+        Users::Saved(_) => {
+            format!("`merganser backup restore-users LOCATION --id {}` adds them", manifest.id)
+        }
+        lacking => match advise_other_backup(repository).await {
+            Some(advice) => advice,
+            None if *lacking == Users::Hidden => {
+                "no backup has them, so add them with `merganser user add`".into()
+            }
+            None => return,
+        },
+    };
+    output.warn(format_args!(
+        "warning: the saved cluster had users, but this one has none, so every client may read and change the \
+         restored keys; {advice}"
+    ));
 }
 
 pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -79,7 +110,9 @@ pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Out
     let users = match repository.manifest(id).await?.users {
         Users::Saved(users) if !users.is_empty() => users,
         _ => {
-            let hint = "a backup holds users only if it was created with the right operator";
+            let hint = advise_other_backup(&repository).await.unwrap_or_else(|| {
+                "a backup holds users only if it was created with the right operator".to_owned()
+            });
             let failure = Failure::new("not_found", format!("backup {id} has no users"), hint);
             return Err(failure.with_exit(Exit::NotFound).into());
         }

@@ -2,7 +2,25 @@
 
 use super::{Site, files, random, values};
 use merganser_client::{Token, proto};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+/// Returns the objects of the first backup, smallest first.
+fn objects_by_size(site: &Site) -> Vec<PathBuf> {
+    let mut objects = files(&site.path("saved/data/0000000001"));
+    objects.sort_by_key(|it| it.metadata().unwrap().len());
+    objects
+}
+
+fn damage(object: &Path) {
+    let mut bytes = std::fs::read(object).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(object, bytes).unwrap();
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap()
+}
 
 #[tokio::test]
 async fn damage_is_healed_and_salvaged() {
@@ -15,11 +33,7 @@ async fn damage_is_healed_and_salvaged() {
     }
     site.client.keyspace("carts").put_blind("large", random(64 << 10)).await.unwrap();
     site.run("backup create saved").await;
-    let object =
-        files(&site.path("saved")).into_iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
-    let mut bytes = std::fs::read(&object).unwrap();
-    bytes[1_000] ^= 1;
-    std::fs::write(&object, bytes).unwrap();
+    damage(objects_by_size(&site).last().unwrap());
 
     let healed = site.run("backup create saved --verify").await;
     assert_eq!(healed["earlier_damage"].as_array().unwrap().len(), 1);
@@ -42,6 +56,47 @@ async fn damage_is_healed_and_salvaged() {
         let is_absent = values(&site.client.keyspace("carts"), &key).await.is_empty();
         assert_eq!(is_absent, missing.contains(&key.as_str()), "{key}");
     }
+}
+
+#[tokio::test]
+async fn a_salvage_accounts_for_every_key() {
+    const KEYS: u64 = 80;
+    let site = Site::start(1).await;
+    for name in ["carts", "live"] {
+        site.run(&format!("keyspace create {name}")).await;
+    }
+    for key in 0..KEYS {
+        site.client.keyspace("carts").put_blind(format!("k{key}"), random(4 << 10)).await.unwrap();
+    }
+    site.run("backup create saved --keyspace carts").await;
+    let stored = async |name: &str| {
+        let mut count = 0;
+        for key in 0..KEYS {
+            count += values(&site.client.keyspace(name), format!("k{key}")).await.len() as u64;
+        }
+        count
+    };
+    // The largest object holds states. The smallest is a list of keys, of the segment that has the fewest.
+    let objects = objects_by_size(&site);
+    damage(objects.last().unwrap());
+    let verified = site.spawn("backup verify saved --all").wait_with_output().await.unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&verified.stdout).unwrap()["backups"][0]["salvageable"], true);
+
+    let command = "backup restore-keys saved --keyspace carts --into live --prefix k --yes";
+    let (stopped, _) = site.fails(command, "backup_object_damaged", "stopped early").await;
+    assert_eq!(number(&stopped["created"]), stored("live").await);
+    let (salvaged, listed) = site.fails(&format!("{command} --salvage"), "restore_incomplete", "lacks").await;
+    let missing = listed.lines().filter(|line| line.starts_with("missing: carts k")).count() as u64;
+    assert_eq!((number(&salvaged["lost"]["missing_keys"]), stored("live").await), (missing, KEYS - missing));
+    assert_eq!(salvaged["unchanged"], stopped["created"]);
+    assert_eq!(number(&salvaged["created"]) + number(&salvaged["unchanged"]), KEYS - missing);
+
+    damage(&objects[0]);
+    let (whole, _) =
+        site.fails("backup restore saved --as copy --salvage", "restore_incomplete", "at least").await;
+    let (keys, lost) = (number(&whole["keyspaces"][0]["keys"]), &whole["keyspaces"][0]["lost"]);
+    assert_eq!(keys, stored("copy").await);
+    assert_eq!(keys + number(&lost["missing_keys"]) + number(&lost["unnamed_keys"]), KEYS);
 }
 
 #[tokio::test]

@@ -71,6 +71,11 @@ async fn keys_come_back_into_a_live_keyspace() {
         assert_eq!(values(&keys, "ben").await, saved_ben);
     }
     site.fails("backup restore-keys saved --keyspace plain --key eve", "not_found", "no such key").await;
+    site.client.keyspace("plain").put_blind(key("eve", "2026").unwrap(), "tea").await.unwrap();
+    site.run("backup create saved").await;
+    let (refusal, _) =
+        site.fails("backup restore-keys saved --keyspace plain --key eve", "not_found", "no such key").await;
+    assert!(refusal["error"].to_string().contains("use --partition"), "{refusal}");
     assert_eq!(site.run("export some.jsonl --keyspace plain --prefix ad").await["written"], 3);
 }
 

@@ -18,8 +18,13 @@ async fn users_are_restored_on_request() {
     std::fs::rename(site.path("saved"), target.path("saved")).unwrap();
 
     let restore = target.spawn("backup restore saved").wait_with_output().await.unwrap();
-    assert!(restore.status.success() && String::from_utf8_lossy(&restore.stderr).contains("had users"));
-    target.fails("backup restore-users saved", "not_found", "no users").await;
+    let (warning, advice) = (String::from_utf8_lossy(&restore.stderr), "restore-users LOCATION --id 1");
+    assert!(
+        restore.status.success() && warning.contains("had users") && warning.contains(advice),
+        "{warning}"
+    );
+    let (refusal, _) = target.fails("backup restore-users saved", "not_found", "no users").await;
+    assert!(refusal["error"].to_string().contains(advice), "{refusal}");
     assert_eq!(target.run("backup restore-users saved --id 1").await["users"][0]["status"], "would be added");
     assert_eq!(target.run("user whoami").await["open"], true);
 
