@@ -20,6 +20,7 @@ use merganser_core::model::request::{
 use merganser_core::model::version::codec;
 use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
 use merganser_proto::v1::{self, backups_server::Backups};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status};
@@ -35,6 +36,8 @@ const GETS_MAX: usize = 128;
 pub(crate) struct BackupsService {
     shared: Shared,
     keyspaces: KeyspacesService,
+    /// The keyspace of the last page with states, and their mean size, which predicts that of the next page.
+    last_page: Mutex<(String, u32)>,
 }
 
 /// What the requests of one call have in common.
@@ -47,7 +50,7 @@ struct Scope {
 
 impl BackupsService {
     pub(crate) fn new(shared: Shared) -> BackupsService {
-        BackupsService { keyspaces: KeyspacesService(shared.clone()), shared }
+        BackupsService { keyspaces: KeyspacesService(shared.clone()), shared, last_page: Mutex::default() }
     }
 
     /// Runs operations concurrently with strict quorums. Fails with the first problem.
@@ -106,7 +109,7 @@ impl BackupsService {
         if !self.shared.directory.roster().copies_may_differ_from_n {
             return Ok(None);
         }
-        Ok(self.find(&scope.requester, &scope.keyspace).await?.map(|view| view.entry.settings.n))
+        Ok(self.find(&scope.requester, &scope.keyspace).await?.map(|view| view.entry.settings))
     }
 
     /// Gets the first states, up to `bytes_max`. Their sizes are unknown, so each round asks for as many as
@@ -256,9 +259,13 @@ impl Backups for BackupsService {
         let scope = Scope { requester, keyspace, quorum: (read, "read") };
         let limits = self.page_limits(unthrottled);
         let bytes_max = limits.map_or(SCAN_BYTES_MAX / 2, PageLimits::bytes);
+        let state_bytes = match &*self.last_page.lock() {
+            (keyspace, bytes) if *keyspace == scope.keyspace && !digests_only => *bytes,
+            _ => 0,
+        };
         let scan = Scan {
             segment: Segment { index: segment, count: segments.max(1) },
-            limit: limits.map_or(SCAN_KEYS_MAX, PageLimits::keys),
+            limit: limits.map_or(SCAN_KEYS_MAX, |limits| limits.keys_of_size(state_bytes)),
             show: if digests_only { Show::Digests } else { Show::States { bytes_max } },
             page: (!page.is_empty()).then_some(page),
             ..Scan::default()
@@ -267,7 +274,11 @@ impl Backups for BackupsService {
         let Some(Outcome::Scanned(reply)) = throttled(limits, list).await?.pop() else {
             return Err(unexpected());
         };
-        let items = reply.states.into_iter().map(listed).collect();
+        let items: Vec<_> = reply.states.into_iter().map(listed).collect();
+        if !digests_only && !items.is_empty() {
+            let bytes: usize = items.iter().map(|item| item.state.len()).sum();
+            *self.last_page.lock() = (scope.keyspace, (bytes / items.len()) as u32);
+        }
         Ok(Response::new(v1::ListStatesReply { items, next: reply.next.unwrap_or_default() }))
     }
 

@@ -24,8 +24,11 @@ const LIGHT_LOAD: f64 = 0.01;
 const PAGE_BYTES: (u32, u32) = (1 << 20, 32 << 10);
 /// A page has at most one key for this many of its bytes.
 const BYTES_PER_KEY: u32 = 256;
-/// At a load of one half, the pause is this many times as long as building the page took.
+/// At a load of one half, the pause is this many times as long as building the page took. It grows with the square
+/// of busy to idle time, so that it costs a twentieth of the rate at a load of a tenth.
 const PAUSE_AT_HALF_LOAD: f64 = 4.0;
+/// A timer fires about this much too late, which is as long as a small page takes.
+const TIMER_DELAY: Duration = Duration::from_millis(1);
 /// A page from another datacenter takes long without occupying this node, so the pause has a limit.
 const PAGE_PAUSE_MAX: Duration = Duration::from_millis(20);
 
@@ -77,15 +80,20 @@ impl PageLimits {
         self.bytes() / BYTES_PER_KEY
     }
 
+    /// Returns the number of keys that fill a page, if each has about this size. All replicas but one read the heads of
+    /// as many keys as a page may have, and that work is wasted for the keys that do not fit.
+    pub(super) fn keys_of_size(self, key_bytes: u32) -> u32 {
+        self.keys().min(self.bytes() / key_bytes.max(1) + 1)
+    }
+
     /// Builds a page, then pauses.
     pub(super) async fn page<T>(self, work: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let page = work.await;
-        let times = PAUSE_AT_HALF_LOAD * self.load / (1.0 - self.load).max(LIGHT_LOAD);
+        let times = PAUSE_AT_HALF_LOAD * (self.load / (1.0 - self.load).max(LIGHT_LOAD)).powi(2);
         let pause = began.elapsed().mul_f64(times).min(PAGE_PAUSE_MAX);
-        // A timer waits for at least a millisecond, which would be far too long for a short pause.
-        if pause >= Duration::from_micros(500) {
-            sleep(pause).await;
+        if pause > TIMER_DELAY {
+            sleep(pause - TIMER_DELAY).await;
         }
         page
     }
@@ -185,22 +193,29 @@ mod tests {
             (0, 90, 4_096, 0),
             // The event loop is busy, but not with these few requests.
             (3, 90, 4_096, 0),
-            (40, 90, 409, 4),
+            (40, 90, 409, 0),
+            (100, 90, 163, 4),
             // Many cheap requests count by the time that they take.
-            (4_000, 10, 409, 4),
+            (4_000, 25, 163, 4),
             (4_000, 100, 128, 20),
         ] {
             let mut page = scan("", SCAN_KEYS_MAX);
             let limits = loaded(requests, worked_ms).await.limit(&mut page);
             assert!(matches!(page.operation, Operation::Scan(scan) if scan.limit == keys), "{requests}");
-            assert_eq!(limits.is_some(), pause_ms > 0);
+            assert_eq!(limits.is_some(), keys < SCAN_KEYS_MAX);
             if let Some(limits) = limits {
                 let began = Instant::now();
                 limits.page(tokio::time::advance(Duration::from_millis(9))).await;
-                // Timers round up to whole milliseconds.
-                assert!((pause_ms..=pause_ms + 1).contains(&(began.elapsed().as_millis() - 9)), "{requests}");
+                // The pause allows for the delay of a real timer.
+                assert!((began.elapsed().as_millis() - 9).abs_diff(pause_ms) <= 1, "{requests}");
             }
         }
+    }
+
+    #[test]
+    fn a_page_asks_only_for_keys_that_fit() {
+        let limits = PageLimits { load: 0.1 };
+        assert_eq!([0, 100, 1_100, 1 << 20].map(|bytes| limits.keys_of_size(bytes)), [409, 409, 96, 1]);
     }
 
     #[tokio::test(start_paused = true)]
