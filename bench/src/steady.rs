@@ -3,6 +3,7 @@
 
 use crate::metrics::Latency;
 use anyhow::Result;
+use futures::{StreamExt as _, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace};
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ use std::{
 
 /// Number of keys that the clients use.
 const KEYS: u64 = 10_000;
+/// The requests in flight with which the clients saturate a cluster.
+const IN_FLIGHT: usize = 64;
 
 /// The latency and errors that the clients saw in one phase.
 pub(crate) struct PhaseStats {
@@ -35,6 +38,12 @@ impl PhaseStats {
         self.puts += other.puts;
         self.errors += other.errors;
         self.error = self.error.take().or(other.error);
+    }
+
+    /// Returns how many times as high the p99 of gets and of puts is as in another phase.
+    pub(crate) fn p99_against(&self, other: &PhaseStats) -> Value {
+        let ratio = |own, other| ms(own, 0.99) / ms(other, 0.99);
+        json!({ "gets": ratio(&self.gets, &other.gets), "puts": ratio(&self.puts, &other.puts) })
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -66,10 +75,23 @@ pub(crate) struct Clients {
 impl Clients {
     /// Starts clients that send `rate` requests per second until they are stopped.
     pub(crate) fn start(keys: Keyspace, rate: u32) -> Rc<Clients> {
-        let clients =
-            Rc::new(Clients { keys, stats: RefCell::new(PhaseStats::new()), stopped: Cell::new(false) });
+        let clients = Rc::new(Clients::new(keys));
         tokio::task::spawn_local(Rc::clone(&clients).run(rate));
         clients
+    }
+
+    fn new(keys: Keyspace) -> Clients {
+        Clients { keys, stats: RefCell::new(PhaseStats::new()), stopped: Cell::new(false) }
+    }
+
+    /// Returns the most requests per second that the cluster answers for such clients.
+    pub(crate) async fn saturation(keys: Keyspace, window: Duration) -> f64 {
+        let (clients, began) = (Clients::new(keys), Instant::now());
+        let numbers = (0..).take_while(|_| began.elapsed() < window);
+        let send = |number| clients.send_request(number, Instant::now());
+        stream::iter(numbers).for_each_concurrent(IN_FLIGHT, send).await;
+        let PhaseStats { gets, puts, .. } = clients.phase();
+        (gets.len() + puts.len()) as f64 / began.elapsed().as_secs_f64()
     }
 
     pub(crate) fn stop(&self) {
