@@ -4,7 +4,7 @@
 use super::MetadataService;
 use crate::base::id::NodeId;
 use crate::base::ring::{LocalReplicas, RingArc};
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::quorum::Count;
 use std::collections::BTreeSet;
 
@@ -18,6 +18,15 @@ impl MetadataService {
         let (replica_map, settings) = (self.replica_map(entry), &entry.settings);
         for overlap in replica_map.overlaps(RingArc::WHOLE) {
             let replicas = replica_map.read_set(overlap.first.first_token());
+            if settings.policy == Policy::Atomic {
+                // No datacenter has a quorum of its own.
+                let primaries = replicas.primaries();
+                let held = primaries.iter().filter(|node| group.contains(node)).count();
+                if held > primaries.len() / 2 {
+                    return true;
+                }
+                continue;
+            }
             for LocalReplicas { primaries, members, .. } in replicas.by_datacenter() {
                 let needed =
                     Count::of_writes(settings).among(primaries).min(Count::Majority.among(primaries));

@@ -3,6 +3,7 @@
 
 use super::keyspaces_test::{ask, create, is_done, one};
 use crate::base::id::KeyspaceId;
+use crate::base::ring::ReplicationFactor;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Outcome, Problem};
 use crate::model::storage_key;
@@ -198,6 +199,19 @@ fn a_partition_between_datacenters_needs_force() {
     cluster.blocked_links.clear();
     cluster.run_for(5_000);
     assert_eq!(values(&cluster.get(0, Level::All)), ["afterwards"]);
+}
+
+#[test]
+fn an_atomic_minority_needs_no_force() {
+    let datacenters = ["ap", "eu", "us"].map(|it| it.parse().unwrap());
+    let mut cluster = Cluster::in_datacenters(&datacenters);
+    let copies = ReplicationFactor::new(datacenters.map(|datacenter| (datacenter, 1)).to_vec()).unwrap();
+    cluster.keyspace_with("k", Settings::new(Policy::Atomic).with_copies(copies));
+    cluster.crash(2, true);
+    for request in drop_and_truncate(false) {
+        let reply = cluster.admin_request(0, request);
+        assert!(!matches!(reply, AdminReply::Failed(_)), "{reply:?}");
+    }
 }
 
 #[test]
