@@ -333,7 +333,9 @@ impl MetadataService {
     ) -> Result<Plan, AdminProblem> {
         PluginEntry::check_name(name)
             .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
-        if self.built_in.iter().any(|plugin| plugin.name == name || plugin.hash == hash) {
+        // A plugin that was pushed before a release took its name for a built-in one keeps that name.
+        let is_pushed = self.catalog().live_plugins().any(|plugin| plugin.name == name);
+        if self.built_in.iter().any(|plugin| (plugin.name == name && !is_pushed) || plugin.hash == hash) {
             let reason = format!("{name:?} is built in; push yours under another name");
             return Err(AdminProblem::Refused(reason));
         }

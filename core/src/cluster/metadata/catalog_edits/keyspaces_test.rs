@@ -249,6 +249,34 @@ fn the_beginning_of_a_hash_means_a_plugin_only_if_it_is_long_enough_and_begins_n
     }
 }
 
+#[test]
+fn pushed_plugin_keeps_a_name_that_became_built_in() {
+    let mut cluster = Cluster::new(1);
+    let meant =
+        |cluster: &mut Cluster| match ask(cluster, 0, AdminRequest::GetPlugin { plugin: "union".into() }) {
+            AdminReply::Plugins(views) => views[0].entry.hash,
+            other => panic!("{other:?}"),
+        };
+    cluster.module_facts = Some(facts(World::Resolver));
+    let module = Bytes::from_static(b"v1");
+    let upload = AdminRequest::UploadPlugin { name: "union".into(), module, law_check: None };
+    let refusal = format!("{:?}", ask(&mut cluster, 0, upload));
+    assert!(refusal.contains("is built in"), "{refusal}");
+
+    // This is the entry that a release without the built-in plugin left.
+    let earlier = PluginHash([0xab; 32]);
+    cluster.decree(0, |decree| {
+        let entry = crate::scenario::plugin(earlier, "union", World::Resolver);
+        decree
+            .entries
+            .plugins
+            .insert((earlier, "union".to_owned()), PluginEntry { built_in: false, ..entry });
+    });
+    assert_eq!(meant(&mut cluster), earlier);
+    let later = push(&mut cluster, 0, "union", b"v2");
+    assert_eq!(meant(&mut cluster), later);
+}
+
 /// P8: a call that runs out of fuel on one node does so on all, and a value that was validated under one
 /// budget is validated again under another.
 #[test]
