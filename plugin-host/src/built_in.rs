@@ -50,6 +50,7 @@ static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
         artifact!("pn-counter", ReplicatedType, "0.1.2"),
         artifact!("text-merge", ThreeWay),
         artifact!("text-merge", ThreeWay, "0.1.2"),
+        artifact!("yjs", ReplicatedType),
     ];
     let built_in = |(name, world, wasm)| BuiltIn { name, world, wasm, hash: PluginHash::of(wasm) };
     artifacts.into_iter().map(built_in).collect()
@@ -87,4 +88,9 @@ pub fn built_in_before_protocol_8(hash: PluginHash) -> Option<PluginHash> {
     let replaced =
         built_in().iter().find(|plugin| plugin.name.strip_suffix("-0.1.2") == Some(current.name))?;
     Some(replaced.hash)
+}
+
+/// Returns whether this is a built-in plugin that no release below protocol 8 has in any version.
+pub fn is_new_in_protocol_8(hash: PluginHash) -> bool {
+    built_in().iter().any(|plugin| plugin.hash == hash && plugin.name == "yjs")
 }

@@ -13,3 +13,4 @@ mod hostile;
 mod laws;
 mod log;
 mod released;
+mod yjs;

@@ -30,11 +30,12 @@ const WITHOUT_WASM_TARGET: [(&str, &str); 4] = [
 ];
 
 /// The clients that an example needs, its command, and its output.
-const CLIENT_EXAMPLES: [(&[&str], &str, &str); 6] = [
+const CLIENT_EXAMPLES: [(&[&str], &str, &str); 7] = [
     (&["python"], "clients/python/run example", "… [b'milk', b'tea'] b'milk,tea' …"),
     (&["python"], "clients/python/run example-asyncio", "…0"),
     (&["typescript"], "clients/typescript/run example", "… [ 'milk', 'tea' ] milk,tea …"),
     (&["typescript"], "clients/typescript/run example-automerge", "… Buy oat milk and tea"),
+    (&["typescript"], "clients/typescript/run example-yjs", "… Buy oat milk and tea"),
     (&["go"], "clients/go/run example", r#"… "grace" has ["milk… hits: …"#),
     (&["python", "typescript"], "examples/shopping-list/run", "… crème 1,eggs 12,tea 2"),
 ];

@@ -51,6 +51,7 @@ mod typed;
 mod unread;
 mod upgrade;
 mod watched;
+mod yjs;
 
 use merganser_client::Client;
 use merganser_examples::local::LocalCluster;

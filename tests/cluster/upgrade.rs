@@ -95,6 +95,9 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     assert!(refused.contains("upgrade b, c first"), "{refused}");
     let refused = cluster.output_of(&["user", "add", "ada", "operator"]).await;
     assert!(refused.contains("merganser cluster finalize"), "{refused}");
+    let create_yjs = ["keyspace", "create", "pads", "--policy", "yjs"];
+    let refused = cluster.output_of(&create_yjs).await;
+    assert!(refused.contains("yjs needs protocol 8"), "{refused}");
     for (node, settings) in [(1, LATER), (2, LATER), (0, EARLIER), (2, EARLIER), (0, LATER), (2, LATER)] {
         cluster.restart(node, settings).await;
     }
@@ -108,6 +111,12 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
 
     let finalized = cluster.output_of(&["cluster", "finalize"]).await;
     assert!(finalized.contains("finalized for protocol 8"), "{finalized}");
+    eventually("yjs is allowed", async || {
+        let created = cluster.output_of(&create_yjs).await;
+        ensure!(created.contains("lattice:yjs"), "{created}");
+        Ok(())
+    })
+    .await;
     // A context that a client read before the upgrade is valid for a write after it.
     kept.put("held", "after", held.context()).await.unwrap();
     assert_eq!(kept.get("held").await.unwrap().value().unwrap().unwrap(), "after");

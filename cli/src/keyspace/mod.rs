@@ -124,8 +124,8 @@ struct Settings {
     /// Replicas that must acknowledge a write [default: a majority].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     w: Option<u32>,
-    /// The conflict policy: siblings, lww, atomic, or a plugin such as json-merge, also written resolver:PLUGIN
-    /// or lattice:PLUGIN [default: siblings].
+    /// The conflict policy: siblings, lww, atomic, or a plugin such as json-merge or yjs, also written
+    /// resolver:PLUGIN or lattice:PLUGIN [default: siblings].
     #[arg(long)]
     policy: Option<String>,
     /// When a three-way plugin merges concurrent puts. `write` also starts a conflict log of 7 days [default: write

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Each artifact's name, and the name of the library that the compiler writes for it.
-const ARTIFACTS: [(&str, &str); 10] = [
+const ARTIFACTS: [(&str, &str); 11] = [
     ("automerge", "automerge_plugin"),
     ("json-merge", "json_merge"),
     ("lww", "lww"),
@@ -30,6 +30,7 @@ const ARTIFACTS: [(&str, &str); 10] = [
     ("template-cart", "template_cart"),
     ("text-merge", "text_merge"),
     ("three-way-cart", "three_way_cart"),
+    ("yjs", "yjs"),
 ];
 
 /// The packages that are built in a run of their own. Cargo unifies the features of all packages in a run, and

@@ -47,6 +47,13 @@ impl KeyspacesService {
         };
         let mut plugin = PluginRef { name: entry.name, hash: entry.hash };
         // Nodes of earlier releases lack the newer built-in modules, and cannot fetch them.
+        if host::is_new_in_protocol_8(host::PluginHash(plugin.hash.0)) && !self.has_protocol_8().await? {
+            return Err(problem::admin_status(AdminProblem::Refused(format!(
+                "{} needs protocol 8; once all nodes are upgraded and none will be rolled back, run `merganser \
+                 cluster finalize`",
+                plugin.name
+            ))));
+        }
         if let Some(earlier) = host::built_in_before_protocol_8(host::PluginHash(plugin.hash.0))
             && !self.has_protocol_8().await?
         {

@@ -1,0 +1,127 @@
+// Compares the `yjs` plugin with Yjs itself. `MERGANSER_YJS_SEEDS=2000` tries more sessions.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as Y from "yjs";
+import { load, rootsOf, seeded, session, shuffled, view } from "./yjs-edits.js";
+import { apply, merge, query, Rejection } from "./yjs-plugin.js";
+
+const SEEDS = Number(process.env.MERGANSER_YJS_SEEDS ?? 15);
+const KEEP_DELETED = '{"keep_deleted":true}';
+
+function applyAll(updates: Uint8Array[], config: string): Buffer {
+  let state = apply(undefined, updates[0], config);
+  for (const update of updates.slice(1)) state = apply(state, update, config);
+  return state;
+}
+
+test("shuffled updates give the document that Yjs gives", () => {
+  for (let seed = 0; seed < SEEDS; seed++) {
+    const random = seeded(seed);
+    const config = seed % 3 === 0 ? KEEP_DELETED : "";
+    const cutsEmoji = seed % 2 === 0;
+    const { updates, states } = session(random, 100, cutsEmoji);
+    const withGaps = Y.mergeUpdates(updates.filter(() => random(2) === 0));
+    const all = shuffled([...updates, ...states, withGaps], random);
+    const state = applyAll(all, config);
+    // An edit without effect can cut an emoji in its editor's copy alone, so the editors' states may disagree.
+    const compared = cutsEmoji ? merge(shuffled(updates, random), config) : state;
+    assert.deepEqual(view(load([compared])), view(load(updates)), `seed ${seed}`);
+
+    const sides = [all.slice(0, 40), all.slice(30)].map((side) => merge(shuffled(side, random), config));
+    assert.deepEqual(merge(sides, config), state, `seed ${seed}`);
+  }
+});
+
+test("a client can follow the states while updates arrive in any order", () => {
+  for (let seed = 0; seed < SEEDS; seed++) {
+    const random = seeded(seed);
+    const { updates } = session(random, 60);
+    const follower = new Y.Doc();
+    let state: Buffer | undefined;
+    for (const update of shuffled(updates, random)) {
+      state = apply(state, update);
+      Y.applyUpdate(follower, state);
+    }
+    assert.deepEqual(view(follower), view(load(updates)), `seed ${seed}`);
+  }
+});
+
+test("the queries agree with Yjs", () => {
+  for (let seed = 0; seed < SEEDS; seed++) {
+    const { updates, states } = session(seeded(seed), 60);
+    const [state, expected] = [merge(updates), load(updates)];
+    assert.deepEqual(query(state, "?state-vector"), Buffer.from(Y.encodeStateVector(expected)));
+    const behind = load(states.slice(0, 4));
+    const difference = query(state, `?since=${Buffer.from(Y.encodeStateVector(behind)).toString("hex")}`);
+    for (const { id } of Y.decodeUpdate(difference).structs) {
+      assert.ok(id.clock >= Y.getState(behind.store, id.client), `seed ${seed}`);
+    }
+    Y.applyUpdate(behind, difference);
+    assert.deepEqual(view(behind), view(expected), `seed ${seed}`);
+  }
+});
+
+test("a damaged update is rejected, or leaves a document that Yjs can use", () => {
+  const counts = { accepted: 0, rejected: 0 };
+  for (let seed = 0; seed < SEEDS; seed++) {
+    const random = seeded(seed);
+    const { updates } = session(random, 40);
+    for (let attempt = 0; attempt < 40; attempt++) {
+      const index = 1 + random(updates.length - 1);
+      const damaged = Uint8Array.from(updates[index]);
+      damaged[random(damaged.length)] = random(2) === 0 ? random(12) : random(256);
+      const before = merge(updates.slice(0, index));
+      let after: Buffer;
+      try {
+        after = apply(before, damaged);
+      } catch (error) {
+        if (!(error instanceof Rejection)) throw error;
+        counts.rejected++;
+        continue;
+      }
+      counts.accepted++;
+      const last = merge([after, ...updates.slice(index + 1)]);
+      for (const states of [[last], [before, after, last]]) {
+        assert.doesNotThrow(() => {
+          const doc = load(states);
+          load([Y.encodeStateAsUpdate(doc)]);
+          const { map, array, xml } = rootsOf(doc);
+          map.clear();
+          array.delete(0, array.length);
+          xml.delete(0, xml.length);
+        }, `seed ${seed}, attempt ${attempt}`);
+      }
+    }
+  }
+  assert.ok(counts.accepted > SEEDS && counts.rejected > SEEDS, JSON.stringify(counts));
+});
+
+test("overwritten values take no space", () => {
+  const doc = new Y.Doc();
+  const updates: Uint8Array[] = [];
+  doc.on("update", (update) => updates.push(update));
+  for (let number = 0; number < 1000; number++) doc.getMap().set("field", `value ${number}`);
+  assert.equal(merge(updates).length, Y.encodeStateAsUpdate(doc).length);
+});
+
+test("snapshots work if deleted content is kept", () => {
+  const doc = new Y.Doc();
+  const updates: Uint8Array[] = [];
+  doc.on("update", (update) => updates.push(update));
+  doc.getText().insert(0, "first draft");
+  const snapshot = Y.snapshot(doc);
+  doc.getText().delete(0, 6);
+  updates.push(Y.encodeStateAsUpdate(doc));
+  const atSnapshot = (config: string) =>
+    Y.createDocFromSnapshot(load([merge(updates, config)], { gc: false }), snapshot)
+      .getText()
+      .toString();
+  assert.equal(atSnapshot(KEEP_DELETED), "first draft");
+  assert.equal(atSnapshot(""), "draft");
+});
+
+test("an update in format v2 is rejected", () => {
+  const doc = load(session(seeded(1), 20).updates);
+  assert.throws(() => apply(undefined, Y.encodeStateAsUpdateV2(doc)), Rejection);
+});

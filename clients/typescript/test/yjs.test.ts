@@ -1,0 +1,315 @@
+// `YjsRemote`, against a node that runs the real plugin. `tests/cluster/yjs.rs` tests it against a cluster.
+
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { status } from "@grpc/grpc-js";
+import * as Y from "yjs";
+import * as wire from "../src/generated/merganser/v1/kv.js";
+import * as errors from "../src/index.js";
+import { YjsRemote, type YjsRemoteOptions, type YjsStatus } from "../src/yjs.js";
+import { failure, found, scripted, written } from "./node.js";
+import { edit, load, seeded, view } from "./yjs-edits.js";
+import * as plugin from "./yjs-plugin.js";
+
+const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
+const FORBIDDEN = failure({ code: status.PERMISSION_DENIED, missingRight: {} });
+const HOUR_MS = 3_600_000;
+
+/** A node with one key. */
+class Node {
+  state: Buffer | undefined;
+  quarantined: Buffer | undefined;
+  /** The answers to all reads and all writes, if they are to fail. */
+  readFailure: object | undefined;
+  writeFailure: object | undefined;
+  readonly writes: { kind: string; bytes: number }[] = [];
+  readonly #events = new EventEmitter().setMaxListeners(0);
+  #version = 0;
+
+  change(fields: Partial<Node>): void {
+    Object.assign(this, fields);
+    this.#version++;
+    this.#events.emit("change");
+  }
+
+  write(kind: "apply" | "put", update: Buffer): object {
+    this.writes.push({ kind, bytes: update.length });
+    if (this.writeFailure) return this.writeFailure;
+    if (kind === "apply" && update.length > 64 << 10) return failure({ tooLarge: {} });
+    try {
+      const states = this.state ? [this.state, update] : [update];
+      this.change({ state: kind === "apply" ? plugin.apply(this.state, update) : plugin.merge(states) });
+      return written();
+    } catch (error) {
+      return failure({ message: String(error), invalidValue: {} });
+    }
+  }
+
+  async watch({ key, cursor, waitMs }: wire.WatchRequest): Promise<object> {
+    if (waitMs !== 0 && String(cursor) === String(this.#version)) await once(this.#events, "change");
+    if (this.readFailure) return this.readFailure;
+    const reply = found(this.state ? ["replaced below"] : []);
+    if (this.state) reply.siblings[0].value = this.state;
+    if (this.quarantined) {
+      reply.siblings.push(wire.Sibling.create({ value: this.quarantined, apart: "quarantined" }));
+      reply.resolution = wire.Resolution.create({ kind: wire.Resolution_Kind.KIND_UNRESOLVED, reason: "quarantined" });
+    }
+    const isListing = cursor.length === 0;
+    const next = Buffer.from(String(this.#version));
+    return wire.WatchReply.create({ items: [{ key, reply }], cursor: next, reset: isListing, listingDone: isListing });
+  }
+
+  get doc(): Y.Doc {
+    return load(this.state ? [this.state] : []);
+  }
+}
+
+async function start(t: TestContext) {
+  const node = new Node();
+  const remotes: YjsRemote[] = [];
+  // This hook runs before the one that closes the client.
+  t.after(() => Promise.allSettled(remotes.map((remote) => remote.close({ timeoutMs: 1 }))));
+  const db = await scripted(
+    t,
+    {
+      watch: (request) => node.watch(request),
+      query: () => node.readFailure ?? wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND }),
+      apply: ({ op }) => node.write("apply", op),
+      put: ({ value }) => node.write("put", value),
+    },
+    { attemptsMax: 1 },
+  );
+  const open = (options: Partial<YjsRemoteOptions> = {}, doc = new Y.Doc()) => {
+    const reported: Error[] = [];
+    const statuses: YjsStatus[] = [];
+    const remote = new YjsRemote(db.keyspace("notes"), "ada", doc, {
+      onError: (error) => reported.push(error),
+      onStatus: (status) => statuses.push(status),
+      batchMs: 1,
+      ...options,
+    });
+    remotes.push(remote);
+    return { remote, doc, text: doc.getText(), reported, statuses };
+  };
+  return { node, db, open };
+}
+
+async function eventually(condition: () => boolean): Promise<void> {
+  const deadline = performance.now() + 60_000;
+  while (!condition()) {
+    assert.ok(performance.now() < deadline, `timed out: ${String(condition)}`);
+    await setTimeout(5);
+  }
+}
+
+test("random edits reach the other clients", async (t) => {
+  const { node, open } = await start(t);
+  const clients = [open(), open(), open({}, new Y.Doc({ gc: false }))];
+  const history = new Y.UndoManager([clients[0].doc.getText("text"), clients[0].doc.getMap("map")]);
+  const random = seeded(1);
+  for (let step = 0; step < 300; step++) {
+    const { doc, remote } = clients[random(3)];
+    edit(doc, random);
+    if (random(20) === 0) history.undo();
+    if (random(5) === 0) await remote.flush();
+  }
+  await eventually(() => clients.every(({ doc }) => Y.equalSnapshots(Y.snapshot(doc), Y.snapshot(node.doc))));
+  for (const { doc, reported } of clients) assert.deepEqual([view(doc), reported], [view(node.doc), []]);
+});
+
+test("edits are batched, and only new ones are sent", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text } = open({ batchMs: HOUR_MS });
+  await remote.loaded();
+  for (let index = 0; index < 200; index++) {
+    text.insert(index, "ab");
+    text.delete(index, 1);
+    await Promise.resolve();
+  }
+  assert.equal(remote.isSaved, false);
+  await remote.close();
+  assert.deepEqual([node.writes.length, remote.isSaved, remote.status], [1, true, "closed"]);
+
+  const next = open({ batchMs: HOUR_MS });
+  await next.remote.flush();
+  assert.equal(node.writes.length, 1);
+  next.text.delete(0, 1);
+  await next.remote.flush();
+  assert.ok(node.writes[1].bytes < 16, `${node.writes[1].bytes} bytes for one deletion`);
+});
+
+test("large edits are sent in parts", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc, text } = open({ batchMs: HOUR_MS });
+  const numbers = Array.from({ length: 40_000 }, (_, index) => index);
+  text.insert(0, `a${"😀".repeat(50_000)}`);
+  doc.getArray("numbers").push(numbers);
+  doc.getMap("files").set("image", new Uint8Array(100_000));
+  doc.getText("letters").insert(0, "ab".repeat(3000));
+  await remote.flush();
+  assert.equal(node.writes.filter(({ kind }) => kind === "put").length, 1);
+  doc.getText("letters").applyDelta(Array.from({ length: 3000 }, () => [{ retain: 1 }, { delete: 1 }]).flat());
+  await remote.flush();
+
+  const copy = open();
+  await copy.remote.loaded();
+  assert.equal(copy.text.toString(), text.toString());
+  assert.equal(copy.doc.getText("letters").toString(), "a".repeat(3000));
+  assert.deepEqual(copy.doc.getArray("numbers").toJSON(), doc.getArray("numbers").toJSON());
+  assert.deepEqual(copy.doc.getMap("files").get("image"), new Uint8Array(100_000));
+});
+
+test("a client starts offline, and syncs after each outage", async (t) => {
+  const { node, open } = await start(t);
+  const other = new Y.Doc();
+  other.getText().insert(0, "tea");
+  node.change({ state: plugin.merge([Y.encodeStateAsUpdate(other)]), readFailure: DOWN, writeFailure: DOWN });
+  const saved = new Y.Doc();
+  saved.getText().insert(0, "milk");
+  const { remote, text, statuses, reported } = open({}, saved);
+  await eventually(() => remote.status === "offline");
+  await assert.rejects(remote.loaded({ timeoutMs: 1 }), errors.Unavailable);
+  await assert.rejects(remote.flush({ timeoutMs: 1 }), errors.Uncertain);
+  node.change({ readFailure: undefined, writeFailure: undefined });
+  await remote.flush();
+  assert.equal(text.length, 7);
+
+  node.change({ readFailure: DOWN, writeFailure: DOWN });
+  text.insert(0, "eggs");
+  await eventually(() => remote.status === "offline");
+  node.change({ readFailure: undefined, writeFailure: undefined });
+  await eventually(() => remote.isSaved && remote.status === "online");
+  assert.equal(node.doc.getText().toString(), text.toString());
+  assert.deepEqual([statuses.slice(0, 3), reported], [["offline", "online", "offline"], []]);
+});
+
+test("a client restores what the cluster lost", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text } = open();
+  text.insert(0, "milk and tea");
+  await remote.flush();
+  const backup = node.state;
+  text.delete(0, 9);
+  await remote.flush();
+  for (const state of [backup, undefined]) {
+    node.change({ state });
+    await eventually(() => node.doc.getText().toString() === "tea");
+  }
+});
+
+test("edits that waited for another client's are sent too", async (t) => {
+  const { node, open } = await start(t);
+  const author = new Y.Doc();
+  const updates: Uint8Array[] = [];
+  author.on("update", (update) => updates.push(update));
+  author.getText().insert(0, "milk");
+  author.getText().insert(4, " and tea");
+  const { remote, doc } = open();
+  Y.applyUpdate(doc, updates[1]);
+  await remote.flush();
+  node.write("apply", Buffer.from(updates[0]));
+  await eventually(() => node.doc.getText().toString() === "milk and tea");
+});
+
+test("too much is refused whole, and can be undone", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc, text, reported } = open({ batchMs: HOUR_MS });
+  const history = new Y.UndoManager(doc, { captureTimeout: 0 });
+  for (const tooMuch of [
+    () => text.insert(0, "a".repeat(2_100_000)),
+    () => doc.getMap("files").set("film", new Uint8Array(1_100_000)),
+  ]) {
+    const writes = node.writes.length;
+    tooMuch();
+    await assert.rejects(remote.flush(), errors.TooLarge);
+    assert.deepEqual([node.writes.length, remote.isSaved], [writes, false]);
+    history.undo();
+    await remote.flush();
+  }
+  assert.deepEqual(
+    reported.map(({ name }) => name),
+    ["TooLarge", "TooLarge"],
+  );
+
+  // The old and the new text do not fit together.
+  for (const letter of ["b", "c"]) {
+    text.delete(0, text.length);
+    text.insert(0, letter.repeat(1_050_000));
+    await remote.flush();
+  }
+  assert.ok(node.doc.getText().toString() === text.toString());
+});
+
+test("a refused write is reported, and reading goes on", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text, reported } = open();
+  node.writeFailure = FORBIDDEN;
+  text.insert(0, "milk");
+  await eventually(() => reported.length > 0);
+  const other = new Y.Doc();
+  other.getText().insert(0, "tea");
+  node.change({ state: plugin.merge([Y.encodeStateAsUpdate(other)]) });
+  await eventually(() => text.length === 7);
+  await assert.rejects(remote.close(), errors.MissingRight);
+  assert.deepEqual([node.writes.length, remote.status], [2, "closed"]);
+});
+
+test("a read-only client never writes", async (t) => {
+  const { node, open } = await start(t);
+  const [viewer, editor] = [open({ readOnly: true }), open()];
+  viewer.text.insert(0, "mine");
+  editor.text.insert(0, "tea");
+  await eventually(() => viewer.text.length === 7);
+  await assert.rejects(viewer.remote.flush(), errors.InvalidArgument);
+  await viewer.remote.close();
+  assert.equal(node.doc.getText().toString(), "tea");
+});
+
+test("a key that cannot be read closes the remote", async (t) => {
+  const { node, db, open } = await start(t);
+  const cases = [
+    [{ readFailure: FORBIDDEN }, errors.MissingRight],
+    [{ readFailure: undefined, state: Buffer.from("no update") }, errors.InvalidValue],
+  ] as const;
+  for (const [fields, expected] of cases) {
+    node.change(fields);
+    const { remote, reported } = open();
+    await assert.rejects(remote.loaded(), expected);
+    await assert.rejects(remote.flush(), expected);
+    assert.deepEqual([reported.length, remote.status], [1, "closed"]);
+  }
+  node.change({ state: undefined });
+  const { remote, reported } = open();
+  await remote.loaded();
+  db.close();
+  await eventually(() => reported[0] instanceof errors.Closed);
+});
+
+test("a quarantined operand and an observer's error are reported", async (t) => {
+  const { node, open } = await start(t);
+  const [reader, writer] = [open(), open()];
+  const thrown = new Error("a bug in the application");
+  reader.text.observe(() => {
+    if (reader.text.length === 4) throw thrown;
+  });
+  writer.text.insert(0, "milk");
+  await eventually(() => reader.reported.includes(thrown));
+  node.change({ quarantined: Buffer.from("no update") });
+  writer.text.insert(4, " and tea");
+  await eventually(() => reader.text.length === 12);
+  assert.deepEqual(
+    reader.reported.map(({ name }) => name),
+    ["Error", "Unresolved"],
+  );
+});
+
+test("destroying the document saves it", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc, text } = open({ batchMs: HOUR_MS });
+  text.insert(0, "milk");
+  doc.destroy();
+  await eventually(() => remote.status === "closed");
+  assert.equal(node.doc.getText().toString(), "milk");
+});

@@ -1,0 +1,53 @@
+//! The queries, which give a client what it needs to sync.
+
+use std::collections::BTreeMap;
+
+use merganser_plugin_sdk::Rejection;
+
+use crate::document::Document;
+use crate::encode;
+use crate::wire::{Reader, malformed};
+
+/// Answers the empty path with the whole document, `?state-vector` with its state vector, and `?since=HEX` with
+/// the update that a client with this state vector lacks.
+pub(crate) fn answer(mut document: Document<'_>, path: &[u8]) -> Result<Vec<u8>, Rejection> {
+    if path == b"?state-vector" {
+        return Ok(encode::state_vector(&document));
+    }
+    if let Some(hex) = path.strip_prefix(b"?since=") {
+        remove_known_runs(&mut document, &from_hex(hex)?)?;
+    } else if !path.is_empty() {
+        return Err(Rejection::malformed("the queries are the empty path, `?state-vector` and `?since=HEX`"));
+    }
+    Ok(encode::update(&document))
+}
+
+/// All deletions stay, because a state vector does not say which ones its client has.
+fn remove_known_runs(document: &mut Document<'_>, state_vector: &[u8]) -> Result<(), Rejection> {
+    let mut reader = Reader::new(state_vector);
+    let mut clocks = BTreeMap::new();
+    for _ in 0..reader.count()? {
+        clocks.insert(reader.number()?, reader.clock()?);
+    }
+    if reader.peek().is_some() {
+        return Err(malformed("bytes follow the end of the state vector"));
+    }
+    for (id, client) in &mut document.clients {
+        if let Some(&clock) = clocks.get(id) {
+            client.keep_from(clock);
+        }
+    }
+    Ok(())
+}
+
+fn from_hex(hex: &[u8]) -> Result<Vec<u8>, Rejection> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let mut bytes = Vec::new();
+    for pair in hex.chunks(2) {
+        let (Some(high), Some(low)) = (digit(&pair[0]), pair.get(1).and_then(digit)) else {
+            return Err(Rejection::malformed("`?since=` takes a state vector in hexadecimal"));
+        };
+        bytes.push((high * 16 + low) as u8);
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,142 @@
+//! The constants of the update format v1, and its numbers and strings, which come from the library lib0.
+
+use merganser_plugin_sdk::Rejection;
+
+/// The kinds of struct. They are the low five bits of its first byte.
+pub(crate) mod kind {
+    pub(crate) const MASK: u8 = 0x1f;
+    pub(crate) const COLLECTED: u8 = 0;
+    pub(crate) const DELETED: u8 = 1;
+    /// Values as JSON text, which early versions of Yjs wrote.
+    pub(crate) const JSON: u8 = 2;
+    pub(crate) const BINARY: u8 = 3;
+    pub(crate) const TEXT: u8 = 4;
+    pub(crate) const EMBED: u8 = 5;
+    pub(crate) const FORMAT: u8 = 6;
+    /// A shared type, such as a `Y.Map`, inside another.
+    pub(crate) const TYPE: u8 = 7;
+    /// Values in lib0's own encoding.
+    pub(crate) const ANY: u8 = 8;
+    pub(crate) const SUBDOCUMENT: u8 = 9;
+    /// Clocks that the update says nothing about.
+    pub(crate) const SKIP: u8 = 10;
+
+    /// Returns whether an item of this kind holds a counted list of values instead of exactly one.
+    pub(crate) fn is_list(kind: u8) -> bool {
+        kind == JSON || kind == ANY
+    }
+}
+
+/// The other bits of an item's first byte, which say what follows it.
+pub(crate) const HAS_LEFT: u8 = 0x80;
+pub(crate) const HAS_RIGHT: u8 = 0x40;
+pub(crate) const HAS_KEY: u8 = 0x20;
+
+/// How an item names its parent.
+pub(crate) const PARENT_BY_ID: u8 = 0;
+pub(crate) const PARENT_BY_NAME: u8 = 1;
+
+/// Set in each byte of a number but the last.
+const CONTINUES: u8 = 0x80;
+/// The largest integer that JavaScript holds exactly.
+const NUMBER_MAX: u64 = (1 << 53) - 1;
+const NUMBER_BYTES_MAX: u32 = 8;
+
+pub(crate) fn malformed(reason: &str) -> Rejection {
+    Rejection::malformed(format!("not in the Yjs format v1: {reason}"))
+}
+
+/// Reads from untrusted bytes without allocating.
+pub(crate) struct Reader<'a> {
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+        Reader { rest: bytes }
+    }
+
+    pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], Rejection> {
+        self.rest.split_off(..length).ok_or_else(|| malformed("it ends early"))
+    }
+
+    pub(crate) fn byte(&mut self) -> Result<u8, Rejection> {
+        Ok(self.take(1)?[0])
+    }
+
+    pub(crate) fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
+    }
+
+    /// Reads a variable-length integer. It may exceed [`NUMBER_MAX`], as a signed one does with its sign bit.
+    pub(crate) fn varint(&mut self) -> Result<u64, Rejection> {
+        let mut number = 0;
+        for index in 0..NUMBER_BYTES_MAX {
+            let byte = self.byte()?;
+            number |= u64::from(byte & !CONTINUES) << (7 * index);
+            if byte & CONTINUES == 0 {
+                return Ok(number);
+            }
+        }
+        Err(malformed("a number is too long"))
+    }
+
+    pub(crate) fn number(&mut self) -> Result<u64, Rejection> {
+        let number = self.varint()?;
+        if number > NUMBER_MAX {
+            return Err(malformed("a number exceeds 53 bits"));
+        }
+        Ok(number)
+    }
+
+    /// Reads a clock, or a number of clocks. Yrs, the Rust implementation of Yjs, keeps them in 32 bits.
+    pub(crate) fn clock(&mut self) -> Result<u32, Rejection> {
+        u32::try_from(self.varint()?).map_err(|_| malformed("a clock exceeds 32 bits"))
+    }
+
+    /// Reads the number of things that follow. Each takes a byte or more, which bounds loops and allocations.
+    pub(crate) fn count(&mut self) -> Result<usize, Rejection> {
+        let count = self.varint()?;
+        if count > self.rest.len() as u64 {
+            return Err(malformed("it ends early"));
+        }
+        Ok(count as usize)
+    }
+
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Rejection> {
+        let length = self.count()?;
+        self.take(length)
+    }
+
+    pub(crate) fn string(&mut self) -> Result<&'a str, Rejection> {
+        str::from_utf8(self.bytes()?).map_err(|_| malformed("a string is not UTF-8"))
+    }
+
+    /// Returns the bytes that `read` consumes.
+    pub(crate) fn consumed_by(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<(), Rejection>,
+    ) -> Result<&'a [u8], Rejection> {
+        let before = self.rest;
+        read(self)?;
+        Ok(&before[..before.len() - self.rest.len()])
+    }
+}
+
+pub(crate) fn write_number(out: &mut Vec<u8>, number: impl Into<u64>) {
+    let mut number = number.into();
+    while number >= u64::from(CONTINUES) {
+        out.push(number as u8 | CONTINUES);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+pub(crate) fn write_count(out: &mut Vec<u8>, count: usize) {
+    write_number(out, count as u64);
+}
+
+pub(crate) fn write_string(out: &mut Vec<u8>, string: &str) {
+    write_count(out, string.len());
+    out.extend_from_slice(string.as_bytes());
+}
