@@ -97,6 +97,22 @@ test("a damaged update is rejected, or leaves a document that Yjs can use", () =
   assert.ok(counts.accepted > SEEDS && counts.rejected > SEEDS, JSON.stringify(counts));
 });
 
+test("a replaced value whose deletion is late does not break its map", () => {
+  const updates: Uint8Array[] = [];
+  const [ada, ben] = [new Y.Doc(), new Y.Doc()];
+  for (const doc of [ada, ben]) doc.on("update", (update, origin) => origin !== "sync" && updates.push(update));
+  const nested = ada.getMap().set("nested", new Y.Map());
+  nested.set("key", 1);
+  nested.delete("key");
+  Y.applyUpdate(ben, Y.mergeUpdates(updates), "sync");
+  nested.set("key", 2);
+  (ben.getMap().get("nested") as Y.Map<number>).set("key", 3);
+
+  const reader = load([merge(updates.toSpliced(2, 1))]);
+  reader.getMap().delete("nested");
+  assert.deepEqual(reader.getMap().toJSON(), {});
+});
+
 test("overwritten values take no space", () => {
   const doc = new Y.Doc();
   const updates: Uint8Array[] = [];

@@ -35,7 +35,9 @@ interface Transaction {
 function record(transactions: Transaction[]): Uint8Array[] {
   const updates: Uint8Array[] = [];
   const authors = [0, 1].map(() => ({ doc: new Y.Doc(), seenUntil: 0 }));
-  for (const { doc } of authors) {
+  for (const [agent, { doc }] of authors.entries()) {
+    // In one place the order of two insertions depends on the client ids. These give the text of the trace.
+    doc.clientID = 4_000_000_000 + agent;
     doc.on("update", (update, origin) => {
       if (origin === "typed") updates.push(update);
     });
@@ -83,7 +85,7 @@ const updates = record(transactions);
 const alone = new Y.Doc();
 for (const update of updates) Y.applyUpdate(alone, update);
 const expected = alone.getText("text").toString();
-if (isWhole) assert.equal(expected, trace.endContent);
+if (isWhole) assert.ok(expected === trace.endContent, "Yjs alone does not end as the trace says");
 
 const addresses = String(process.env.MERGANSER_NODE).split(",");
 const people = [await open(addresses[0]), await open(addresses[1])];

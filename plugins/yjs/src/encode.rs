@@ -45,16 +45,29 @@ pub(crate) fn state_vector(document: &Document<'_>) -> Vec<u8> {
 
 fn write_runs(out: &mut Vec<u8>, id: u64, client: &Client<'_>) {
     let mut clock = client.runs[0].clocks.start;
-    write_count(out, client.runs.len() + client.gaps());
+    let splits = client.runs.iter().filter(|run| is_split(run)).count();
+    write_count(out, client.runs.len() + splits + client.gaps());
     write_id(out, Id { client: id, clock });
     for run in &client.runs {
         if clock < run.clocks.start {
             out.push(kind::SKIP);
             write_number(out, run.clocks.start - clock);
         }
-        write_run(out, run);
         clock = run.clocks.end;
+        if is_split(run) {
+            write_run(out, &run.part(run.clocks.start..clock - 1));
+            write_run(out, &run.part(clock - 1..clock));
+        } else {
+            write_run(out, run);
+        }
     }
+}
+
+/// Returns whether a run's last value is written as an item of its own. The run may hold successive values of
+/// one key of a map, and Yjs deletes the replaced ones only when it reads another item. If they stayed, it could
+/// throw when the map is deleted.
+fn is_split(run: &Run<'_>) -> bool {
+    matches!(&run.content, Content::Values { values, .. } if values.len() > 1)
 }
 
 fn write_run(out: &mut Vec<u8>, run: &Run<'_>) {
