@@ -14,3 +14,4 @@ mod laws;
 mod log;
 mod released;
 mod yjs;
+mod sets_and_maps;

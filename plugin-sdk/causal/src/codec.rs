@@ -185,6 +185,24 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Passes over a number without decoding it, eight bytes at a time.
+    #[inline(always)]
+    pub fn skip_number(&mut self) -> Result<(), Rejection> {
+        const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
+        let mut rest = self.0;
+        while let Some((word, after)) = rest.split_first_chunk() {
+            // A number ends with the first byte that lacks the high bit.
+            let ends = !u64::from_le_bytes(*word) & HIGH_BITS;
+            if ends != 0 {
+                self.0 = &rest[ends.trailing_zeros() as usize / 8 + 1..];
+                return Ok(());
+            }
+            rest = after;
+        }
+        self.0 = long(self.0)?.1;
+        Ok(())
+    }
+
     /// Reads an eight-byte number.
     #[inline(always)]
     pub(crate) fn fixed64(&mut self) -> Result<u64, Rejection> {
@@ -224,6 +242,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length-prefixed byte string.
+    #[inline(always)]
     pub fn bytes(&mut self) -> Result<&'a [u8], Rejection> {
         let length = self.number64()?;
         match usize::try_from(length).ok().and_then(|length| self.0.split_at_checked(length)) {
@@ -238,6 +257,12 @@ impl<'a> Reader<'a> {
     /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self) -> Result<&'a str, Rejection> {
         std::str::from_utf8(self.bytes()?).map_err(|_| Rejection::malformed("text is not UTF-8"))
+    }
+
+    /// Returns the bytes that have not been read.
+    #[inline(always)]
+    pub fn rest(&self) -> &'a [u8] {
+        self.0
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
@@ -305,6 +330,20 @@ mod tests {
         )
         .unwrap();
         assert!(endless.number(u128::MAX).is_err());
+    }
+
+    #[test]
+    fn numbers_of_any_length_are_skipped() {
+        for number in [0, 127, 128, 1 << 53, 1 << 56, u64::MAX] {
+            for rest in [&[][..], &[0; 20], &[0xff; 20]] {
+                let mut writer = Writer::part(0);
+                writer.number64(number);
+                let bytes = [&writer.finish(), rest].concat();
+                let mut reader = Reader::part(&bytes);
+                assert_eq!((reader.skip_number(), reader.rest()), (Ok(()), rest));
+            }
+        }
+        assert!(Reader::part(&[0x80; 9]).skip_number().is_err());
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl<T: Tally> History<T> {
     /// Records an operation with the amount `worth`, unless its id is already known.
     pub fn record(&mut self, operation: &Operation, worth: T::One) -> Result<Outcome, Rejection> {
         let id = OpId::of(&operation.op_id);
-        if id.is_some_and(|id| self.knows(id)) {
+        if id.is_some_and(|id| self.knows(id) || self.knows_from_first_format(&operation.op_id)) {
             return Ok(Outcome::Known);
         }
         let (actor, counter) = operation.dot.order();
@@ -200,7 +200,8 @@ impl<T: Tally> History<T> {
         let Some(spans) = self.actors.get(&of) else { return };
         let ones = spans.iter().filter_map(|(_, _, said)| said.named()).map(|(_, minute)| minute);
         let (named, horizon) = (ones.clone().count(), ids::horizon(ones.clone()));
-        let due = spans.len() - named + ones.filter(|minute| *minute < horizon).count();
+        let expired = ones.take_while(|_| horizon > 0).filter(|minute| *minute < horizon).count();
+        let due = spans.len() - named + expired;
         let too_many = match named > T::ONE_BY_ONE_MAX + SLACK {
             true => named - T::ONE_BY_ONE_MAX,
             false => 0,

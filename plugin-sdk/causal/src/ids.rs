@@ -67,11 +67,23 @@ impl OpId {
             16 => Some(OpId { session: half(&bytes[..8]).ok()?, sequence: half(&bytes[8..]).ok()? }),
             _ => {
                 let hash = |basis| bytes.iter().fold(basis, step);
-                Some(OpId { session: hash(0xcbf2_9ce4_8422_2325), sequence: hash(0x9ae1_6a3b_2f90_404f) })
+                Some(OpId { session: hash(FNV_BASIS), sequence: hash(0x9ae1_6a3b_2f90_404f) })
             }
         }
     }
+
+    /// Returns the id for a hash that the first format kept in its place. Zero stood for no id.
+    pub(crate) fn of_first_hash(hash: u64) -> Option<OpId> {
+        (hash != 0).then_some(OpId { session: hash, sequence: 0 })
+    }
+
+    /// Returns the id that an operation has if it was recorded in the first format.
+    pub(crate) fn in_first_format(bytes: &[u8]) -> OpId {
+        OpId { session: bytes.iter().fold(FNV_BASIS, step).max(1), sequence: 0 }
+    }
 }
+
+const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 
 /// FNV-1a.
 fn step(hash: u64, &byte: &u8) -> u64 {

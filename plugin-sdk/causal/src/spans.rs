@@ -48,6 +48,16 @@ impl<P: Ord> Spans<P> {
         self.0.get(self.reaching(counter)).is_some_and(|span| span.after < counter)
     }
 
+    /// Returns whether the spans together contain every counter in `(after, upto]`.
+    pub(crate) fn covers(&self, mut after: u64, upto: u64) -> bool {
+        for span in &self.0 {
+            if span.after <= after {
+                after = after.max(span.upto);
+            }
+        }
+        after >= upto
+    }
+
     /// Returns the highest counter.
     pub(crate) fn upto(&self) -> u64 {
         self.0.last().map_or(0, |span| span.upto)

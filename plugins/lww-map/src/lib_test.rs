@@ -1,8 +1,11 @@
 //! Native tests of the map.
 
-use merganser_plugin_sdk::{RejectionKind, Span, Stamp, laws, testing::key};
+use merganser_causal::STATE_BYTES_MAX;
+use merganser_plugin_sdk::{RejectionKind, Span, laws, testing::key};
 
 use super::*;
+
+const AT: Stamp = Stamp { millis: 1, logical: 0 };
 
 fn apply(state: Option<&[u8]>, op: &str, actor: u64, counter: u64) -> Vec<u8> {
     LwwMap::apply(&key("profile"), state, &operation(op, actor, counter)).unwrap()
@@ -81,7 +84,7 @@ fn a_map_over_the_limit_takes_only_what_makes_it_smaller() {
     let big = "x".repeat(50_000);
     let side = |actor: u64| {
         let mut state = None;
-        for n in 1..=13 {
+        for n in 1..=26 {
             let op = format!(r#"{{"set":{{"{actor}/{n}":"{big}"}}}}"#);
             state = Some(apply(state.as_deref(), &op, actor, n));
         }
@@ -109,17 +112,17 @@ fn numbers_are_exact_and_doubled_fields_refused() {
     for op in
         [r#"{"set":{"x":1},"set":{"y":2}}"#, r#"{"set":{"x":1,"x":2}}"#, r#"{"set":{"x":{"a":1,"a":2}}}"#]
     {
-        assert!(parse(op.as_bytes()).is_err(), "{op}");
+        assert!(parse(op.as_bytes(), AT).is_err(), "{op}");
     }
     let deep = format!(r#"{{"set":{{"x":{}1{}}}}}"#, "[".repeat(126), "]".repeat(126));
-    assert!(parse(deep.as_bytes()).err().unwrap().message.contains("nested deeper"));
+    assert!(parse(deep.as_bytes(), AT).err().unwrap().message.contains("nested deeper"));
 }
 
 /// A put with a timestamp far in the future must not hide later, acknowledged `set` operations.
 #[test]
 fn a_forged_stamp_or_dot_is_refused_or_replaced() {
     let forge = |millis: u128, dot: u64| {
-        let mut writer = Writer::new(MAGIC);
+        let mut writer = Writer::new(Write::MAGIC);
         let mut history = History::<()>::default();
         history.record(&operation("", 1, 1), ()).unwrap();
         history.write(&mut writer);
@@ -143,7 +146,7 @@ fn odd_operations_and_states_are_rejected() {
     for op in
         ["", "{}", r#"{"set":1}"#, r#"{"remove":[1]}"#, r#"{"set":{},"remove":"a"}"#, r#"{"clear":false}"#]
     {
-        assert!(parse(op.as_bytes()).is_err(), "{op}");
+        assert!(parse(op.as_bytes(), AT).is_err(), "{op}");
     }
     for state in [&b""[..], b"MLM3\0", b"MLM2\0\0\0\0", b"MLM3\0\0\x01\x01a\0", b"MLM3\0\0\0\0"] {
         assert!(LwwMap::validate(&key("profile"), state).is_err(), "{state:?}");

@@ -3,13 +3,15 @@
 //! *Operations* are text: `+5`, `-3`, `7`, and `reset`, which subtracts what its replica has counted. Concurrent
 //! additions survive a reset, and concurrent resets subtract once. *Queries*: the empty path returns the value
 //! (`42`), `detail` returns `{"value":42,"plus":45,"minus":3}`. *State*: `MPN3`, each actor's operation history
-//! with its sums (`merganser-causal`, which detects retries by id), then the amounts that were reset.
+//! with its sums (`merganser-causal`, which detects retries by id), then the amounts that were reset. The states of
+//! release 0.1.0, `MPN1`, are converted when they are read.
 
 use merganser_causal::{Encoded, History, Outcome, Reader, Tally, Writer};
 use merganser_plugin_sdk::testing::{Choices, operation};
 use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type};
 
 const MAGIC: &[u8; 4] = b"MPN3";
+const FIRST_MAGIC: &[u8; 4] = b"MPN1";
 /// A bound that counting cannot reach, low enough that the sums of all actors do not overflow.
 const SUM_MAX: u128 = 1 << 100;
 
@@ -54,10 +56,24 @@ impl Encoded for Sums {
 type State = History<Sums>;
 
 fn decode(bytes: &[u8]) -> Result<State, Rejection> {
-    let mut reader = Reader::new(bytes, MAGIC)?;
-    let state = State::read(&mut reader)?;
+    let is_first = bytes.starts_with(FIRST_MAGIC);
+    let mut reader = Reader::new(bytes, if is_first { FIRST_MAGIC } else { MAGIC })?;
+    let state = if is_first {
+        State::read_first_format(&mut reader, first_amount)?
+    } else {
+        State::read(&mut reader)?
+    };
     reader.finish()?;
     Ok(state)
+}
+
+/// Decodes the amount of one operation in the first format, which stored it as sums.
+fn first_amount(reader: &mut Reader<'_>) -> Result<i64, Rejection> {
+    let sums = Sums::read(reader)?;
+    match i64::try_from(sums.plus as i128 - sums.minus as i128) {
+        Ok(amount) if Sums::from(amount) == sums => Ok(amount),
+        _ => Err(Rejection::malformed("no operation has such an amount")),
+    }
 }
 
 fn encode(state: &State) -> Vec<u8> {
@@ -97,6 +113,10 @@ impl ReplicatedType for PnCounter {
             joined.join(&decode(state)?);
         }
         Ok(encode(&joined))
+    }
+
+    fn fingerprint(_: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
+        if state.starts_with(FIRST_MAGIC) { Ok(Some(encode(&decode(state)?))) } else { Ok(None) }
     }
 
     fn validate(_: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
