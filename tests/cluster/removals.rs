@@ -36,10 +36,12 @@ async fn start(operator: &Operator<'_>) -> Client {
     client
 }
 
-async fn read_and_remove(keys: &Keyspace, remove: &'static str) {
+/// Removes the tea, although another write comes between the read and the removal.
+async fn read_and_remove(keys: &Keyspace, add: &str, remove: &'static str) {
     assert!(has_tea(keys).await);
     eventually("the removal succeeds", async || {
         let read = keys.query("ada", "").await?;
+        keys.apply("ada", add.replace("tea", "eggs")).await?;
         Ok(keys.apply_after("ada", remove, &read.context).await?)
     })
     .await;
@@ -59,7 +61,7 @@ async fn imported_elements_can_be_removed() {
         let (keys, file) = (client.keyspace(name), source.dir.join(format!("{name}.jsonl")));
         source.run(&format!("export {} --keyspace {name}", file.display())).await;
         target.run(&format!("import {} --keyspace {name} --overwrite", file.display())).await;
-        read_and_remove(&keys, remove).await;
+        read_and_remove(&keys, add, remove).await;
 
         // An addition that the client has not read still survives.
         let read = keys.query("ada", "").await.unwrap();
@@ -92,7 +94,7 @@ async fn elements_of_retired_actors_can_be_removed() {
         Ok(())
     })
     .await;
-    for (name, _, remove) in CASES {
-        read_and_remove(&client.keyspace(name), remove).await;
+    for (name, add, remove) in CASES {
+        read_and_remove(&client.keyspace(name), add, remove).await;
     }
 }

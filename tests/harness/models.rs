@@ -13,6 +13,7 @@
 use crate::history::OpIndex;
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
+use merganser_core::model::plugin::PluginOperation;
 use merganser_core::model::version::DotSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -102,6 +103,8 @@ pub struct Application {
     pub op: OpIndex,
     /// The dot that the host assigned.
     pub dot: Dot,
+    /// The dot with the span that leads up to it.
+    claim: DotSet,
     /// The operation.
     pub what: TypeOp,
     /// The contents of the previous state, limited to the client's context if it sent one.
@@ -141,10 +144,11 @@ impl Models {
     pub fn applied(
         &mut self,
         before: Option<&Bytes>,
-        (op, dot, what): (OpIndex, Dot, TypeOp),
-        seen: Option<&DotSet>,
+        (op, what): (OpIndex, TypeOp),
+        operation: &PluginOperation,
         after: &Bytes,
     ) -> Option<Rc<Held>> {
+        let dot = operation.dot;
         let there = match before {
             Some(before) => self.held(before)?,
             None => Rc::default(),
@@ -155,21 +159,36 @@ impl Models {
         let known = self.applications.iter().position(|known| known.op == op && known.dot == dot);
         let index = known.unwrap_or(self.applications.len());
         if known.is_none() {
-            let saw = match seen {
-                Some(seen) => Rc::new(self.within(&there, seen)),
+            let unseen = &operation.unseen;
+            let saw = match &operation.seen {
+                // The client has seen every checkpoint, and with it the writes of the retired actors.
+                Some(_) if !unseen.is_empty() && self.are_operations(&there, unseen) => {
+                    Rc::new(self.filtered(&there, |dot| !unseen.contains(dot)))
+                }
+                Some(seen) => Rc::new(self.filtered(&there, |dot| seen.contains(dot))),
                 None => there.clone(),
             };
-            self.applications.push(Application { op, dot, what, saw });
+            let claim = DotSet::single(dot, operation.previous);
+            self.applications.push(Application { op, dot, claim, what, saw });
         }
         let mut held = (*there).clone();
         held.insert(index);
         Some(self.holds(after, &Rc::new(held)))
     }
 
-    /// Returns the applications in `held` that `context` covers.
-    fn within(&self, held: &Held, context: &DotSet) -> Held {
+    /// Returns whether the operation's client has missed a write that is no operation of `state`, such as a checkpoint.
+    pub fn missed_more_than_operations(&self, state: &Bytes, operation: &PluginOperation) -> bool {
+        self.held(state).is_some_and(|held| !self.are_operations(&held, &operation.unseen))
+    }
+
+    fn are_operations(&self, held: &Held, dots: &DotSet) -> bool {
+        dots.within(&DotSet::union(held.iter().map(|index| &self.applications[index].claim)))
+    }
+
+    /// Returns the applications in `held` whose dots pass the test.
+    fn filtered(&self, held: &Held, passes: impl Fn(Dot) -> bool) -> Held {
         let mut within = Held::default();
-        let covered = held.iter().filter(|index| context.contains(self.applications[*index].dot));
+        let covered = held.iter().filter(|index| passes(self.applications[*index].dot));
         covered.for_each(|index| within.insert(index));
         within
     }

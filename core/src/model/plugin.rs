@@ -4,7 +4,7 @@
 //! limits and caches compiled modules.
 
 use crate::base::id::{ActorId, Dot};
-use crate::model::version::{DotSet, Stamp};
+use crate::model::version::{DotSet, Span, Stamp};
 use bytes::Bytes;
 
 /// The largest module that can be uploaded, sent between peers or compiled.
@@ -223,6 +223,20 @@ pub struct PluginOperation {
     pub op_id: Bytes,
     /// The dots that the client had seen, or `None` if it sent no context or had seen the whole state.
     pub seen: Option<DotSet>,
+    /// The state's dots that `seen` lacks. Empty unless the plugin is built in.
+    pub unseen: DotSet,
+}
+
+impl PluginOperation {
+    /// Returns the plugin's argument `seen`. The plugin interface has no field for `unseen`, so its spans follow with
+    /// their bounds swapped, which makes them contain no dot.
+    pub fn seen_spans(&self) -> Option<Vec<Span>> {
+        let mut spans = self.seen.as_ref()?.spans().to_vec();
+        for span in self.unseen.spans() {
+            spans.push(Span { actor: span.actor, after: span.upto, upto: span.after });
+        }
+        Some(spans)
+    }
 }
 
 /// A call to a plugin function.

@@ -25,7 +25,7 @@ pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer:
     let held = match (call, answer) {
         (PluginCall::Validate { .. }, _) => return Ok(()),
         (PluginCall::Apply { state, operation, .. }, PluginAnswer::Value(after)) => {
-            let PluginOperation { body: op, op_id, dot, .. } = operation;
+            let PluginOperation { body: op, op_id, .. } = operation;
             let id = op_id[..].try_into().ok().and_then(|id| history.op_of(RequestId(id)));
             let Some(index) = id else {
                 return violated("C9", format!("an operation that no client requested is applied: {op:?}"));
@@ -36,8 +36,13 @@ pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer:
                     format!("op {index} is not a type operation, but {op:?} is applied for it"),
                 );
             };
-            let (before, seen) = (state.as_ref(), operation.seen.as_ref());
-            history.models.applied(before, (index, *dot, what), seen, after).map(|held| (held, after))
+            history.models.applied(state.as_ref(), (index, what), operation, after).map(|held| (held, after))
+        }
+        // Exemption: a removal is refused if its context cannot tell what it saw (plugins.md, "Built-in plugins").
+        (PluginCall::Apply { state: Some(state), operation, .. }, PluginAnswer::Rejected { kind, .. })
+            if kind == "forbidden" && history.models.missed_more_than_operations(state, operation) =>
+        {
+            return Ok(());
         }
         (PluginCall::Merge { states, .. }, PluginAnswer::Value(after)) => {
             history.models.merged(states, after).map(|held| (held, after))

@@ -38,7 +38,7 @@ fn operation(operation: &PluginOperation) -> Operation {
         previous: operation.previous,
         at: Stamp { millis: operation.stamp.millis, logical: operation.stamp.logical },
         op_id: operation.op_id.to_vec(),
-        seen: operation.seen.as_ref().map(|seen| seen.spans().iter().map(span).collect()),
+        seen: operation.seen_spans().map(|seen| seen.iter().map(span).collect()),
     }
 }
 

@@ -329,7 +329,7 @@ impl MetadataService {
         self.is_loading() || used.any(|plugin| is_compiling(plugin.hash))
     }
 
-    fn is_built_in(&self, hash: PluginHash) -> bool {
+    pub(crate) fn is_built_in(&self, hash: PluginHash) -> bool {
         self.built_in.iter().any(|plugin| plugin.hash == hash)
     }
 

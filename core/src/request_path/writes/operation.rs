@@ -76,7 +76,17 @@ impl Writes {
                 // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
                 let is_partial = |seen: &&DotSet| shown.is_none_or(|it| !it.written().within(seen));
                 let seen = write.context.as_ref().map(|context| &context.seen).filter(is_partial).cloned();
-                let operation = PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen };
+                // Otherwise the built-in types can tell from the writes that the client has missed.
+                let unseen = match (&seen, &applying.base) {
+                    (Some(seen), Some(claim))
+                        if !seen.is_empty() && is_built_in(issuer.metadata_service, &draft.target) =>
+                    {
+                        claim.minus(seen)
+                    }
+                    _ => DotSet::new(),
+                };
+                let operation =
+                    PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen, unseen };
                 PluginCall::Apply { key: key_info(&draft.target), state, operation }
             }
             (Change::Checkpoint { actors, .. }, Some(state))
@@ -172,6 +182,10 @@ impl Write {
 fn is_replicated_type(metadata_service: &MetadataService, target: &Target) -> bool {
     let plugin = target.entry.settings.policy.plugin();
     plugin.and_then(|plugin| metadata_service.world_of(plugin.hash)) == Some(World::ReplicatedType)
+}
+
+fn is_built_in(metadata_service: &MetadataService, target: &Target) -> bool {
+    target.entry.settings.policy.plugin().is_some_and(|plugin| metadata_service.is_built_in(plugin.hash))
 }
 
 /// Returns the state after an operation, or the error for the client.

@@ -36,13 +36,13 @@ fn key_info(key: core::KeyInfo) -> host::KeyInfo {
 fn operation(operation: core::PluginOperation) -> host::Operation {
     let span = |span: &Span| host::Span { actor: span.actor.0, after: span.after, upto: span.upto };
     host::Operation {
+        seen: operation.seen_spans().map(|seen| seen.iter().map(span).collect()),
         body: operation.body,
         dot: (operation.dot.actor.0, operation.dot.counter),
         previous: operation.previous,
         millis: operation.stamp.millis,
         logical: operation.stamp.logical,
         op_id: operation.op_id,
-        seen: operation.seen.map(|seen| seen.spans().iter().map(span).collect()),
     }
 }
 
