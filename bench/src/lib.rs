@@ -34,6 +34,7 @@ mod open_conflicts;
 mod outage;
 mod point;
 mod process;
+mod replicated_types;
 mod report;
 mod runner;
 mod running;
@@ -125,6 +126,13 @@ enum Command {
     Merges {
         #[command(flatten)]
         merges: merges::Merges,
+        #[command(flatten)]
+        how: RunOptions,
+    },
+    /// Compare the servers' CPU time for large sets and Automerge documents between two programs.
+    ReplicatedTypes {
+        #[command(flatten)]
+        programs: replicated_types::ReplicatedTypes,
         #[command(flatten)]
         how: RunOptions,
     },
@@ -235,6 +243,9 @@ async fn run(command: Command) -> Result<()> {
         Command::Conflicts { how } => conflicts::run(&cluster::binary()?, &how.settings()?, how.json).await,
         Command::Merges { merges, how } => {
             merges::run(&merges, &cluster::binary()?, &how.settings()?, how.json).await
+        }
+        Command::ReplicatedTypes { programs, how } => {
+            replicated_types::run(&programs, &how.settings()?, how.json).await
         }
         Command::Watch { watches, how } => {
             watch::run(&watches, &cluster::binary()?, &how.settings()?, how.json).await

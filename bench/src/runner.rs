@@ -318,7 +318,7 @@ fn sample(pids: &[u32]) -> Result<UsageSample> {
 }
 
 /// Waits until the servers are idle, for at most `IDLE_TIMEOUT`.
-async fn wait_until_idle(pids: &[u32]) -> Result<()> {
+pub(crate) async fn wait_until_idle(pids: &[u32]) -> Result<()> {
     let deadline = Instant::now() + IDLE_TIMEOUT;
     let mut used_us = process::usage(pids)?.cpu_us;
     while Instant::now() < deadline {
