@@ -145,6 +145,17 @@ impl Admin {
         .await
     }
 
+    /// Like [`Admin::rollback_keyspace`], but also returns to a lattice module that cannot read all stored states.
+    pub async fn force_rollback_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
+        self.send_update(v1::UpdateKeyspaceRequest {
+            name: name.into(),
+            rollback: true,
+            force_lattice_change: true,
+            ..Default::default()
+        })
+        .await
+    }
+
     async fn send_update(&self, mut request: v1::UpdateKeyspaceRequest) -> Result<v1::Keyspace, Error> {
         request.allow_unlawful_plugin = self.allow_unlawful_plugin;
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {

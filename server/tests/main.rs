@@ -8,6 +8,7 @@ mod conflicts;
 mod datacenters;
 mod http;
 mod kv;
+mod lattices;
 mod lifecycle;
 mod limits;
 mod links;

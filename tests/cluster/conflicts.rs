@@ -93,7 +93,12 @@ impl Shell {
 #[tokio::test]
 async fn conflicts_are_explained_undone_rehearsed_and_watched() {
     let mut shell = Shell::start().await;
-    tokio::join!(undo(&shell), resolve_by_hand(&shell), replay_and_rollback(&shell));
+    tokio::join!(
+        undo(&shell),
+        resolve_by_hand(&shell),
+        replay_and_rollback(&shell),
+        samples_and_fuel(&shell)
+    );
     watch(&shell).await;
 
     shell.cluster.console("kill c").await.unwrap();
@@ -177,6 +182,20 @@ async fn replay_and_rollback(shell: &Shell) {
 
     assert_eq!(shell.json("keyspace rollback docs").await["policy"], "resolver:lww");
     assert_eq!(shell.client.keyspace("docs").get("poison").await.unwrap().value().unwrap().unwrap(), "new");
+}
+
+async fn samples_and_fuel(shell: &Shell) {
+    let (dir, module) = (shell.dir.path(), include_bytes!("../../plugins/artifacts/template-cart.wasm"));
+    std::fs::write(dir.join("cart.wasm"), module).unwrap();
+    for (name, text) in [("milk.json", r#"{"milk":1}"#), ("tea.json", r#"{"tea":1}"#), ("old.txt", "milk")] {
+        std::fs::write(dir.join(name), text).unwrap();
+    }
+    let checked = shell.run("plugin check cart.wasm --cases 1 --sample milk.json --sample old.txt").await;
+    let said = String::from_utf8_lossy(&checked.stdout);
+    assert!(checked.status.code() == Some(1) && said.contains("rejects 1 of the samples"), "{checked:?}");
+    shell.fails("plugin push cart.wasm --sample old.txt", 1, "rejects sample 1").await;
+    let merged = shell.json("plugin run milk.json tea.json --plugin cart.wasm").await;
+    assert!(merged["fuel"].as_u64().unwrap() > 0, "{merged}");
 }
 
 async fn watch(shell: &Shell) {

@@ -53,8 +53,8 @@ enum Action {
         /// Apply the change only if the keyspace still has this revision, as `keyspace show` prints it.
         #[arg(long, value_name = "REVISION", default_value = "")]
         if_revision: String,
-        /// Switch to another lattice plugin even though it may be unable to read the states that the current
-        /// one has stored.
+        /// Switch to another lattice plugin without checking that it reads the stored states and gives the
+        /// same answers.
         #[arg(long)]
         force_lattice_change: bool,
         /// Stop retaining the plugins that the keyspace used before, so that they can be removed.
@@ -62,7 +62,12 @@ enum Action {
         forget_former_plugins: bool,
     },
     /// Return to the previous policy, with its plugin and configuration. Stored resolutions stay; see `conflicts undo`.
-    Rollback { name: String },
+    Rollback {
+        name: String,
+        /// Return to a lattice plugin without checking that it reads the stored states.
+        #[arg(long)]
+        force_lattice_change: bool,
+    },
     /// Show the settings of a keyspace, and which nodes are ready to serve it.
     Show {
         name: String,
@@ -371,7 +376,8 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             }
             keyspace
         }
-        Action::Rollback { name } => admin.rollback_keyspace(&name).await?,
+        Action::Rollback { name, force_lattice_change: false } => admin.rollback_keyspace(&name).await?,
+        Action::Rollback { name, force_lattice_change: true } => admin.force_rollback_keyspace(&name).await?,
         Action::Show { name, watch } => {
             let view = async |output| print_keyspace(&admin.keyspace(&name).await?, output);
             return watch.show(output, view).await;

@@ -1,8 +1,8 @@
 //! `plugin check`: tests the plugin laws offline, with the engine and the limits of a node.
 //!
 //! The command prints one line for each law, with the smallest counterexample that it found if the law is
-//! violated. The exit code is 1 if the plugin must be rejected, or if a law could not be tried. This is
-//! randomized testing, not a proof; the same seed tries the same cases.
+//! violated. The exit code is 1 if the plugin must be rejected, if it rejects a sample, or if a law could not be
+//! tried. This is randomized testing, not a proof; the same seed tries the same cases.
 
 use super::{
     build::loaded_json,
@@ -37,7 +37,8 @@ pub(crate) struct CheckArgs {
     /// plugin.
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// A file with a valid sample value (a state, for a lattice), or a directory of such files.
+    /// A file with a valid sample value (a state, for a lattice), or a directory of such files. The check
+    /// fails if the plugin rejects one.
     #[arg(long, value_name = "PATH")]
     sample: Vec<PathBuf>,
     /// For replicated types: a file with a sample operation, or a directory of such files.
@@ -83,6 +84,9 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
             value
         },
     )?;
+    if !report.rejected_samples.is_empty() {
+        return Ok(Exit::Error);
+    }
     Ok(if report.refused() || !report.is_complete() { Exit::Error } else { Exit::Ok })
 }
 
@@ -125,10 +129,21 @@ fn replay(host: &Host, loaded: &Loaded, key: &KeyInfo, file: &Path, output: Outp
 
 /// Fails if the module violates a binding law, and prints all warnings. The cluster would store such a
 /// module, and the plugin's name would then refer to it.
-pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
+pub(super) fn before_push(
+    module: &[u8],
+    values: &[PathBuf],
+    operations: &[PathBuf],
+    output: Output,
+) -> Result<()> {
     let (host, loaded) = local::load("the module", module, output)?;
     let options = Options { deadline: Some(DEADLINE_BEFORE_PUSH), ..Options::new(1, CASES_BEFORE_PUSH) };
-    let report = check(&host, &loaded, &Corpus::default(), options, output);
+    let (values, operations) = (samples(values, output)?, samples(operations, output)?);
+    let report = check(&host, &loaded, &Corpus { values, operations, ..Corpus::default() }, options, output);
+    if let Some((index, why)) = report.rejected_samples.first() {
+        let what = format!("the plugin rejects sample {}: {why}", index + 1);
+        let hint = "make it read that value, or leave out the sample";
+        return Err(Failure::new("invalid_value", what, hint).into());
+    }
     if report.refused() {
         let hint = "investigate with `merganser plugin check`, or upload it anyway with `--unchecked`";
         return Err(Failure::new("unlawful", format!("the plugin violates a law:\n{report}"), hint).into());
@@ -136,7 +151,7 @@ pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
     // What the short deadline left untried is for the cluster's check to report.
     let is_complete = report.is_complete() || report.deadline_passed;
     let report = Report { deadline_passed: false, ..report };
-    // A push takes no samples, so a plugin without a generator must remain possible to upload.
+    // A plugin without a generator or samples must remain possible to upload.
     let unchecked = (!is_complete).then(|| "the laws could not be checked".to_owned());
     let violated = report.warnings().map(|finding| {
         format!("the plugin violates {}, {}", finding.law.number(), finding.law.meaning(loaded.world))

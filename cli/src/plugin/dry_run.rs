@@ -1,4 +1,4 @@
-//! `plugin dry-run`: has a node run a candidate plugin on a keyspace's real conflicts, and adds up its pages.
+//! `plugin dry-run`: has a node run a candidate plugin on a keyspace's real conflicts or states, and adds up its pages.
 
 use super::local;
 use crate::{
@@ -41,6 +41,7 @@ struct Report {
     plugin_hash: String,
     open: u64,
     logged: u64,
+    states: u64,
     without_base: u64,
     changed: Findings,
     failed: Findings,
@@ -63,7 +64,7 @@ pub(super) async fn run(args: DryRunArgs, global: &Global, output: Output) -> Re
         ..Default::default()
     };
     let conflicts = conflicts::connect(global).await?;
-    let (mut report, bar) = (Report::default(), output.bar(0, "{human_pos} conflicts {wide_msg}"));
+    let (mut report, bar) = (Report::default(), output.bar(0, "{human_pos} tried {wide_msg}"));
     loop {
         let page = conflicts.dry_run(request.clone()).await?;
         request.page = page.next.clone();
@@ -85,7 +86,8 @@ async fn candidate(given: &Path, global: &Global, output: Output) -> Result<Cand
     };
     if let Some(name) = given.to_str().filter(is_name) {
         // The name could move to another module between two pages.
-        let plugin = global.admin().await?.plugin(name.strip_prefix("resolver:").unwrap_or(name)).await?;
+        let name = name.strip_prefix("resolver:").or(name.strip_prefix("lattice:")).unwrap_or(name);
+        let plugin = global.admin().await?.plugin(name).await?;
         return Ok(Candidate::Plugin(hex::encode(&plugin.hash)));
     }
     let (path, module) = super::module(given, output)?;
@@ -102,6 +104,7 @@ impl Report {
         self.plugin_hash = hex::encode(&page.plugin_hash);
         self.open += u64::from(page.open);
         self.logged += u64::from(page.logged);
+        self.states += u64::from(page.states);
         self.without_base += u64::from(page.without_base);
         let (total, cost) = (&mut self.cost, page.cost.unwrap_or_default());
         (total.fuel, total.fuel_max) = (total.fuel + cost.fuel, total.fuel_max.max(cost.fuel_max));
@@ -119,7 +122,7 @@ impl Report {
     }
 
     fn tried(&self) -> u64 {
-        self.open + self.logged
+        self.open + self.logged + self.states
     }
 
     fn unchanged(&self) -> u64 {
@@ -127,14 +130,19 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let Report { open, logged, changed, failed, cost, .. } = self;
+        let Report { open, logged, states, changed, failed, cost, .. } = self;
         if self.tried() == 0 {
-            return "the plugin was not called: the keyspace has no open or logged conflict that needs one"
+            return "the plugin was not called: the keyspace has no open or logged conflict that needs one, and \
+                no state of a lattice"
                 .into();
         }
-        let mut lines = [changed.lines("changed"), failed.lines("failed")].concat();
+        let (tried, unlogged) = match states {
+            0 => (format!("{open} open and {logged} logged conflicts"), "open"),
+            _ => (format!("{states} stored states"), "stored"),
+        };
+        let mut lines = [changed.lines("changed", unlogged), failed.lines("failed", unlogged)].concat();
         lines.push(format!(
-            "{open} open and {logged} logged conflicts: {} unchanged, {} changed, {} failed",
+            "{tried}: {} unchanged, {} changed, {} failed",
             self.unchanged(),
             changed.count,
             failed.count
@@ -159,6 +167,7 @@ impl Report {
             "plugin_hash": self.plugin_hash,
             "open": self.open,
             "logged": self.logged,
+            "states": self.states,
             "without_base": self.without_base,
             "unchanged": self.unchanged(),
             "changed": self.changed.count,
@@ -176,11 +185,12 @@ impl Report {
 }
 
 impl Findings {
-    fn lines(&self, verb: &str) -> Vec<String> {
+    /// `unlogged` names the source of a finding that is not from the log.
+    fn lines(&self, verb: &str, unlogged: &str) -> Vec<String> {
         let mut lines = Vec::new();
         for finding in &self.shown {
             let source = if finding.entry_id.is_empty() {
-                "open".into()
+                unlogged.into()
             } else {
                 format!("entry {}", finding.entry_id)
             };

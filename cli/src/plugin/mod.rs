@@ -62,8 +62,8 @@ enum Action {
     Test(run::TestArgs),
     /// Check offline that a plugin obeys the plugin laws, using the same engine as a node.
     Check(check::CheckArgs),
-    /// Run a plugin on a keyspace's open and logged conflicts, and report which answers would change. This changes
-    /// nothing, and exits with 1 if the plugin fails.
+    /// Run a plugin on a keyspace's open and logged conflicts, or on a lattice's stored states, and report which
+    /// answers would change. This changes nothing, and exits with 1 if the plugin fails.
     DryRun(dry_run::DryRunArgs),
     /// Upload a plugin to the cluster. This changes no keyspace.
     Push(PushArgs),
@@ -106,6 +106,12 @@ struct PushArgs {
     /// Upload the plugin even if it violates a law. The cluster still checks it.
     #[arg(long)]
     unchecked: bool,
+    /// A file with a valid sample value for the check before the upload, or a directory of such files.
+    #[arg(long, value_name = "PATH", conflicts_with = "unchecked")]
+    sample: Vec<PathBuf>,
+    /// For replicated types: a file with a sample operation, or a directory of such files.
+    #[arg(long, value_name = "PATH", conflicts_with = "unchecked")]
+    operation: Vec<PathBuf>,
 }
 
 pub(crate) fn run(args: PluginArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -148,7 +154,7 @@ fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
 async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     let (_, module) = module(&args.path, output)?;
     if !args.unchecked {
-        check::before_push(&module, output)?;
+        check::before_push(&module, &args.sample, &args.operation, output)?;
     }
     let timeout = Duration::from_secs(PUSH_S_BASE + ((PUSH_S_PER_MIB * module.len() as u64) >> 20));
     let admin = global.admin().await?.with_timeout(global.timeout.unwrap_or(timeout));

@@ -14,7 +14,10 @@ use clap::Args;
 use merganser_client::VALUE_BYTES_MAX;
 use merganser_plugin_host::{Answer, Base, Call, Host, KeyInfo, Loaded, Report, Sibling, World, laws};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    cell::Cell,
+    path::{Path, PathBuf},
+};
 
 /// The extension of a file that stands for a delete. Its content is ignored.
 const DELETED: &str = "deleted";
@@ -70,6 +73,8 @@ struct Merger {
     loaded: Loaded,
     key: KeyInfo,
     output: Output,
+    /// The fuel of the calls that make the result, which excludes validating the input files.
+    fuel: Cell<u64>,
 }
 
 fn has_extension(file: &Path, extension: &str) -> bool {
@@ -79,11 +84,12 @@ fn has_extension(file: &Path, extension: &str) -> bool {
 impl Merger {
     fn load(plugin: &Path, call: &CallArgs, output: Output) -> Result<Merger> {
         let (host, loaded) = local::open(plugin, output)?;
-        Ok(Merger { host, loaded, key: call.key_info(output)?, output })
+        Ok(Merger { host, loaded, key: call.key_info(output)?, output, fuel: Cell::new(0) })
     }
 
     fn call(&self, call: Call) -> Result<Reported> {
-        let (answer, _, report) = self.host.call_with_report(&self.loaded.hash, call);
+        let (answer, stats, report) = self.host.call_with_report(&self.loaded.hash, call);
+        self.fuel.set(self.fuel.get() + stats.fuel);
         let hint = "a node would keep the values unmerged; `merganser plugin check` searches for such inputs";
         Ok((answer.map_err(|failure| Failure::new("plugin_failed", failure.to_string(), hint))?, report))
     }
@@ -151,6 +157,7 @@ impl Merger {
 
     fn merge(&self, files: &[PathBuf], base: &Base) -> Result<Reported> {
         let contents = files.iter().map(|file| self.read(file)).collect::<Result<Vec<_>>>()?;
+        self.fuel.set(0);
         let key = self.key.clone();
         if matches!(self.loaded.world, World::Lattice | World::ReplicatedType) {
             return self.call(Call::Merge { key, states: contents.into_iter().flatten().collect() });
@@ -276,7 +283,7 @@ pub(super) fn run(args: RunArgs, output: Output) -> Result<Exit> {
             let report = report_json(report.as_ref());
             output.result(
                 String::new,
-                || json!({ "result": kind, "value": value, "content_type": content_type, "reason": reason, "report": report }),
+                || json!({ "result": kind, "value": value, "content_type": content_type, "reason": reason, "report": report, "fuel": merger.fuel.get() }),
             )?;
         }
         (Some(value), _) => output.raw(value)?,

@@ -62,6 +62,11 @@ impl DryRun {
         let input_id = answer.as_ref().err().and_then(|failure| self.host.dry_run_inputs.keep(call, failure));
         (answer, stats, input_id, report)
     }
+
+    /// Like [`Host::generate`].
+    pub fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
+        self.host.value_from(&self.plugin, seed, Purpose::DryRun).0
+    }
 }
 
 impl Host {

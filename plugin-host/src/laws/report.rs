@@ -275,6 +275,9 @@ impl fmt::Display for Report {
         let (cases, seed) = (self.cases(), self.seed);
         match (self.refused(), self.is_complete(), self.warnings().count()) {
             (true, ..) => write!(f, "  refused after {cases} cases with seed {seed}"),
+            _ if !self.rejected_samples.is_empty() => {
+                write!(f, "  failed: the plugin rejects {} of the samples", self.rejected_samples.len())
+            }
             (_, false, _) => {
                 write!(f, "  could not be checked: some laws were not tried, for lack of valid input or time")
             }

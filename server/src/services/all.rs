@@ -25,10 +25,11 @@ impl Services {
     /// `seed` seeds the ids of requests that arrive without one.
     pub(crate) fn new(config: &Config, shared: &Shared, seed: [u8; 32]) -> Services {
         let kv = Arc::new(KvService::new(shared.clone(), config, seed));
+        let conflicts = Arc::new(ConflictsService::new(Arc::clone(&kv)));
         Services {
-            conflicts: Arc::new(ConflictsService::new(Arc::clone(&kv))),
             kv,
-            keyspaces: Arc::new(KeyspacesService(shared.clone())),
+            keyspaces: Arc::new(KeyspacesService(shared.clone(), Arc::clone(&conflicts))),
+            conflicts,
             plugins: Arc::new(PluginsService::new(shared.clone())),
             cluster: Arc::new(ClusterService(shared.clone())),
             principals: Arc::new(PrincipalsService {

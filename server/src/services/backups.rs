@@ -22,6 +22,7 @@ use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
 use merganser_proto::v1::{self, backups_server::Backups};
 use parking_lot::Mutex;
 use serde_json::json;
+use std::sync::Arc;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status};
 
@@ -35,9 +36,9 @@ const GETS_MAX: usize = 128;
 /// Implements `merganser.v1.Backups`.
 pub(crate) struct BackupsService {
     shared: Shared,
-    keyspaces: KeyspacesService,
     /// The keyspace of the last page with states, and their mean size, which predicts that of the next page.
     last_page: Mutex<(String, u32)>,
+    keyspaces: Arc<KeyspacesService>,
 }
 
 /// What the requests of one call have in common.
@@ -49,8 +50,8 @@ struct Scope {
 }
 
 impl BackupsService {
-    pub(crate) fn new(shared: Shared) -> BackupsService {
-        BackupsService { keyspaces: KeyspacesService(shared.clone()), shared, last_page: Mutex::default() }
+    pub(crate) fn new(keyspaces: Arc<KeyspacesService>) -> BackupsService {
+        BackupsService { shared: keyspaces.0.clone(), keyspaces, last_page: Mutex::default() }
     }
 
     /// Runs operations concurrently with strict quorums. Fails with the first problem.

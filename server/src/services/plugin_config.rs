@@ -36,22 +36,27 @@ pub(super) async fn check_settings(
     };
     settings.check().map_err(|(field, reason)| problem::invalid(field, reason))?;
     let permit = CHECKS.try_acquire().map_err(|_| not_now("too many configurations are being checked"))?;
-    let (hash, until) = (plugin.hash, Instant::now() + MODULE_WAIT);
-    let is_built_in = host::built_in().iter().any(|known| known.hash.0 == hash.0);
-    while !is_built_in && !host.contains(&host::PluginHash(hash.0)) {
-        if Instant::now() > until {
-            return Err(not_now(
-                "this node is still compiling the plugin, which must check the configuration",
-            ));
-        }
-        tokio::time::sleep(MODULE_POLL).await;
-    }
+    let hash = plugin.hash;
+    await_module(host, hash).await?;
     let (host, keyspace, settings) = (Arc::clone(host), keyspace.to_owned(), settings.clone());
     let checked = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         check(&code(&host, hash)?, &keyspace, &settings)
     });
     checked.await.map_err(|_| Status::internal("the thread of this call failed"))?
+}
+
+/// Waits until this node has compiled a module that was uploaded.
+pub(super) async fn await_module(host: &Host, hash: PluginHash) -> Result<(), Status> {
+    let until = Instant::now() + MODULE_WAIT;
+    let is_built_in = host::built_in().iter().any(|known| known.hash.0 == hash.0);
+    while !is_built_in && !host.contains(&host::PluginHash(hash.0)) {
+        if Instant::now() > until {
+            return Err(not_now("this node is still compiling the plugin, which must check the change"));
+        }
+        tokio::time::sleep(MODULE_POLL).await;
+    }
+    Ok(())
 }
 
 /// Like [`check_settings`], for any plugin. Blocks while it runs.

@@ -139,11 +139,20 @@ class Admin(Handle[Mode]):
 
     @operation
     async def rollback_keyspace(
-        self, name: str, *, if_revision: str = "", allow_unlawful_plugin: bool = False
+        self,
+        name: str,
+        *,
+        if_revision: str = "",
+        allow_unlawful_plugin: bool = False,
+        force_lattice_change: bool = False,
     ) -> ks.Keyspace:
         """Returns a keyspace to its previous policy, with its plugin configuration."""
         request = ks.UpdateKeyspaceRequest(
-            name=name, rollback=True, if_revision=if_revision, allow_unlawful_plugin=allow_unlawful_plugin
+            name=name,
+            rollback=True,
+            if_revision=if_revision,
+            allow_unlawful_plugin=allow_unlawful_plugin,
+            force_lattice_change=force_lattice_change,
         )
         return (await self._change(_UPDATE, request)).keyspace
 

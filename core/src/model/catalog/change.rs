@@ -52,7 +52,7 @@ pub struct Change {
     pub finish_restore: bool,
     /// Allows attaching a plugin that failed its law check.
     pub allow_unlawful_plugin: bool,
-    /// Allows a switch to another lattice module, although states of the current one may be stored.
+    /// Allows a switch to another lattice module, which a check or the operator has found safe.
     pub force_lattice_change: bool,
     /// Stops keeping the keyspace's former modules, which rules out a rollback.
     pub forget_former_plugins: bool,

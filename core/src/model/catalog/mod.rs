@@ -75,7 +75,8 @@ pub struct KeyspaceEntry {
     pub epoch: u64,
     /// Modules that the keyspace used earlier, newest first. They are kept to allow a rollback.
     pub former: Vec<PluginRef>,
-    /// The policy of the previous epoch, to which a rollback returns. Kept since protocol 6.
+    /// The policy of the previous epoch, to which a rollback returns. Kept since protocol 6. After a rollback,
+    /// it is the current policy.
     pub previous: Option<PreviousPolicy>,
     /// The change that last wrote this entry.
     pub revision: Revision,
@@ -114,6 +115,10 @@ impl KeyspaceEntry {
 
     /// Returns the policy to which a rollback returns.
     pub fn rollback_target(&self) -> Option<PreviousPolicy> {
+        let Settings { policy, plugin_config, plugin_budget, .. } = self.settings.clone();
+        if self.previous == Some(PreviousPolicy { policy, plugin_config, plugin_budget }) {
+            return None;
+        }
         // A change before protocol 6 recorded only the module.
         self.previous.clone().or_else(|| {
             let (plugin, Settings { policy, plugin_config, plugin_budget, .. }) =

@@ -171,18 +171,21 @@ fn a_rollback_restores_the_policy_with_its_configuration() {
     let rollback = Change { rollback: true, ..Change::default() };
     let refused =
         AdminRequest::UpdateKeyspace { name: "k".into(), change: rollback.clone(), if_revision: None };
-    assert!(matches!(cluster.admin_request(0, refused), AdminReply::Failed(_)));
+    assert!(matches!(cluster.admin_request(0, refused.clone()), AdminReply::Failed(_)));
     cluster.update(Change {
         policy: Some(union()),
         plugin_config: Some("rules".into()),
         ..Change::default()
     });
     cluster.update(Change { r: Some(1), ..Change::default() });
-    for expected in [(Policy::Siblings, "".into(), 3), (union(), "rules".into(), 4)] {
-        cluster.update(rollback.clone());
-        let entry = cluster.nodes[1].catalog().keyspaces["k"].clone();
-        assert_eq!((entry.settings.policy, entry.settings.plugin_config, entry.epoch), expected);
-    }
+    cluster.update(rollback.clone());
+    // A second rollback must not bring back what the first removed.
+    assert!(matches!(cluster.admin_request(0, refused), AdminReply::Failed(_)));
+    let entry = cluster.nodes[1].catalog().keyspaces["k"].clone();
+    assert_eq!(
+        (entry.settings.policy, entry.settings.plugin_config, entry.epoch),
+        (Policy::Siblings, "".into(), 3)
+    );
 }
 
 #[test]

@@ -306,13 +306,13 @@ fn has_no_valid_operand(state: &KeyState) -> bool {
 fn result_of_query(answer: PluginAnswer) -> Result<Bytes, Problem> {
     match answer {
         PluginAnswer::Value(result) => Ok(result),
-        PluginAnswer::Rejected { kind, message } if kind != "malformed" => {
+        // A state that the plugin cannot read arrives as `Unresolved`.
+        PluginAnswer::Rejected { message, .. } => {
             Err(Problem::InvalidArgument { field: "path", reason: message })
         }
         PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
             Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes })
         }
-        // The plugin rejected the stored state, not the client's input.
         other => Err(Problem::Unresolved { reason: reason(other) }),
     }
 }

@@ -19,6 +19,7 @@ pub(crate) mod patch;
 mod poison;
 mod priority;
 mod three_way;
+pub(crate) mod unreadable;
 mod worker;
 
 use crate::base::error::Error;
@@ -233,7 +234,15 @@ impl Shared {
                 })
             }
             _ => {
-                let (outcome, stats) = self.host.call(&plugin, job.call);
+                let validation = unreadable::validation(&job.call);
+                let (mut outcome, mut stats) = self.host.call(&plugin, job.call);
+                if let Some(validation) = validation.filter(|_| unreadable::undecodable(&outcome).is_some()) {
+                    let (validated, used) = self.host.call(&plugin, validation);
+                    (stats.fuel, stats.micros) = (stats.fuel + used.fuel, stats.micros + used.micros);
+                    if let Some(message) = unreadable::undecodable(&validated) {
+                        outcome = Ok(host::Answer::Unresolved(unreadable::reason(message)));
+                    }
+                }
                 (outcome, stats, None)
             }
         };

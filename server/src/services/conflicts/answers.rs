@@ -2,6 +2,7 @@
 
 use super::messages;
 use crate::node::resolve::dry_run::{self, Called};
+use crate::node::resolve::unreadable;
 use crate::services::messages::convert;
 use crate::services::plugin_config::{code, not_now};
 use bytes::Bytes;
@@ -95,7 +96,22 @@ impl<'a> Plugin<'a> {
         Ok(merged?.0)
     }
 
-    fn call(
+    /// Returns the failure for a stored state of a lattice that the plugin cannot decode.
+    pub(super) fn unreadable(&self, key: &Bytes, state: &Bytes) -> Result<Option<PolicyAnswer>, Status> {
+        let call = PluginCall::Validate { key: self.key_info(key), value: state.clone() };
+        let (answer, _) = self.call(call, |answer| match answer {
+            // A merge may have made a state larger than a put may be.
+            PluginAnswer::Rejected { kind, message }
+                if kind == "malformed" || kind == "unsupported-version" =>
+            {
+                without_value(Kind::Failed, unreadable::reason(&message))
+            }
+            _ => PolicyAnswer::default(),
+        })?;
+        Ok(Some(answer).filter(|answer| answer.kind() == Kind::Failed))
+    }
+
+    pub(super) fn call(
         &self,
         call: PluginCall,
         describe: impl FnOnce(PluginAnswer) -> PolicyAnswer,
@@ -110,7 +126,7 @@ impl<'a> Plugin<'a> {
         ))
     }
 
-    fn key_info(&self, key: &Bytes) -> KeyInfo {
+    pub(super) fn key_info(&self, key: &Bytes) -> KeyInfo {
         let KeyspaceEntry { name, settings, .. } = self.entry;
         KeyInfo {
             keyspace: name.clone(),

@@ -1,20 +1,21 @@
-//! Runs a candidate plugin on a keyspace's open conflicts, and then on its logged ones.
+//! Runs a candidate plugin on a keyspace's open conflicts, and then on its logged ones. In a lattice
+//! keyspace, the stored states take the place of the open conflicts.
 //!
 //! A page ends after a fixed time or number of findings, however slow the candidate is. Its token lists the
 //! conflicts that were found but not yet tried, so that none is skipped or repeated.
 
 use super::answers::{self, Plugin};
-use super::{Keyspace, RETRY_AFTER_MS, log, messages};
+use super::{Keyspace, RETRY_AFTER_MS, log, messages, states};
 use crate::services::messages::problem;
 use crate::services::{plugin_config, plugins};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use merganser_core::cluster::conflict::{Conflict, EntryId, LogEntry};
-use merganser_core::model::catalog::{KeyspaceEntry, Right};
-use merganser_core::model::request::Inspection;
-use merganser_core::model::version::Kind as StateKind;
+use merganser_core::model::catalog::{KeyspaceEntry, Policy, Right};
+use merganser_core::model::request::{Inspection, Show};
+use merganser_core::model::version::{KeyState, Kind as StateKind};
 use merganser_core::protocol::admin::AdminRequest;
-use merganser_plugin_host::{Answer, DryRun, Host, PluginHash, laws, printable};
+use merganser_plugin_host::{Answer, DryRun, Host, PluginHash, Stats, laws, printable};
 use merganser_proto::v1::{self, PolicyAnswer, dry_run_request::Candidate, policy_answer::Kind};
 use prost::Message;
 use serde_json::json;
@@ -92,11 +93,14 @@ impl DryRuns {
             .ok_or_else(|| problem::invalid("page", "is not the `next` of an earlier reply"))?;
         let code = self.candidate(keyspace, request.candidate).await?;
         let loaded = code.loaded();
-        if !crate::node::resolve::world(loaded.world).resolves() {
-            return Err(problem::invalid(
-                "plugin",
-                format!("must be a resolver or a three-way plugin, is a {}", loaded.world),
-            ));
+        let is_lattice = proposed.settings.policy.kind() == StateKind::Lattice;
+        if crate::node::resolve::world(loaded.world).resolves() == is_lattice {
+            let kinds = if is_lattice {
+                "a lattice or a replicated type"
+            } else {
+                "a resolver or a three-way plugin"
+            };
+            return Err(problem::invalid("plugin", format!("must be {kinds}, is a {}", loaded.world)));
         }
         let (candidate, entry) = (code.clone(), proposed.clone());
         keyspace.compute(move || plugin_config::check(&candidate, &entry.name, &entry.settings)).await?;
@@ -156,10 +160,10 @@ impl DryRuns {
 }
 
 fn proposed(entry: &KeyspaceEntry, request: &v1::DryRunRequest) -> Result<KeyspaceEntry, Status> {
-    if entry.settings.policy.kind() != StateKind::Causal {
+    if !matches!(entry.settings.policy.kind(), StateKind::Causal | StateKind::Lattice) {
         return Err(problem::invalid(
             "keyspace",
-            "has no conflicts to try a plugin on; only the siblings and resolver policies keep them",
+            "has nothing to try a plugin on; the lww and atomic policies cannot change to one",
         ));
     }
     let mut settings = entry.settings.clone();
@@ -186,6 +190,11 @@ impl Position {
     async fn list(&mut self, keyspace: &Keyspace<'_>) -> Result<bool, Status> {
         let page = std::mem::take(&mut self.page);
         match self.listings_done {
+            0 if keyspace.entry.settings.policy.kind() == StateKind::Lattice => {
+                let found = keyspace.scan(Show::Keys, LISTED, page, None).await?;
+                self.keys = found.items().into_iter().map(|item| item.key).collect();
+                self.page = found.next.unwrap_or_default();
+            }
             0 => {
                 let found = keyspace.conflicts(LISTED, page, None).await?;
                 self.keys = found.conflicts.into_iter().map(|conflict| conflict.key).collect();
@@ -245,9 +254,14 @@ impl Page {
     }
 
     fn try_one(&mut self, case: Case) -> Result<(), Status> {
+        if let Case::Open(key, found) = &case
+            && found.joined.kind() == StateKind::Lattice
+        {
+            return self.try_state(key, found);
+        }
         let candidate = Plugin { code: self.code.clone(), entry: &self.proposed, is_candidate: true };
         let needs_plugin = |conflict: &Conflict| conflict.siblings().len() > 1;
-        let (mut before, conflict, entry_id) = match case {
+        let (before, conflict, entry_id) = match case {
             Case::Open(key, found) => {
                 let conflict = Conflict::of(&found.entry, key, &found.joined.live_at(found.viewed_at));
                 let Some(conflict) = conflict.filter(needs_plugin) else { return Ok(()) };
@@ -267,12 +281,48 @@ impl Page {
         {
             after = rejection;
         }
+        self.record(&conflict.key, entry_id, before, after, stats);
+        Ok(())
+    }
+
+    /// Tries the candidate on a lattice key. Of several states that are not merged yet, the first failure counts, or
+    /// else the first change.
+    fn try_state(&mut self, key: &Bytes, found: &Inspection) -> Result<(), Status> {
+        let live = found.joined.live_at(found.viewed_at);
+        let (KeyState::Lattice(fragments), Policy::Lattice(plugin)) = (&*live, &found.entry.settings.policy)
+        else {
+            return Ok(());
+        };
+        let attached = Plugin::attached(&self.host, plugin, &found.entry)?;
+        let candidate = Plugin { code: self.code.clone(), entry: &self.proposed, is_candidate: true };
+        let mut all = Vec::new();
+        for fragment in fragments.valid() {
+            all.push(states::compare(&attached, &candidate, key, &fragment.value)?);
+        }
+        let rank =
+            |it: &states::Compared| (it.after.kind() != Kind::Failed, it.before.content == it.after.content);
+        if let Some(states::Compared { before, after, stats }) = all.into_iter().min_by_key(rank) {
+            self.reply.states += 1;
+            self.record(key, String::new(), before, after, stats);
+        }
+        Ok(())
+    }
+
+    /// Adds the candidate's cost to the reply, and a finding unless its answer is the same as before.
+    fn record(
+        &mut self,
+        key: &Bytes,
+        entry_id: String,
+        mut before: PolicyAnswer,
+        mut after: PolicyAnswer,
+        stats: Stats,
+    ) {
         let cost = self.reply.cost.get_or_insert_default();
         (cost.fuel, cost.fuel_max) = (cost.fuel + stats.fuel, cost.fuel_max.max(stats.fuel));
         (cost.micros, cost.micros_max) = (cost.micros + stats.micros, cost.micros_max.max(stats.micros));
         cost.memory_bytes_max = cost.memory_bytes_max.max(stats.memory_bytes);
         if after.kind() == Kind::Failed || (before.kind, &before.content) != (after.kind, &after.content) {
-            let ((key, sort_key), diff) = (messages::key_parts(&conflict.key), diff(&before, &after));
+            let ((key, sort_key), diff) = (messages::key_parts(key), diff(&before, &after));
             before
                 .content
                 .iter_mut()
@@ -287,11 +337,10 @@ impl Page {
                 diff,
             });
         }
-        Ok(())
     }
 }
 
-fn diff(before: &PolicyAnswer, after: &PolicyAnswer) -> Vec<String> {
+pub(super) fn diff(before: &PolicyAnswer, after: &PolicyAnswer) -> Vec<String> {
     let (Some(old), Some(new)) = (&before.content, &after.content) else {
         let line = |(sign, answer): (char, &PolicyAnswer)| match &answer.content {
             Some(content) => format!("{sign} {}", laws::describe(&Answer::Value(content.value.clone()))),

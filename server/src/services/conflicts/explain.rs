@@ -4,7 +4,7 @@ use super::answers::{self, Plugin};
 use super::messages::{self, VERSIONS_MAX, Writers};
 use super::{Keyspace, history, log};
 use crate::cluster::directory::Directory;
-use crate::services::keyspaces;
+use crate::services::messages::convert;
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::{self, Answer, Conflict};
@@ -48,7 +48,7 @@ pub(super) async fn explain(
         };
         let listed = &versions[..versions.len().min(VERSIONS_MAX)];
         let mut reply = v1::ExplainReply {
-            policy: keyspaces::policy_text(&entry.settings.policy),
+            policy: convert::policy_text(&entry.settings.policy),
             policy_epoch: entry.epoch,
             versions: messages::versions(listed, &writers),
             ancestors: conflict.map(|conflict| messages::ancestors(&conflict.bases)).unwrap_or_default(),
@@ -87,6 +87,13 @@ fn without_conflict(
         .filter(|one| one.apart.is_none())
         .filter_map(|one| Some((one.content.clone()?, one)))
         .collect();
+    if let Policy::Lattice(plugin) = &found.entry.settings.policy {
+        for (state, _) in &valid {
+            if let Some(failure) = Plugin::attached(host, plugin, &found.entry)?.unreadable(key, state)? {
+                return Ok(failure);
+            }
+        }
+    }
     Ok(match (&valid[..], &found.entry.settings.policy) {
         ([], _) if found.joined.is_empty() => {
             answers::without_value(Kind::NotFound, "no reachable replica has the key")

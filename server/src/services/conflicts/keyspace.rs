@@ -108,12 +108,18 @@ impl<'a> Keyspace<'a> {
         read: Option<v1::Quorum>,
     ) -> Result<ScanReply, Status> {
         let limit = if limit == 0 { CONFLICTS_DEFAULT } else { limit };
-        let scan = Scan {
-            show: Show::Conflicts,
-            limit,
-            page: (!page.is_empty()).then_some(page),
-            ..Scan::default()
-        };
+        self.scan(Show::Conflicts, limit, page, read).await
+    }
+
+    /// Returns a page of a scan of the whole keyspace.
+    pub(super) async fn scan(
+        &self,
+        show: Show,
+        limit: u32,
+        page: Bytes,
+        read: Option<v1::Quorum>,
+    ) -> Result<ScanReply, Status> {
+        let scan = Scan { show, limit, page: (!page.is_empty()).then_some(page), ..Scan::default() };
         match self.request(&self.entry.name, Bytes::new(), read, Operation::Scan(scan)).await? {
             Outcome::Scanned(reply) => Ok(reply),
             _ => Err(unexpected()),

@@ -9,9 +9,13 @@ mod explain;
 mod history;
 mod keep_later;
 mod keyspace;
+mod lattice_change;
 mod log;
 mod messages;
 mod settle;
+mod states;
+
+pub(super) use lattice_change::LatticeChange;
 
 use crate::node::resolve::MODULE_BYTES_MAX;
 use crate::services::kv::{Headers, KvService};
@@ -51,6 +55,20 @@ impl ConflictsService {
     ) -> Result<Keyspace<'_>, Status> {
         let headers = Headers::of(call)?;
         [Right::Read].into_iter().chain(further).try_for_each(|right| headers.requester.must(right, name))?;
+        self.open(headers, name).await
+    }
+
+    /// Returns why a lattice keyspace cannot change to another module, if it cannot. The caller checks the rights.
+    pub(super) async fn obstacle(
+        &self,
+        headers: Headers,
+        name: &str,
+        change: LatticeChange,
+    ) -> Result<Option<String>, Status> {
+        change.obstacle(&self.open(headers, name).await?, &self.dry_runs).await
+    }
+
+    async fn open(&self, headers: Headers, name: &str) -> Result<Keyspace<'_>, Status> {
         let busy =
             |_| problem::overloaded("too many concurrent calls on conflicts; retry later", RETRY_AFTER_MS);
         Keyspace::open(&self.kv, headers, name, Arc::clone(&self.calls).try_acquire_owned().map_err(busy)?)

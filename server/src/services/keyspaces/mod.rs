@@ -8,6 +8,8 @@ mod policy;
 
 use crate::cluster::access::Requester;
 use crate::cluster::roster::Roster;
+use crate::services::conflicts::ConflictsService;
+use crate::services::kv::Headers;
 use crate::services::messages::problem::node_stopping;
 use crate::services::messages::{convert, copies, problem};
 use crate::services::plugin_config;
@@ -22,10 +24,11 @@ use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::keyspaces_server::Keyspaces;
 use merganser_proto::v1::{self, KeyspaceReply, KeyspaceSettings};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 /// Implements `merganser.v1.Keyspaces`.
-pub(crate) struct KeyspacesService(pub(crate) Shared);
+pub(crate) struct KeyspacesService(pub(crate) Shared, pub(crate) Arc<ConflictsService>);
 
 impl KeyspacesService {
     pub(super) async fn views(
@@ -172,7 +175,7 @@ impl KeyspacesService {
         v1::Keyspace {
             previous_policy: entry
                 .rollback_target()
-                .map_or_else(String::new, |previous| policy_text(&previous.policy)),
+                .map_or_else(String::new, |previous| convert::policy_text(&previous.policy)),
             former_plugins: entry.former.into_iter().map(former).collect(),
             restoring: restore.map_or_else(String::new, |restore| restore.source),
             name: entry.name,
@@ -218,18 +221,8 @@ impl KeyspacesService {
     }
 }
 
-pub(super) fn policy_text(policy: &Policy) -> String {
-    match policy {
-        Policy::Siblings => "siblings".into(),
-        Policy::Lww => "lww".into(),
-        Policy::Atomic => "atomic".into(),
-        Policy::Resolver(plugin) => format!("resolver:{}", plugin.name),
-        Policy::Lattice(plugin) => format!("lattice:{}", plugin.name),
-    }
-}
-
 pub(super) fn settings(settings: Settings) -> KeyspaceSettings {
-    let policy = policy_text(&settings.policy);
+    let policy = convert::policy_text(&settings.policy);
     let delete_semantics = match settings.delete_semantics {
         DeleteSemantics::UpdateWins => v1::DeleteSemantics::UpdateWins,
         DeleteSemantics::DeleteWins => v1::DeleteSemantics::DeleteWins,
@@ -400,7 +393,7 @@ impl Keyspaces for KeyspacesService {
         &self,
         request: Request<v1::UpdateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let requester = Requester::of(&request)?;
+        let (requester, headers) = (Requester::of(&request)?, Headers::of(&request)?);
         let v1::UpdateKeyspaceRequest {
             name,
             settings,
@@ -421,7 +414,7 @@ impl Keyspaces for KeyspacesService {
             }
             what["rollback"] = true.into();
         }
-        let if_revision = match if_revision.is_empty() {
+        let mut if_revision = match if_revision.is_empty() {
             true => None,
             false => Some(
                 if_revision
@@ -437,6 +430,10 @@ impl Keyspaces for KeyspacesService {
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
             self.check_update(&requester, &name, &change).await?;
+            if let Some(checked) = self.check_lattice_change(headers, &name, &change).await? {
+                // The check holds only for the module that was attached then.
+                change.force_lattice_change = *if_revision.get_or_insert(checked) == checked;
+            }
             self.one(&requester, AdminRequest::UpdateKeyspace { name, change, if_revision }).await
         };
         requester.change(what, change).await

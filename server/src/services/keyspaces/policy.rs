@@ -2,15 +2,21 @@
 
 use super::KeyspacesService;
 use crate::cluster::access::Requester;
+use crate::services::conflicts::LatticeChange;
+use crate::services::kv::Headers;
 use crate::services::messages::problem::{self, node_stopping};
 use crate::services::plugin_config;
 use merganser_core::base::id::PluginHash;
-use merganser_core::model::catalog::{Change, PluginRef, Policy, Protocol, Settings};
+use merganser_core::model::catalog::{
+    Change, KeyspaceEntry, PluginRef, Policy, Protocol, Revision, Settings,
+};
 use merganser_core::model::plugin::World;
 use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host as host;
 use std::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
+
+const SHORT_HASH_DIGITS: usize = 12;
 
 impl KeyspacesService {
     async fn plugin(&self, plugin: &str) -> Result<PluginView, Status> {
@@ -102,13 +108,8 @@ impl KeyspacesService {
         if !changes_plugin && !asks_for_write {
             return Ok(());
         }
-        let mut entry = self.view(requester, AdminRequest::GetKeyspace { name: name.into() }).await?.entry;
-        if change.rollback
-            && let Some(previous) = entry.rollback_target()
-        {
-            entry.settings.policy = previous.policy;
-        }
-        let settings = change.apply(entry.settings);
+        let entry = self.view(requester, AdminRequest::GetKeyspace { name: name.into() }).await?.entry;
+        let settings = changed(&entry, change);
         if asks_for_write && !self.is_three_way(&settings.policy).await? {
             return Err(needs_three_way());
         }
@@ -117,6 +118,58 @@ impl KeyspacesService {
         }
         Ok(())
     }
+
+    /// Refuses an unforced change to a lattice module that is not compatible with the attached one. For one that is,
+    /// returns the revision of the keyspace that was checked.
+    pub(super) async fn check_lattice_change(
+        &self,
+        headers: Headers,
+        name: &str,
+        change: &Change,
+    ) -> Result<Option<Revision>, Status> {
+        if change.force_lattice_change || (change.policy.is_none() && !change.rollback) {
+            return Ok(None);
+        }
+        let entry =
+            self.view(&headers.requester, AdminRequest::GetKeyspace { name: name.into() }).await?.entry;
+        let settings = changed(&entry, change);
+        let (Policy::Lattice(from), Policy::Lattice(to)) = (entry.settings.policy, settings.policy.clone())
+        else {
+            return Ok(None);
+        };
+        // Core refuses a plugin of another kind.
+        if from.hash == to.hash || self.plugin(&to.hash.to_string()).await?.entry.world.resolves() {
+            return Ok(None);
+        }
+        plugin_config::await_module(&self.0.host, to.hash).await?;
+        let (plugin, hash) = (to.name.clone(), to.hash.to_string());
+        let change = LatticeChange { from, to, settings, is_rollback: change.rollback };
+        let obstacle = match self.1.obstacle(headers, name, change).await {
+            Ok(None) => return Ok(Some(entry.revision)),
+            Ok(Some(obstacle)) => obstacle,
+            Err(busy) if busy.code() == Code::ResourceExhausted => return Err(busy),
+            Err(status) => format!("could not be tried on the stored states ({})", status.message()),
+        };
+        let reason = format!(
+            "{plugin:?} {obstacle}; see `merganser plugin dry-run {name} {}`, or attach it anyway with \
+             --force-lattice-change",
+            &hash[..SHORT_HASH_DIGITS]
+        );
+        Err(problem::invalid("policy", reason))
+    }
+}
+
+/// Returns the settings that a keyspace would have after a change.
+fn changed(entry: &KeyspaceEntry, change: &Change) -> Settings {
+    let mut settings = entry.settings.clone();
+    if change.rollback
+        && let Some(previous) = entry.rollback_target()
+    {
+        settings.policy = previous.policy;
+        settings.plugin_config = previous.plugin_config;
+        settings.plugin_budget = previous.plugin_budget;
+    }
+    change.apply(settings)
 }
 
 pub(super) fn needs_three_way() -> Status {

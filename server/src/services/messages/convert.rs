@@ -10,7 +10,7 @@ use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key::{self, SortRange};
 use merganser_core::base::uptime::Uptime;
-use merganser_core::model::catalog::KeyspaceEntry;
+use merganser_core::model::catalog::{KeyspaceEntry, Policy};
 use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
     Acks, Basis, Counts, GetReply, Item, Level, LoneValues, MergeOptions, Operation, OutcomeReply, Piece,
@@ -33,6 +33,16 @@ const WATCH_WAIT_MS_DEFAULT: u32 = 60_000;
 
 fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
     Problem::InvalidArgument { field, reason: reason.into() }
+}
+
+pub(crate) fn policy_text(policy: &Policy) -> String {
+    match policy {
+        Policy::Siblings => "siblings".into(),
+        Policy::Lww => "lww".into(),
+        Policy::Atomic => "atomic".into(),
+        Policy::Resolver(plugin) => format!("resolver:{}", plugin.name),
+        Policy::Lattice(plugin) => format!("lattice:{}", plugin.name),
+    }
 }
 
 pub(crate) fn get(get: v1::GetRequest) -> Result<Request, Problem> {

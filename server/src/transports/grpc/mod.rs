@@ -16,6 +16,7 @@ mod unary;
 
 use crate::base::config::Config;
 use crate::services::all::Services;
+use crate::services::backups::BackupsService;
 use crate::services::conflicts::REQUEST_BYTES_MAX;
 use crate::services::operations::OperationsService;
 use crate::services::shared::Shared;
@@ -77,11 +78,11 @@ pub(crate) fn server<L: Clone>(
         deadline::attach(&clock, &mut call);
         Ok(call)
     });
+    let backups = SizedBackups::new(BackupsService::new(Arc::clone(&services.keyspaces)));
     let keyspaces = KeyspacesServer::from_arc(services.keyspaces).accept_compressed(Gzip);
     let plugins = PluginsServer::from_arc(services.plugins).accept_compressed(Gzip);
     let conflicts = ConflictsServer::from_arc(services.conflicts).accept_compressed(Gzip);
     let conflicts = conflicts.max_decoding_message_size(REQUEST_BYTES_MAX);
-    let backups = SizedBackups::new(shared.clone());
     let operations = OperationsServer::new(OperationsService(shared.clone())).accept_compressed(Gzip);
     let principals = PrincipalsServer::from_arc(services.principals).accept_compressed(Gzip);
     let cluster = ClusterServer::from_arc(services.cluster).accept_compressed(Gzip);

@@ -6,7 +6,6 @@
 use crate::cluster::access::Requester;
 use crate::services::backups::{BackupsService, IMPORT_BYTES_MAX};
 use crate::services::messages::problem;
-use crate::services::shared::Shared;
 use crate::services::sizes::{BATCH_BYTES_MAX, CALL_BYTES_MAX};
 use merganser_core::model::catalog::Right;
 use merganser_proto::v1::backups_server::BackupsServer;
@@ -83,8 +82,8 @@ impl Future for Typed {
 pub(super) struct SizedBackups(BackupsServer<BackupsService>);
 
 impl SizedBackups {
-    pub(super) fn new(shared: Shared) -> SizedBackups {
-        SizedBackups(BackupsServer::new(BackupsService::new(shared)).accept_compressed(Gzip))
+    pub(super) fn new(service: BackupsService) -> SizedBackups {
+        SizedBackups(BackupsServer::new(service).accept_compressed(Gzip))
     }
 }
 

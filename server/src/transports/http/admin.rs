@@ -35,6 +35,12 @@ pub(super) const FORCE: &Param = &Param {
     kind: Kind::Flag,
     about: "Proceeds although unreachable members could still acknowledge writes, which are then lost.",
 };
+pub(super) const FORCE_LATTICE_CHANGE: &Param = &Param {
+    name: "force_lattice_change",
+    place: Place::Query,
+    kind: Kind::Flag,
+    about: "Returns to a lattice module although it cannot read all stored states.",
+};
 pub(super) const PLUGIN: &Param = &Param {
     name: "plugin",
     place: Place::Path,
@@ -121,9 +127,13 @@ pub(super) async fn run(action: Action, api: &Api, call: Call) -> Result<Respons
             keyspace(keyspaces.truncate(service_request(head, request)).await?)
         }
         Action::RollbackKeyspace => {
-            let if_revision = args.text(IF_REVISION);
-            let request =
-                v1::UpdateKeyspaceRequest { name, if_revision, rollback: true, ..Default::default() };
+            let request = v1::UpdateKeyspaceRequest {
+                name,
+                if_revision: args.text(IF_REVISION),
+                force_lattice_change: args.flag(FORCE_LATTICE_CHANGE),
+                rollback: true,
+                ..Default::default()
+            };
             keyspace(keyspaces.update(service_request(head, request)).await?)
         }
         Action::ListPlugins => {

@@ -46,10 +46,14 @@ impl MetadataService {
 /// Returns a keyspace's settings with its previous policy.
 pub(super) fn rolled_back(entry: &KeyspaceEntry) -> Result<Settings, AdminProblem> {
     let Some(PreviousPolicy { policy, plugin_config, plugin_budget }) = entry.rollback_target() else {
-        return Err(AdminProblem::Refused(format!(
-            "{:?} has no previous policy to roll back to",
-            entry.name
-        )));
+        let name = &entry.name;
+        return Err(AdminProblem::Refused(match entry.previous {
+            Some(_) => format!(
+                "{name:?} was rolled back already; to attach another policy, run `merganser keyspace set {name} \
+                 --policy POLICY`"
+            ),
+            None => format!("{name:?} has no previous policy to roll back to"),
+        }));
     };
     Ok(Settings { policy, plugin_config, plugin_budget, ..entry.settings.clone() })
 }

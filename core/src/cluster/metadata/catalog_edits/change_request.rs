@@ -285,7 +285,7 @@ impl MetadataService {
         }
         if settings.policy.kind() != before.policy.kind() {
             let reason = "cannot change between siblings/resolver, lww, lattice and atomic: the stored states differ; \
-                create another keyspace";
+                create another keyspace, and copy the keys with `merganser export` and `merganser import`";
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
@@ -298,9 +298,8 @@ impl MetadataService {
         }
         let is_lattice = matches!(settings.policy, Policy::Lattice(_));
         if is_lattice && hash_of(&settings) != hash_of(before) && !change.force_lattice_change {
-            let reason = "names a different module than the one whose states are stored, and a join that does not \
-                understand them leaves keys unreadable; try it on a copy, then force the change of \
-                lattice";
+            let reason = "names a module that is not known to read the stored states; try it with `merganser plugin \
+                dry-run`, or attach it anyway with --force-lattice-change";
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
         // The current configuration stays in the catalog, for a rollback.
@@ -315,9 +314,14 @@ impl MetadataService {
             true => Vec::new(),
             false => former_plugins(&entry, hash_of(&settings)),
         };
-        let Settings { policy, plugin_config, plugin_budget, .. } = before.clone();
-        let previous =
-            if same { entry.previous } else { Some(PreviousPolicy { policy, plugin_config, plugin_budget }) };
+        // A rollback leaves nothing to return to, so that repeating it cannot bring back what it removed.
+        let Settings { policy, plugin_config, plugin_budget, .. } =
+            if change.rollback { settings.clone() } else { before.clone() };
+        let previous = if same && !change.rollback {
+            entry.previous
+        } else {
+            Some(PreviousPolicy { policy, plugin_config, plugin_budget })
+        };
         let previous =
             previous.filter(|_| !change.forget_former_plugins && self.catalog().protocol() >= Protocol::V6);
         Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, previous, revision, ..entry }))

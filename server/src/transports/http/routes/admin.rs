@@ -94,7 +94,7 @@ pub(super) const ROUTES: &[Route] = &[
         summary: "Returns to the previous policy and its plugin configuration.",
         rpc: Some("/merganser.v1.Keyspaces/Update"),
         action: Action::Admin(Admin::RollbackKeyspace),
-        params: &[KEYSPACE, admin::IF_REVISION],
+        params: &[KEYSPACE, admin::IF_REVISION, admin::FORCE_LATTICE_CHANGE],
         body: Body::None,
         reply: Reply::Json("Keyspace"),
     },
