@@ -106,6 +106,7 @@ fn write_reply() -> v1::WriteReply {
         revision: Bytes::new(),
         accepts_base: false,
         merge: None,
+        answer: None,
         durability: Some(v1::Durability::Sync.into()),
         dot: Some(dot),
         context: context(),
@@ -143,6 +144,7 @@ fn query_reply(result: Bytes) -> v1::QueryReply {
     v1::QueryReply {
         state: v1::State::Found as i32,
         result,
+        expires_at_ms: 0,
         context: Bytes::new(),
         acks: None,
         resolution: None,

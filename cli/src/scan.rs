@@ -70,6 +70,16 @@ pub(crate) struct ScanArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct ValuesArgs {
+    #[command(flatten)]
+    scan: ScanArgs,
+    /// For a replicated type, print the answer to this query instead of the encoded state. Without PATH, print the
+    /// whole value, such as a counter's total.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
+    query: Option<String>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct CountArgs {
     #[command(flatten)]
     range: Range,
@@ -114,9 +124,12 @@ pub(crate) async fn keys(args: ScanArgs, global: &Global, output: Output) -> Res
     Ok(Exit::Ok)
 }
 
-pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Result<Exit> {
+pub(crate) async fn scan(args: ValuesArgs, global: &Global, output: Output) -> Result<Exit> {
     let any_failed = std::cell::Cell::new(false);
-    let page = async |scan: Scan, from| {
+    let page = async |mut scan: Scan, from| {
+        if let Some(path) = &args.query {
+            scan = scan.query(path.clone());
+        }
         let page = if output.json {
             let Page { items, next } = scan.page(from).await?;
             Page { items: items.into_iter().map(|entry| Ok(Bare::Entry(Box::new(entry?)))).collect(), next }
@@ -131,7 +144,7 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
         Ok(Bare::Entry(entry)) => item_json(entry),
         Err(error) => json!({ "error": error.what() }),
     };
-    run((&args, PAGE_VALUES), (global, output), page, line, json).await?;
+    run((&args.scan, PAGE_VALUES), (global, output), page, line, json).await?;
     Ok(if any_failed.get() { Exit::Error } else { Exit::Ok })
 }
 

@@ -34,6 +34,10 @@ pub(crate) struct WatchArgs {
     /// Watch the entries of the partition KEY whose sort key has this prefix.
     #[arg(long, value_name = "SORT_KEY", conflicts_with = "sort")]
     prefix: Option<OsString>,
+    /// For a replicated type, print the answer to this query instead of the encoded state. Without PATH, print the
+    /// whole value, such as a counter's total.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
+    query: Option<String>,
     /// Continue from the position in this file, and keep it up to date. If the cluster cannot continue from there,
     /// the watch reports a reset and prints all keys again.
     #[arg(long, value_name = "FILE")]
@@ -48,11 +52,14 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
     let cursor = args.cursor_file.as_deref().map(read_cursor).transpose()?.unwrap_or_default();
     let keyspace =
         global.connect().await?.keyspace(&args.at.keyspace).with_read_level(args.read.unwrap_or_default());
-    let watch = match (args.at.key()?, &args.prefix) {
+    let mut watch = match (args.at.key()?, &args.prefix) {
         (key, Some(prefix)) => keyspace.watch_partition(key).prefix(prefix.as_encoded_bytes()),
         (key, None) if args.partition => keyspace.watch_partition(key),
         (key, None) => keyspace.watch(key),
     };
+    if let Some(path) = &args.query {
+        watch = watch.query(path.clone());
+    }
     let save = |cursor: &[u8]| match &args.cursor_file {
         Some(path) => whole_file::replace(
             path,

@@ -19,7 +19,7 @@ pub struct Context {
     details: Option<Arc<Details>>,
 }
 
-/// What came with a context in a keyspace that is atomic or has a three-way plugin.
+/// What came with a context, in the few replies that have more than the token.
 #[derive(Default)]
 pub(crate) struct Details {
     pub(crate) base: Option<Bytes>,
@@ -29,6 +29,9 @@ pub(crate) struct Details {
     /// therefore cannot gain a field.
     pub(crate) merge: Option<v1::WriteMerge>,
     pub(crate) revision: Option<Revision>,
+    pub(crate) answer: Option<v1::QueryAnswer>,
+    /// For a query, when the queried state expires. 0 means never.
+    pub(crate) expires_at_ms: u64,
     /// For a failed condition, whether no earlier attempt of the write took effect.
     pub(crate) is_conclusive: bool,
 }
@@ -38,6 +41,8 @@ impl Context {
         let has_details = details.base.is_some()
             || details.merge.is_some()
             || details.revision.is_some()
+            || details.answer.is_some()
+            || details.expires_at_ms != 0
             || details.is_conclusive;
         Context { token, details: has_details.then(|| Arc::new(details)) }
     }

@@ -177,6 +177,14 @@ impl Written {
         self.context.details()?.merge.as_ref()
     }
 
+    /// Returns the answer to the query of [`Keyspace::with_apply_query`](crate::Keyspace::with_apply_query).
+    ///
+    /// It is `None` without such a query, if the node runs an earlier release, or if the answers of a batch exceed
+    /// its reply.
+    pub fn answer(&self) -> Option<&v1::QueryAnswer> {
+        self.context.details()?.answer.as_ref()
+    }
+
     /// Returns the write's fencing token, or `None` if the keyspace is not atomic.
     pub fn revision(&self) -> Option<Revision> {
         self.context.details()?.revision
@@ -188,7 +196,8 @@ impl Written {
         attempts: Option<u32>,
     ) -> Written {
         let revision = Revision::from_wire(&reply.revision);
-        let mut details = Details { merge: reply.merge, revision, ..Details::default() };
+        let mut details =
+            Details { merge: reply.merge, revision, answer: reply.answer, ..Details::default() };
         if reply.accepts_base
             && let Some(Request::Put(put)) = request
         {

@@ -140,6 +140,14 @@ impl Scan {
         self
     }
 
+    /// Makes the value of each entry the answer to a query of the keyspace's replicated type, such as a counter's
+    /// total. See [`Keyspace::query`] for `path`. Such a scan does not wait for the writes of a session.
+    #[must_use]
+    pub fn query(mut self, path: impl Into<Bytes>) -> Scan {
+        self.request.query = Some(path.into());
+        self
+    }
+
     /// Sets the maximum number of keys per page, from 1 to 4,096.
     #[must_use]
     pub fn page_limit(mut self, limit: u32) -> Scan {
@@ -211,7 +219,9 @@ impl Scan {
     /// contains.
     fn known_in_session(&self, keys: &[Bytes], page: &v1::ScanReply) -> Vec<Bytes> {
         let partition = &self.request.key;
-        let Some(session) = self.keyspace.session().filter(|_| !partition.is_empty()) else {
+        let Some(session) =
+            self.keyspace.session().filter(|_| !partition.is_empty() && self.request.query.is_none())
+        else {
             return Vec::new();
         };
         let range = SortRange { from: page.sort_from.clone(), to: page.sort_to.clone() };
@@ -284,6 +294,10 @@ impl Scan {
     /// Fetches a page, and reads the keys whose siblings did not fit into it with gets.
     async fn fetch_values(&self, from: Option<Bytes>) -> Result<v1::ScanReply, Error> {
         let mut page = self.fetch_page(from, Show::Values).await?;
+        if self.request.query.is_some() {
+            // A get would return the state, not the answer.
+            return Ok(page);
+        }
         let mut gone = Vec::new();
         for (index, item) in page.items.iter_mut().enumerate() {
             if let Some(scan_item::Outcome::Problem(problem)) = &item.outcome
@@ -312,7 +326,8 @@ impl Scan {
             check_key(&self.request.key)?;
         }
         let page = from.unwrap_or_default();
-        let scan = v1::ScanRequest { show: show.into(), page: page.clone(), ..self.request.clone() };
+        let query = self.request.query.clone().filter(|_| show == Show::Values);
+        let scan = v1::ScanRequest { show: show.into(), page: page.clone(), query, ..self.request.clone() };
         // Route a partition scan to the partition's replicas. Route a keyspace scan by its page token and
         // segment, to spread its pages over the nodes.
         let place = match scan.key.is_empty() {

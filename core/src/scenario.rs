@@ -650,6 +650,12 @@ impl Cluster {
         self.request_with(node, level, Sloppiness::Keyspace, operation)
     }
 
+    /// Makes `node` itself coordinate an operation on a replicated type, as if the first primary had failed.
+    pub(crate) fn request_at(&mut self, node: usize, level: Level, operation: Operation) -> Outcome {
+        let request = Request::strict("k".into(), self.key.clone(), level, operation);
+        self.call(node, Request { sloppiness: Sloppiness::Keyspace, retry_of_ms_ago: LATE_RETRY, ..request })
+    }
+
     fn request_with(
         &mut self,
         node: usize,
@@ -737,6 +743,9 @@ impl Cluster {
         }
     }
 }
+
+/// A primary does not leave such a retry to the first primary.
+pub(crate) const LATE_RETRY: Option<u64> = Some(60_000);
 
 /// A plugin override that fails all joins.
 pub(crate) fn no_joins(call: &PluginCall) -> Option<MockReply> {

@@ -13,5 +13,5 @@ mod hostile;
 mod laws;
 mod log;
 mod released;
-mod yjs;
 mod sets_and_maps;
+mod yjs;

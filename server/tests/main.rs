@@ -18,6 +18,7 @@ mod operators;
 mod ops;
 mod plugins;
 mod readiness;
+mod replicated_types;
 mod rights;
 mod second_process;
 mod simulated;

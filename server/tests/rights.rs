@@ -173,6 +173,17 @@ async fn a_principal_reads_and_writes_what_was_granted_by_whatever_call() {
 }
 
 #[tokio::test]
+async fn the_answer_of_an_operation_needs_the_right_to_read() {
+    let (cluster, operator, token) = closed(&["write:hits"]).await;
+    let settings = KeyspaceSettings { policy: "lattice:pn-counter".into(), n: 1, ..Default::default() };
+    operator.create_keyspace("hits", settings).await.unwrap();
+    let hits = connect(&cluster, &token).await.unwrap().keyspace("hits");
+    hits.apply("key", "+1").await.unwrap();
+    let refused = hits.with_apply_query("").apply("key", "+1").await.unwrap_err();
+    assert_eq!(refused.what(), "ada lacks the right read:hits");
+}
+
+#[tokio::test]
 async fn a_token_that_ended_opens_nothing_not_even_on_a_stream_that_it_opened() {
     let (cluster, operator, token) = closed(&["write:k"]).await;
     let (requests, queue) = tokio::sync::mpsc::channel(1);

@@ -13,11 +13,13 @@
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
 use crate::properties::c46_edits::Ledger;
+use crate::properties::c53_expiry::Lifetimes;
 use crate::quorums::{Quorum, Replications};
 use crate::sim::plugins::Plugin;
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::model::catalog::{DeleteSemantics, Policy};
+use merganser_core::model::request::ApplyOptions;
 use merganser_core::model::version::{Context, DotSet, KeyState, RequestMark, Stamp};
 use merganser_core::protocol::event::Durability;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +89,8 @@ pub struct Op {
     pub seen: Seen,
     /// Whether the request is a write with a condition.
     pub is_conditional: bool,
+    /// The options of an operation.
+    pub options: ApplyOptions,
     /// When the request was first sent.
     pub begun_us: u64,
     /// How many times the request was sent.
@@ -111,6 +115,7 @@ impl Op {
             what,
             seen,
             is_conditional: false,
+            options: ApplyOptions::default(),
             begun_us,
             attempts,
             refused,
@@ -249,6 +254,8 @@ pub struct History {
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
     /// The contents of the states of built-in types.
     pub models: Models,
+    /// When those states expire.
+    pub lifetimes: Lifetimes,
     /// The edits of documents.
     pub ledger: Ledger,
     /// Power and disk losses.

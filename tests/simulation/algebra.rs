@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, Millis};
 use merganser_core::model::version::{
-    Acceptor, Ballot, Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp,
+    Acceptor, Ballot, Content, DotSet, FragmentValue, Fragments, KeyState, Kind, Register, Siblings, Stamp,
     ValidationStatus, Version, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,12 +134,14 @@ fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, rng: &m
                     dot,
                     previous,
                     stamp,
-                    Bytes::copy_from_slice(&[(dot.actor.0 * 64 + dot.counter) as u8]),
-                    if rng.below(4) == 0 {
-                        ValidationStatus::UNVALIDATED
-                    } else {
-                        ValidationStatus::valid(1)
-                    },
+                    FragmentValue::new(
+                        Bytes::copy_from_slice(&[(dot.actor.0 * 64 + dot.counter) as u8]),
+                        if rng.below(4) == 0 {
+                            ValidationStatus::UNVALIDATED
+                        } else {
+                            ValidationStatus::valid(1)
+                        },
+                    ),
                 );
                 let unjoined: Vec<DotSet> =
                     fragments.unjoined().map(|fragment| fragment.claim.clone()).collect();
@@ -158,7 +160,7 @@ fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, rng: &m
                 let claims: Vec<DotSet> = fragments.valid().map(|fragment| fragment.claim.clone()).collect();
                 if put > 2 && claims.len() > 1 {
                     let joined = union(fragments.valid().map(|fragment| fragment.value.clone()));
-                    fragments.joined(&claims, joined, ValidationStatus::valid(1));
+                    fragments.joined(&claims, FragmentValue::new(joined, ValidationStatus::valid(1)));
                 }
             }
         },

@@ -259,6 +259,12 @@ fn atomic_keys_are_linearizable() {
 }
 
 #[test]
+fn expired_values_stay_apart() {
+    let outcomes = ["operation with an answer", "a replica collected a key"];
+    assert_profile_holds(Profile::Expiry, 60, &outcomes.map(|what| (what, 10)));
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

@@ -42,7 +42,7 @@ fn extend_ttl(state: &Bytes, by_ms: u64) -> Option<(Bytes, Summary)> {
         KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
             register.winner = register.winner.take().map(extend)
         }
-        KeyState::Lattice(_) => {}
+        KeyState::Lattice(fragments) => *fragments = fragments.with_later_expiry(by_ms),
     }
     Some((encode(&codec::record(&state)), summary(&state)))
 }

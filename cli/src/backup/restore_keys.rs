@@ -111,8 +111,14 @@ fn record(key: Bytes, state: &Bytes, settings: &KeyspaceSettings) -> Result<Opti
         KeyState::Lww(register) => register.winner.iter().map(|(_, version)| convert(version)).collect(),
         KeyState::Atomic(state) => state.value().iter().map(|(_, version)| convert(version)).collect(),
         KeyState::Lattice(fragments) => {
-            let unquarantined = fragments.iter().filter(|it| it.validation_status.reason().is_none());
-            unquarantined.map(|it| Version { value: Some(it.value.clone()), ..Version::default() }).collect()
+            // The state's own timestamp may have expired some fragments, whatever this machine's clock says.
+            let live = fragments.live_at(Default::default());
+            let convert = |fragment: &version::Fragment| Version {
+                value: Some(fragment.value.clone()),
+                expires_at_ms: fragment.expires_at.map(|at| at.0),
+                ..Version::default()
+            };
+            live.iter().filter(|it| it.validation_status.reason().is_none()).map(convert).collect()
         }
     };
     let versions = jsonl::visible(versions, settings);

@@ -48,7 +48,7 @@ pub(crate) enum Command {
     /// Run many gets and writes, given as one JSON object per line.
     Batch(crate::batch::BatchArgs),
     /// Read a partition in key order, or a whole keyspace.
-    Scan(crate::scan::ScanArgs),
+    Scan(crate::scan::ValuesArgs),
     /// List keys: like scan, but without the values.
     Keys(crate::scan::ScanArgs),
     /// Count keys, bytes and conflicts: a quick estimate, or exactly with --exact.

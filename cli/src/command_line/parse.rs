@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command, error::ErrorKind, parser::ValueSource};
 use std::ffi::{OsStr, OsString};
 
 /// The arguments for which an empty string is a meaningful value.
-const MAY_BE_EMPTY: [&str; 6] = ["value", "path", "content_type", "prefix", "from", "zone"];
+const MAY_BE_EMPTY: [&str; 7] = ["value", "path", "query", "content_type", "prefix", "from", "zone"];
 
 /// Parses `words` as a call of `command`, under these rules.
 pub(super) fn matches(

@@ -6,7 +6,7 @@
 
 use super::{
     ImportArgs, index,
-    lattice::LatticeKey,
+    lattice::{LatticeKey, SavedState},
     manifest::{self, Entries, HEADER, Stored},
     paths::{self, Found, Skipped},
 };
@@ -169,7 +169,8 @@ async fn try_store(keys: &Keyspace, file: &Found, how: WriteMode, by_directory: 
     let written = match how {
         WriteMode::Blind => keys.put_blind(&key, value).await,
         WriteMode::Join => {
-            let has_changed = LatticeKey::read(keys, &key).await?.merge(&[value]).await?;
+            let state = SavedState { value, expiry: merganser_client::Expiry::Unknown };
+            let has_changed = LatticeKey::read(keys, &key).await?.merge(&[state]).await?;
             return Ok(if has_changed { Outcome::Stored(stored) } else { Outcome::Unchanged(stored) });
         }
         WriteMode::ReadFirst => {

@@ -7,10 +7,16 @@ use super::confirmed;
 use crate::failure::Failure;
 use anyhow::Result;
 use bytes::Bytes;
-use merganser_client::{Entry, Keyspace, State};
+use merganser_client::{Entry, Expiry, Keyspace, State};
 
 /// How often a key is deleted before a replacement gives up. A concurrent write makes the whole value survive.
 const DELETES_MAX: usize = 3;
+
+/// A saved state. With [`Expiry::Unknown`], it gets the keyspace's time to live.
+pub(super) struct SavedState {
+    pub(super) value: Bytes,
+    pub(super) expiry: Expiry,
+}
 
 /// A key as it was read.
 pub(super) struct LatticeKey {
@@ -30,8 +36,8 @@ impl LatticeKey {
     }
 
     /// Returns whether the key is exactly these states.
-    pub(super) fn holds(&self, states: &[Bytes]) -> bool {
-        self.states() == states
+    pub(super) fn holds(&self, states: &[SavedState]) -> bool {
+        self.states().iter().eq(states.iter().map(|state| &state.value))
     }
 
     fn states(&self) -> Vec<Bytes> {
@@ -44,20 +50,21 @@ impl LatticeKey {
     }
 
     /// Merges the states into the key. Returns whether that changed it.
-    pub(super) async fn merge(&mut self, states: &[Bytes]) -> Result<bool> {
+    pub(super) async fn merge(&mut self, states: &[SavedState]) -> Result<bool> {
         let (before, was_absent) = (self.states(), self.is_absent());
         for state in states {
-            confirmed(self.keys.join(self.entry.key(), state.clone()).await).await?;
+            let keys = self.keys.with_expiry(state.expiry);
+            confirmed(keys.join(self.entry.key(), state.value.clone()).await).await?;
         }
         if was_absent {
             return Ok(true);
         }
         self.reread().await?;
-        Ok(!self.holds(&before))
+        Ok(self.states() != before)
     }
 
     /// Makes the key hold only these states. Returns whether that changed it.
-    pub(super) async fn replace(&mut self, states: &[Bytes]) -> Result<bool> {
+    pub(super) async fn replace(&mut self, states: &[SavedState]) -> Result<bool> {
         let before = self.states();
         // Merging first shows that the cluster accepts the states, before anything is deleted for them.
         let has_changed = self.merge(states).await?;
@@ -75,7 +82,7 @@ impl LatticeKey {
             if deleted.siblings == 0 {
                 // Whatever arrives from now on is merged with the saved states, as a later write should be.
                 self.merge(states).await?;
-                return Ok(!self.holds(&before));
+                return Ok(self.states() != before);
             }
             self.reread().await?;
         }

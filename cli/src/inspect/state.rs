@@ -132,12 +132,14 @@ fn describe_state(state: &KeyState) -> Described {
             let mut lines = vec![format!("lattice; epoch {}; removed {removed}", fragments.epoch)];
             let line = |fragment: &Fragment| {
                 let (claim, bytes) = (dots(&fragment.claim), size(fragment.value.len() as u64));
-                format!("{claim}  {bytes}  {}", validation_text(&fragment.validation_status))
+                let expires =
+                    fragment.expires_at.map_or_else(String::new, |at| format!("  expires at {}", at.0));
+                format!("{claim}  {bytes}  {}{expires}", validation_text(&fragment.validation_status))
             };
             lines.extend(fragments.iter().map(line));
             let parts = fragments
                 .iter()
-                .map(|fragment| json!({ "claim": dots(&fragment.claim), "bytes": fragment.value.len(), "standing": validation_text(&fragment.validation_status) }));
+                .map(|fragment| json!({ "claim": dots(&fragment.claim), "bytes": fragment.value.len(), "standing": validation_text(&fragment.validation_status), "expires_at_ms": fragment.expires_at.map(|at| at.0) }));
             let json = json!({
                 "kind": "lattice",
                 "epoch": fragments.epoch,

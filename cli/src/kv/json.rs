@@ -18,22 +18,30 @@ pub(crate) fn entry_json(entry: &Entry) -> Value {
 }
 
 fn sibling_json((sibling, expiry): (&Sibling, &Expiry)) -> Value {
-    let expires_at_ms = match expiry {
-        Expiry::AtMs(at_ms) => Some(*at_ms),
-        Expiry::Never => Some(0),
-        Expiry::Unknown => None,
-    };
     json!({
         "value": sibling.value().map(|value| bytes_json(value)),
         "tombstone": sibling.content == Content::Tombstone,
         "dots": sibling.dots.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "stamp": { "millis": sibling.stamp.millis, "logical": sibling.stamp.logical },
         "content_type": sibling.content_type,
-        "expires_at_ms": expires_at_ms,
+        "expires_at_ms": expires_at_ms(*expiry),
         "apart": sibling.apart,
         "context": hex::encode(sibling.context.as_bytes()),
         "receipt": sibling.receipt.as_ref().map(receipt_json),
     })
+}
+
+pub(super) fn expires_at_ms(expiry: Expiry) -> Option<u64> {
+    match expiry {
+        Expiry::AtMs(at_ms) => Some(at_ms),
+        Expiry::Never => Some(0),
+        Expiry::Unknown => None,
+    }
+}
+
+fn answer_json(answer: &proto::QueryAnswer) -> Value {
+    let state = if answer.state() == proto::State::Found { State::Found } else { State::Deleted };
+    json!({ "state": state_name(state), "result": bytes_json(&answer.result), "expires_at_ms": answer.expires_at_ms })
 }
 
 pub(crate) fn receipt_json(receipt: &proto::Receipt) -> Value {
@@ -65,6 +73,7 @@ pub(crate) fn written_json(written: &Written) -> Value {
         "durability": written.durability.map(durability_name),
         "unvalidated": written.unvalidated,
         "merge": written.merge().map(merge_json),
+        "answer": written.answer().map(answer_json),
         "acks": acks_json(&written.acks),
     })
 }

@@ -1,6 +1,6 @@
 //! `get` and `query`.
 
-use super::json::{acks_json, entry_json, resolution_json, state_name};
+use super::json::{acks_json, entry_json, expires_at_ms, resolution_json, state_name};
 use super::text::{describe, discarded};
 use crate::{
     args::{Global, Read},
@@ -149,6 +149,7 @@ pub(crate) async fn query(args: QueryArgs, global: &Global, output: Output) -> R
             json!({
                 "state": state_name(answer.state),
                 "result": bytes_json(&answer.result),
+                "expires_at_ms": expires_at_ms(answer.expiry()),
                 "resolution": resolution_json(&answer.resolution),
                 "acks": acks_json(&answer.acks),
             })

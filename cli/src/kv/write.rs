@@ -12,7 +12,7 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::Bytes;
-use merganser_client::{Context, Error, Expiry, Keyspace, Patch, State, Written};
+use merganser_client::{Context, Error, Expiry, Keyspace, Patch, State, Written, proto};
 use serde_json::json;
 
 pub(crate) async fn put(args: PutArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -147,7 +147,16 @@ fn not_found(output: Output) -> Result<Exit> {
 pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> Result<Exit> {
     let op = read_bytes("operation", &args.bytes)?;
     let (name, key) = (&args.at.keyspace, args.at.key()?);
-    let keys: Keyspace = args.retry.identify(writer(&global.connect().await?, name, &args.write));
+    let mut keys = args
+        .retry
+        .identify(writer(&global.connect().await?, name, &args.write))
+        .with_extend_ttl(args.extend_ttl);
+    if let Some(ttl) = args.ttl {
+        keys = keys.with_ttl(ttl);
+    }
+    if let Some(path) = &args.query {
+        keys = keys.with_apply_query(path.clone());
+    }
     let based = Based { context_file: args.context_file, read_first: args.read_first, blind: false };
     let context = match (context_of(&based, name, &key)?, args.read_first) {
         (None, true) => Some(keys.get_siblings(&key).await?.context().clone()),
@@ -158,7 +167,22 @@ pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> R
         Some(context) => keys.apply_after(&key, op, &context).await,
         None => keys.apply(&key, op).await,
     };
-    finish(written.map_err(|error| with_encoding(error.into(), encoding))?, &based, name, &key, output)
+    let written = written.map_err(|error| with_encoding(error.into(), encoding))?;
+    if args.query.is_none() {
+        return finish(written, &based, name, &key, output);
+    }
+    save_context(&written, &based, name, &key)?;
+    let Some(answer) = written.answer() else {
+        let what = "the operation was applied, but the node runs an earlier release that ignores --query";
+        return Err(Failure::new("server", what, "use `merganser query`").into());
+    };
+    print_written(&written, output)?;
+    match answer.state() {
+        _ if output.json => {}
+        proto::State::Found => output.raw(&answer.result)?,
+        _ => output.note("the value has been deleted or has expired since the first attempt"),
+    }
+    Ok(Exit::Ok)
 }
 
 fn context_of(based: &Based, keyspace: &str, key: &[u8]) -> Result<Option<Context>> {

@@ -113,6 +113,16 @@ pub(crate) struct ApplyArgs {
     /// Read the key first, and apply the operation to a state that includes everything that the read returns.
     #[arg(long)]
     pub(super) read_first: bool,
+    /// If the key has no value, the time to live of the new one, such as 1m, 30d or never [default: the keyspace's].
+    #[arg(long, value_name = "TIME", value_parser = crate::args::ttl)]
+    pub(super) ttl: Option<std::time::Duration>,
+    /// Make an existing value, too, live for at least the time to live from now.
+    #[arg(long)]
+    pub(super) extend_ttl: bool,
+    /// Print the answer to this query right after the operation. Without PATH, print the whole value, such as a
+    /// counter's new total.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
+    pub(super) query: Option<String>,
     #[command(flatten)]
     pub(super) write: Write,
     #[command(flatten)]

@@ -41,6 +41,8 @@ struct Options {
     ttl: Option<Duration>,
     /// Overrides `ttl`.
     expiry: Expiry,
+    extend_ttl: bool,
+    apply_query: Option<Bytes>,
     request_id: Option<RequestId>,
     conditional_updates: Option<bool>,
     session: Option<Arc<Session>>,
@@ -66,6 +68,8 @@ impl fmt::Debug for Options {
             .field("content_type", &self.content_type)
             .field("ttl", &self.ttl)
             .field("expiry", &self.expiry)
+            .field("extend_ttl", &self.extend_ttl)
+            .field("apply_query", &self.apply_query)
             .field("request_id", &self.request_id)
             .field("conditional_updates", &self.conditional_updates)
             .field("session", &self.session)
@@ -86,6 +90,8 @@ impl Client {
             content_type: String::new(),
             ttl: None,
             expiry: Expiry::Unknown,
+            extend_ttl: false,
+            apply_query: None,
             request_id: None,
             conditional_updates: None,
             session: None,
@@ -181,6 +187,8 @@ impl Keyspace {
 
     /// Returns a handle whose puts expire after `ttl` and then read as deleted. With [`Duration::ZERO`] they
     /// never expire, regardless of the keyspace's default TTL.
+    ///
+    /// An operation gives this TTL to a value that it creates. A value that exists keeps its time of expiry.
     #[must_use]
     pub fn with_ttl(&self, ttl: Duration) -> Keyspace {
         Keyspace::new(Options { ttl: Some(ttl), expiry: Expiry::Unknown, ..self.clone_options() })
@@ -191,6 +199,22 @@ impl Keyspace {
     #[must_use]
     pub fn with_expiry(&self, expiry: Expiry) -> Keyspace {
         Keyspace::new(Options { expiry, ..self.clone_options() })
+    }
+
+    /// Returns a handle whose operations make an existing value, too, live for at least the TTL from now. That is the
+    /// TTL of the handle, or else of the keyspace.
+    #[must_use]
+    pub fn with_extend_ttl(&self, extend_ttl: bool) -> Keyspace {
+        Keyspace::new(Options { extend_ttl, ..self.clone_options() })
+    }
+
+    /// Returns a handle whose operations also query the state that they produce, such as a counter's new total. See
+    /// [`Keyspace::query`] for `path`, and [`Written::answer`](crate::Written::answer) for the result.
+    ///
+    /// If the query fails, the operation has no effect.
+    #[must_use]
+    pub fn with_apply_query(&self, path: impl Into<Bytes>) -> Keyspace {
+        Keyspace::new(Options { apply_query: Some(path.into()), ..self.clone_options() })
     }
 
     pub(crate) fn sets_expiry(&self) -> bool {

@@ -32,6 +32,16 @@ pub struct Queried {
     pub acks: v1::Acks,
 }
 
+impl Queried {
+    /// Returns when the queried state expires.
+    pub fn expiry(&self) -> Expiry {
+        match self.context.details().map_or(0, |details| details.expires_at_ms) {
+            0 => Expiry::Never,
+            at_ms => Expiry::AtMs(at_ms),
+        }
+    }
+}
+
 impl Keyspace {
     /// Reads a key, and resolves conflicts according to the keyspace's policy.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Entry, Error> {
@@ -198,7 +208,8 @@ impl Keyspace {
             v1::State::Found => State::Found,
             v1::State::Deleted => State::Deleted,
         };
-        let context = Context::from_bytes(reply.context);
+        let context =
+            Context::new(reply.context, Details { expires_at_ms: reply.expires_at_ms, ..Details::default() });
         self.update_session(&key, &covered, &context);
         Ok(QueryResult {
             state,

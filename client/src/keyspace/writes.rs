@@ -243,6 +243,9 @@ impl Keyspace {
             until: None,
             context: Bytes::new(),
             sort_key: Bytes::new(),
+            ttl_ms: self.expiry_to_wire().0,
+            extend_ttl: self.options.extend_ttl,
+            query: self.options.apply_query.clone(),
         })
     }
 

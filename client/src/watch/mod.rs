@@ -97,6 +97,14 @@ impl Watch {
         self
     }
 
+    /// Makes the value of each entry the answer to a query of the keyspace's replicated type, such as a counter's
+    /// total. See [`Keyspace::query`] for `path`.
+    #[must_use]
+    pub fn query(mut self, path: impl Into<Bytes>) -> Watch {
+        self.request.query = Some(path.into());
+        self
+    }
+
     /// Continues from the cursor of a [`WatchEvent::Synced`], in any process. If the cluster cannot continue
     /// from there, the watch begins with [`WatchEvent::Reset`].
     #[must_use]

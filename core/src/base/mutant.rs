@@ -328,6 +328,10 @@ pub enum Mutant {
     LocalMajority,
     /// A backup keeps the ballots of an atomic key.
     RestoreKeepsBallots,
+    /// A replica judges a fragment's expiry by its own clock, and ignores the state's timestamp.
+    ExpiryByClockAlone,
+    /// A join expires with the first of its operands.
+    JoinExpiresEarly,
 }
 
 impl Mutant {
@@ -341,7 +345,7 @@ impl Mutant {
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, and `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here.
-    pub const ALL: [Mutant; 116] = [
+    pub const ALL: [Mutant; 118] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -458,5 +462,7 @@ impl Mutant {
         Mutant::RetryWithoutMarks,
         Mutant::ForgottenIsChanged,
         Mutant::LocalMajority,
+        Mutant::ExpiryByClockAlone,
+        Mutant::JoinExpiresEarly,
     ];
 }

@@ -64,10 +64,7 @@ pub(crate) fn canonical_siblings(siblings: &Siblings) -> Vec<SiblingView> {
                 earlier.dots.push(*dot);
                 earlier.stamp = earlier.stamp.max(version.stamp);
                 // The value expires only when the last of its copies does.
-                earlier.expires_at = match (earlier.expires_at, version.expires_at) {
-                    (Some(one), Some(other)) => Some(one.max(other)),
-                    _ => None,
-                };
+                earlier.expires_at = expiry::later_expiry(earlier.expires_at, version.expires_at);
             }
             None => {
                 places.push(shown.len());
@@ -287,7 +284,7 @@ fn operand(entry: &KeyspaceEntry, fragment: &Fragment) -> SiblingView {
         stamp: Stamp::default(),
         content_type: None,
         receipt: None,
-        expires_at: None,
+        expires_at: fragment.expires_at,
         apart: match fragment.validation_status.in_epoch(entry.epoch) {
             EffectiveStatus::Valid => None,
             EffectiveStatus::Unvalidated => Some(NOT_VALIDATED.to_owned()),
@@ -346,7 +343,9 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
     match within_limit(answer) {
         PluginAnswer::Value(value) => {
             let claims = DotSet::union(fragments.valid().map(|fragment| &fragment.claim));
-            let merged = SiblingView::of(value, last_dots(&claims), fragments.stamp);
+            let expires_at = Fragments::expiry_of(fragments.valid());
+            let merged =
+                SiblingView { expires_at, ..SiblingView::of(value, last_dots(&claims), fragments.stamp) };
             let resolution = Resolution::Resolved { plugin, epoch, report: None };
             let view = View { presence: Presence::Found, siblings: vec![merged], resolution };
             with_excluded(entry, fragments, view)

@@ -58,8 +58,12 @@ impl Node {
             ("probes", "extra replica reads sent to measure latency", c.probes),
             ("requests_too_hot", "requests rejected by the per-key rate limit", c.too_hot),
             ("reads_shared", "reads of hot keys that shared the result of another read", c.reads_shared),
-            ("views", "plugin calls made to resolve a conflict for a read", c.views),
-            ("view_cache_hits", "conflicts resolved for a read from cached plugin results", c.view_hits),
+            ("views", "plugin calls made to resolve a conflict for a read, or to answer a query", c.views),
+            (
+                "view_cache_hits",
+                "conflicts resolved and queries answered from cached plugin results",
+                c.view_hits,
+            ),
             (
                 "view_cache_bytes",
                 "size of cached plugin results, in bytes",

@@ -193,7 +193,12 @@ fn an_operation_is_applied_by_its_coordinator_and_queried_anywhere() {
         let outcome = cluster.request(
             node,
             Level::Keyspace,
-            Operation::Apply { op, context: None, request_id: RequestId([node as u8; 16]) },
+            Operation::Apply {
+                op,
+                context: None,
+                request_id: RequestId([node as u8; 16]),
+                options: Default::default(),
+            },
         );
         assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
     }

@@ -179,7 +179,7 @@ impl Neighbours for ReplicaNeighbours<'_> {
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Applied {
+    ) -> Attempt {
         self.enter_writes(|component, issuer| {
             component.on_operation_result(ctx, issuer, draft, applying, epoch, answer)
         })

@@ -152,6 +152,16 @@ impl<'a> ClusterView<'a> {
         entry.settings.merge_at_write && self.metadata_service.world_of(plugin.hash) == Some(World::ThreeWay)
     }
 
+    /// Fails while nodes may still go back to a release that cannot read a lattice with a deadline.
+    pub(crate) fn check_lattice_expiry(&self, field: &'static str) -> Result<(), Problem> {
+        if self.metadata_service.catalog().protocol() >= Protocol::V8 {
+            return Ok(());
+        }
+        let reason = "expiry in a lattice keyspace needs protocol 8; once all nodes are upgraded and none will be \
+            rolled back, run `merganser cluster finalize`";
+        Err(Problem::InvalidArgument { field, reason: reason.into() })
+    }
+
     /// Encodes and signs a context as a token for clients.
     pub(crate) fn context_token(&self, target: &Target, context: &Context) -> Bytes {
         let signer = self.metadata_service.token_signer();

@@ -10,11 +10,14 @@
 //! `writes`, which applies the writes that this node coordinates.
 
 use crate::base::id::{Dot, Millis, OpId};
+use crate::base::mutant::mutant;
 use crate::base::ring::Primaries;
 use crate::model::plugin::PluginCall;
 use crate::model::target::Target;
-use crate::model::version::{Ballot, DotSet, KeyState, Kind, Stamp, codec};
+use crate::model::version::{Ballot, DotSet, FragmentValue, Fragments, KeyState, Kind, Stamp, codec};
 use crate::protocol::event::Record;
+use crate::runtime::step::StepContext;
+use std::borrow::Cow;
 
 /// How a draft relates to the state on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +129,15 @@ impl Draft {
         self.state.as_ref()
     }
 
+    /// Returns a lattice's state without the fragments that have expired. Only these may be passed to the plugin.
+    pub(crate) fn live_fragments(&self, wall: Millis, ctx: &StepContext) -> Option<Cow<'_, Fragments>> {
+        let Some(KeyState::Lattice(fragments)) = &self.state else { return None };
+        if mutant!(ctx, ExpiryByClockAlone) {
+            return Some(fragments.without_expired(wall));
+        }
+        Some(fragments.live_at(wall))
+    }
+
     /// Returns the state for modification. The caller must then call [`Draft::changed`].
     pub(crate) fn state_mut(&mut self) -> Option<&mut KeyState> {
         self.state.as_mut()
@@ -217,6 +229,7 @@ impl Issued {
 }
 
 /// An operation that the plugin is applying to a draft.
+#[derive(Clone)]
 pub(crate) struct Applying {
     pub(crate) op: OpId,
     /// The operation's dots, which are consumed whether or not it succeeds.
@@ -227,6 +240,10 @@ pub(crate) struct Applying {
     pub(crate) resets: u64,
     /// When the client's request times out.
     pub(crate) deadline: Millis,
+    /// When the result expires.
+    pub(crate) expires_at: Option<Millis>,
+    /// The result, while the plugin answers the operation's query on it.
+    pub(crate) result: Option<FragmentValue>,
 }
 
 /// The result of applying a write to a draft.
@@ -241,7 +258,7 @@ pub(crate) enum Applied {
     NeedsPlugin,
 }
 
-/// The result of trying to start an operation on a draft while the plugin is free.
+/// What an operation needs next, when the plugin is free or has answered.
 pub(crate) enum Attempt {
     /// The operation needs no further plugin call, or was rejected.
     Over,
@@ -249,6 +266,8 @@ pub(crate) enum Attempt {
     NoDot,
     /// The fragments must be joined into one state first.
     JoinFirst,
+    /// The plugin's result is outdated, so the operation must start again.
+    Again,
     /// The plugin must be called to apply the operation.
     Call(Box<Applying>, Box<PluginCall>),
 }

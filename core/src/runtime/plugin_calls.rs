@@ -3,10 +3,11 @@
 
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::plugin::{KeyInfo, MergeReport, PluginAnswer};
-use crate::model::request::MERGED_BYTES_MAX;
+use crate::model::request::{MERGED_BYTES_MAX, Problem};
 use crate::model::target::Target;
 use crate::protocol::event::{Effect, Notice};
 use crate::runtime::step::StepContext;
+use bytes::Bytes;
 
 /// Returns the key argument for a plugin call.
 pub(crate) fn key_info(target: &Target) -> KeyInfo {
@@ -40,6 +41,19 @@ pub(crate) fn within_limit(answer: PluginAnswer) -> PluginAnswer {
             PluginAnswer::TooLarge { size_bytes: value.len() as u64, limit_bytes: MERGED_BYTES_MAX as u64 }
         }
         other => other,
+    }
+}
+
+/// Returns the result of a query, or the error for the client. `field` is the request's name for the query.
+pub(crate) fn result_of_query(field: &'static str, answer: PluginAnswer) -> Result<Bytes, Problem> {
+    match answer {
+        PluginAnswer::Value(result) => Ok(result),
+        // A state that the plugin cannot read arrives as `Unresolved`.
+        PluginAnswer::Rejected { message, .. } => Err(Problem::InvalidArgument { field, reason: message }),
+        PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
+            Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes })
+        }
+        other => Err(Problem::Unresolved { reason: reason(other) }),
     }
 }
 

@@ -248,7 +248,7 @@ async fn damage_and_missing_rights_are_named() {
 
 #[tokio::test]
 async fn a_query_resumes_validation_after_a_restore() {
-    use merganser_core::model::version::{Fragments, KeyState, ValidationStatus, codec};
+    use merganser_core::model::version::{FragmentValue, Fragments, KeyState, ValidationStatus, codec};
     let site = Site::start(1).await;
     site.run("keyspace create likes --policy pn-counter").await;
     let likes = site.client.keyspace("likes");
@@ -257,7 +257,7 @@ async fn a_query_resumes_validation_after_a_restore() {
     // This is what a backup holds if it was taken before the plugin had validated a put.
     let (mut fragments, mut state) = (Fragments::default(), bytes::BytesMut::new());
     let dot = merganser_core::base::id::Dot { actor: merganser_core::base::id::ActorId(1), counter: 1 };
-    fragments.put(dot, 0, Default::default(), value, ValidationStatus::UNVALIDATED);
+    fragments.put(dot, 0, Default::default(), FragmentValue::new(value, ValidationStatus::UNVALIDATED));
     codec::put_record(&mut state, &codec::record(&KeyState::Lattice(fragments)));
 
     let (backups, name, source) = (site.client.admin().backups(), "copy".to_owned(), "a test".to_owned());

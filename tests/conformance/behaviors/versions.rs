@@ -66,12 +66,10 @@ pub(super) async fn expiry(cell: &mut Cell<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A lattice takes a state that it has returned, but neither with a condition nor with an expiry.
+/// A lattice takes a state that it has returned, but not with a condition.
 pub(super) async fn lattice_refusals(cell: &mut Cell<'_>) -> Result<()> {
     cell.driver.ok(cell.key.apply("+1")).await?;
     let state = cell.values().await?[0].take();
-    let expiring = cell.key.with(json!({"ttl_ms": 60_000}));
-    same!(cell.driver.code(expiring.put(state.clone(), "blind")).await?, "invalid_argument");
     same!(cell.driver.code(cell.key.put(state.clone(), "if_absent")).await?, "invalid_argument");
     same!(cell.driver.code(cell.key.put(state.clone(), "if_unchanged")).await?, "invalid_argument");
     cell.driver.ok(cell.key.put(state, "blind")).await?;

@@ -29,17 +29,17 @@ pub fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Check {
     Ok(())
 }
 
-/// Returns whether every replica has merged all its valid fragments.
-pub fn is_joined(end: &Final) -> bool {
+/// Returns whether every replica has merged all its valid fragments, apart from those that may have expired.
+pub fn is_joined(history: &History, end: &Final) -> bool {
     end.replicas.iter().all(|(_, state)| match state {
-        KeyState::Lattice(fragments) => fragments.valid().count() <= 1,
+        KeyState::Lattice(fragments) => fragments.live_at(history.lifetimes.horizon()).valid().count() <= 1,
         KeyState::Causal(_) | KeyState::Lww(_) | KeyState::Atomic(_) => true,
     })
 }
 
 /// Checks that all operands are merged when the time to settle has run out.
-pub fn at_end(end: &Final) -> Check {
-    if is_joined(end) {
+pub fn at_end(history: &History, end: &Final) -> Check {
+    if is_joined(history, end) {
         return Ok(());
     }
     let shown: Vec<String> =

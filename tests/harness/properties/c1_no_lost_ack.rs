@@ -62,7 +62,9 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
             for fragment in fragments.iter() {
                 held.extend(ids_of(history, end.key, &fragment.value).unwrap_or_default());
             }
-            for ack in acknowledged.filter(binding) {
+            // Exemption: limitations.md, P1, an expired value.
+            for ack in acknowledged.filter(binding).filter(|ack| !history.lifetimes.may_have_expired(ack.dot))
+            {
                 let missing = written(&history.ops[ack.op], ack.op).into_iter().find(|id| !held.contains(id));
                 if let Some(id) = missing.filter(|id| !deleted(history, end.key, *id)) {
                     return violated(

@@ -118,7 +118,7 @@ fn may_be_gone(history: &History, key: &Key, index: KeyIndex, ack: &Acknowledgem
         let is_above = key.policy == Policy::Lww && stamp.is_none_or(|stamp| fact.stamp > stamp);
         fact.key == index && fact.is_gone(END) && (is_above || fact.op.is_none_or(is_late))
     });
-    deleted || expired
+    deleted || expired || history.lifetimes.may_have_expired(ack.dot)
 }
 
 /// Returns whether a request leaves the key with a value.

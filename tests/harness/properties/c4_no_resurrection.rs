@@ -56,7 +56,8 @@ pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Milli
         }
         KeyState::Lattice(fragments) => {
             let seen = collected.state.seen();
-            let old = fragments.iter().filter(|fragment| fragment.claim.within(&seen));
+            let old =
+                fragments.iter().filter(|fragment| fragment.claim.within(&seen) && !fragment.is_expired(now));
             old.map(|fragment| format!("{:?}", fragment.claim)).collect()
         }
     };

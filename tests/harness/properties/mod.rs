@@ -1,9 +1,9 @@
 //! The properties that the simulator checks, one per file, independent of the code under test.
 //!
 //! ```text
-//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34 c46
+//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34 c46 c53
 //!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33 c41 c43 c46
-//!   on_call      every plugin call                                  c11 c15 c34
+//!   on_call      every plugin call                                  c11 c15 c34 c53
 //!   on_crossing  every state that is sent to another datacenter     c44
 //!   on_lag       a node reports its replication lag                 c45
 //!   on_received  every message that arrives                         c27
@@ -71,6 +71,7 @@ pub mod c4_no_resurrection;
 pub mod c50_chosen_values;
 pub mod c51_atomic_progress;
 pub mod c52_votes;
+pub mod c53_expiry;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;
 pub mod c7_hints;
@@ -108,6 +109,7 @@ pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check
     if !history.is_document(key) {
         c11_plugins::on_state(history, key, state)?;
     }
+    c53_expiry::on_state(history, key, state)?;
     c19_checked::on_state(history, key, state)
 }
 

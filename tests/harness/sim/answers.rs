@@ -191,6 +191,7 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let (op, asked) = (self.attempts[attempt].op, self.quorum_of(attempt, true));
         let key = self.history.ops[op].key;
+        self.check_answer(op, reply)?;
         let is_document = self.history.is_document(key);
         // A resent edit gets the dot of whichever version contains it.
         if !reply.merge.as_ref().is_some_and(|merge| merge.is_duplicate) {
@@ -268,6 +269,21 @@ impl World {
         }
         let documents = base.as_deref().and_then(Document::decode).into_iter().collect();
         Ok(Memory { token: reply.context.clone(), seen, base, documents })
+    }
+
+    /// Checks that an operation with a query gets a plugin's answer, unless it is a retry whose value has expired.
+    fn check_answer(&mut self, op: OpIndex, reply: &WriteReply) -> Check {
+        if reply.answer.is_some() {
+            self.count("operation with an answer");
+        }
+        let is_right = match &reply.answer {
+            None => self.history.ops[op].options.query.is_none(),
+            Some(answer) if answer.presence == Presence::Found => {
+                self.history.models.was_answered(&answer.result)
+            }
+            Some(_) => self.history.lifetimes.may_have_expired(reply.dot),
+        };
+        if is_right { Ok(()) } else { violated("C53", format!("op {op} gets the answer {:?}", reply.answer)) }
     }
 
     /// Checks C29 for a conditional write.

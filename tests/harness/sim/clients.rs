@@ -170,7 +170,11 @@ impl World {
                 merge: plan.merge,
             },
             What::Delete => Operation::Delete { basis: plan.basis, request_id },
-            What::Apply(op) => Operation::Apply { op: op.bytes(), context: None, request_id },
+            What::Apply(type_op) => {
+                let options = super::workload::apply_options(&self.options, &mut self.client_rng);
+                self.history.ops[op].options = options.clone();
+                Operation::Apply { op: type_op.bytes(), context: None, request_id, options }
+            }
             What::Query => Operation::Query { path: Bytes::new(), at_least: plan.at_least },
         };
         let timeout_ms = if self.healthy { 5_000 } else { self.client_rng.between(20, 800) };

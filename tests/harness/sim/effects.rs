@@ -12,7 +12,8 @@ use super::plugins::Plugin;
 use super::trace::hash_bytes;
 use super::world::{Due, World};
 use crate::properties::{
-    self, Check, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves, violated,
+    self, Check, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves, c53_expiry,
+    violated,
 };
 use bytes::Bytes;
 use merganser_core::base::id::{NodeId, Ticket};
@@ -37,6 +38,7 @@ impl World {
         let now = self.machines[node].now(self.now_us);
         let wall = self.machines[node].wall(self.now_us);
         self.latest_clock = self.latest_clock.max(now).max(wall);
+        self.history.lifetimes.latest_clock = self.latest_clock;
         let mut effects = std::mem::take(&mut self.effects);
         let mut is_outdated = false;
         let machine = &mut self.machines[node];
@@ -250,6 +252,7 @@ impl World {
             c11_plugins::on_call(plugin, call, &answer)?;
             if !is_for_restored_key(call) {
                 c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
+                c53_expiry::on_call(&mut self.history, call, &answer)?;
             }
         }
         let fails = self.plugins_out || self.rng.chance(self.options.plugin_failure_permille);

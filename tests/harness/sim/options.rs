@@ -215,6 +215,10 @@ options! {
     abandon_permille,
     /// The share of the reads of atomic keys that are scans, and of the others that are watches.
     scan_permille,
+    /// The usual time to live of operations on built-in types. With 0 they have none, and no queries.
+    type_ttl_ms,
+    /// The share of those operations that extend the life of an existing value.
+    extend_permille,
 }
 
 impl Options {

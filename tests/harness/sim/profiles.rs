@@ -50,11 +50,13 @@ pub enum Profile {
     Administration,
     /// Clients use atomic keys. Most runs also change members or copies, or have datacenters or backups.
     Atomic,
+    /// The values of built-in types expire again and again, on nodes whose clocks differ.
+    Expiry,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 18] = [
+    pub const ALL: [Profile; 19] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -73,6 +75,7 @@ impl Profile {
         Profile::Losses,
         Profile::Administration,
         Profile::Atomic,
+        Profile::Expiry,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -101,6 +104,7 @@ impl Profile {
             Profile::Losses => options.tune_for_losses(rng),
             Profile::Administration => options.tune_for_administration(rng),
             Profile::Atomic => options.tune_for_atomic(rng),
+            Profile::Expiry => options.tune_for_expiry(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);
@@ -194,6 +198,18 @@ impl Options {
         self.hint_period_ms = 20;
         self.loss_permille = self.loss_permille.min(20);
         self.think_us_max = [10_000, 40_000][rng.below(2) as usize];
+    }
+
+    /// Uses one built-in type whose values live for a few operations. Partitions give a key several coordinators, and
+    /// their clocks differ by about as much as a value lives.
+    pub(super) fn tune_for_expiry(&mut self, rng: &mut SeededRng) {
+        self.keyspaces = 1 << (6 + rng.below(3));
+        (self.keys, self.clients, self.upgrade) = (rng.between(1, 3), rng.between(2, 6), 0);
+        (self.type_ttl_ms, self.skew_ms_max) = (rng.between(10, 150), rng.between(5, 150));
+        self.extend_permille = [0, 50, 500][rng.below(3) as usize];
+        self.faults |= FaultKind::Partition.bit() | FaultKind::FalseLinkDown.bit();
+        self.fault_period_us = self.fault_period_us.min(100_000);
+        self.fault_us_max = self.fault_us_max.min(200_000);
     }
 
     /// Makes plain gRPC stubs write to `lww` keys, among others, while nodes pause for longer than a client's

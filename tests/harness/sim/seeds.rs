@@ -279,6 +279,9 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         options.tune_for_moves(rng);
         (options.hint_period_ms, options.loss_permille, options.sloppy_permille) = (1_000, 100, 1_000);
     }
+    if let Bug::Core(Mutant::ExpiryByClockAlone | Mutant::JoinExpiresEarly) = bug {
+        options.tune_for_expiry(&mut SeededRng::new(options.seed).fork(9));
+    }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
     }

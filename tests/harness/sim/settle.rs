@@ -191,8 +191,10 @@ impl World {
         if self.options.collect_period_ms == 0 {
             return Ok(());
         }
-        self.wait_until(JOINED_US_MAX, |world| world.final_states().iter().all(c19_checked::is_joined))?;
-        self.final_states().iter().try_for_each(c19_checked::at_end)
+        self.wait_until(JOINED_US_MAX, |world| {
+            world.final_states().iter().all(|end| c19_checked::is_joined(&world.history, end))
+        })?;
+        self.final_states().iter().try_for_each(|end| c19_checked::at_end(&self.history, end))
     }
 
     /// Checks C17: with tombstone GC enabled, dead actors leave contexts.

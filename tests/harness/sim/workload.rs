@@ -14,7 +14,7 @@ use merganser_core::base::id::NodeId;
 use merganser_core::base::key;
 use merganser_core::model::catalog::{Catalog, DeleteSemantics, KeyspaceEntry, Policy, Revision, Settings};
 use merganser_core::model::plugin::World;
-use merganser_core::model::request::{Basis, Level, MergeOptions, Sloppiness};
+use merganser_core::model::request::{ApplyOptions, Basis, Level, MergeOptions, Sloppiness};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{Kind, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -299,6 +299,19 @@ fn operation(plugin: Plugin, rng: &mut SeededRng, id: u64) -> TypeOp {
             let amount = (throw >> 24) as i64 + 1;
             TypeOp::Count(if rare { -amount } else { amount })
         }
+    }
+}
+
+/// Returns the options of an operation. A few values outlast the run, so that C1 has something to find.
+pub(super) fn apply_options(options: &Options, rng: &mut SeededRng) -> ApplyOptions {
+    const LONG_TTL_MS: u64 = 1 << 34;
+    if options.type_ttl_ms == 0 {
+        return ApplyOptions::default();
+    }
+    ApplyOptions {
+        ttl_ms: Some(if rng.chance(15) { LONG_TTL_MS } else { options.type_ttl_ms }),
+        extend_ttl: rng.chance(options.extend_permille),
+        query: rng.chance(500).then(Bytes::new),
     }
 }
 

@@ -9,12 +9,15 @@ use super::{
 };
 use crate::{
     failure::Failure,
-    import_export::{confirmed, lattice::LatticeKey},
+    import_export::{
+        confirmed,
+        lattice::{LatticeKey, SavedState},
+    },
 };
 use anyhow::Result;
 use bytes::Bytes;
 use merganser_client::{
-    Context, Error, Keyspace, Written,
+    Context, Error, Expiry, Keyspace, Written,
     proto::{DeleteSemantics, KeyspaceSettings},
 };
 use std::time::{Duration, SystemTime};
@@ -113,7 +116,11 @@ impl Store {
     }
 
     async fn store_lattice(&self, record: &Record) -> Result<Outcome> {
-        let states = Vec::from_iter(record.versions.iter().filter_map(|version| version.value.clone()));
+        let saved = |version: &Version| {
+            let expiry = version.expires_at_ms.map_or(Expiry::Never, Expiry::AtMs);
+            Some(SavedState { value: version.value.clone()?, expiry })
+        };
+        let states = Vec::from_iter(record.versions.iter().filter_map(saved));
         let mut key = LatticeKey::read(&self.keys, &record.key).await?;
         if key.holds(&states) {
             return Ok(Outcome::Unchanged);

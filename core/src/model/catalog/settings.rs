@@ -310,12 +310,6 @@ impl Settings {
             return Err(("siblings_max", "must be at least 1".into()));
         }
         match self.ttl_ms {
-            Some(_) if self.policy.kind() == Kind::Lattice => {
-                return Err((
-                    "ttl_ms",
-                    "a lattice's value is the join of many puts and does not expire".into(),
-                ));
-            }
             Some(ttl_ms) if ttl_ms == 0 || ttl_ms > TTL_MS_MAX => {
                 return Err(("ttl_ms", format!("must be 1 to {TTL_MS_MAX}, is {ttl_ms}")));
             }

@@ -3,6 +3,7 @@
 //! Requests come from the gRPC layer or from a node that forwards them. Wire formats and gRPC status
 //! codes are defined elsewhere.
 
+mod apply;
 mod items;
 mod merge;
 mod problem;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
+pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, QueryAnswer};
 pub use items::{Item, LoneValue, LoneValues, Piece};
 pub use merge::{MergeOptions, WriteMerge};
 pub use problem::Problem;
@@ -160,8 +162,7 @@ pub enum Operation {
         basis: Basis,
         /// Identifies the write. Retries must repeat it.
         request_id: RequestId,
-        /// The time to live. 0 means no expiry, and `None` uses the keyspace's default. Not supported in
-        /// lattice keyspaces.
+        /// The time to live. 0 means no expiry, and `None` uses the keyspace's default.
         ttl_ms: Option<u64>,
         /// The value that was returned with the context, to be kept as an ancestor.
         base: Option<Bytes>,
@@ -184,6 +185,8 @@ pub enum Operation {
         context: Option<Bytes>,
         /// Identifies the write, and also the operation within the state.
         request_id: RequestId,
+        /// The value's expiry, and a query to answer.
+        options: ApplyOptions,
     },
     /// Reads a projection of a replicated type's state.
     Query {
@@ -239,6 +242,8 @@ pub struct Scan {
     pub show: Show,
     /// Whether to omit the metadata of keys that have a single value. See [`LoneValues::bare`].
     pub is_bare: bool,
+    /// With [`Show::Values`], a query whose answer takes the place of each key's value.
+    pub query: Option<Bytes>,
     /// The page token from the previous page, or `None` for the first page.
     pub page: Option<Bytes>,
 }
@@ -263,6 +268,8 @@ impl Operation {
     /// Returns the oldest protocol in which the operation can be forwarded.
     pub fn protocol(&self) -> Protocol {
         match self {
+            Operation::Apply { options, .. } if *options != ApplyOptions::default() => Protocol::V8,
+            Operation::Watch(Watch { query: Some(_), .. }) => Protocol::V8,
             Operation::Watch(_)
             | Operation::Inspect
             | Operation::Import { .. }
@@ -361,7 +368,8 @@ impl Outcome {
         512 + match self {
             Outcome::Got(reply) => reply.size_bytes(),
             Outcome::Wrote(reply) => {
-                reply.context.len() + reply.merge.as_ref().map_or(0, |merge| merge.report.size_bytes())
+                let report = reply.merge.as_ref().map_or(0, |merge| merge.report.size_bytes());
+                reply.context.len() + report + reply.answer.as_ref().map_or(0, |answer| answer.result.len())
             }
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
             Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
@@ -529,6 +537,8 @@ pub struct WriteReply {
     pub durability: Durability,
     /// Set if the write was merged with others.
     pub merge: Option<Box<WriteMerge>>,
+    /// Set if the write is an operation with a query.
+    pub answer: Option<Box<QueryAnswer>>,
 }
 
 /// The outcome of an earlier write, as far as the replicas that answered know.
@@ -547,12 +557,28 @@ pub struct QueryReply {
     pub presence: Presence,
     /// The result, in a format that the plugin defines.
     pub result: Bytes,
+    /// When the queried state expires, if it does.
+    pub expires_at: Option<Millis>,
     /// A context token that covers everything that the read saw.
     pub context: Bytes,
     /// `Unresolved` if some of the key's operands are missing from the queried state.
     pub resolution: Resolution,
     /// Which replicas answered.
     pub acks: Acks,
+}
+
+impl QueryReply {
+    /// Returns the reply as an item of a scan or watch, whose value is the result. That is no stored version, so it
+    /// has no dots and no timestamp.
+    pub(crate) fn into_item(self) -> GetReply {
+        let QueryReply { presence, result, expires_at, context, resolution, acks: _ } = self;
+        let mut siblings = Vec::new();
+        if presence == Presence::Found {
+            siblings
+                .push(SiblingView { expires_at, ..SiblingView::of(result, Vec::new(), Default::default()) });
+        }
+        GetReply { presence, siblings, context, resolution, acks: Acks::default() }
+    }
 }
 
 /// What a scan returns for each key.

@@ -16,6 +16,8 @@ pub struct Watch {
     pub cursor: Bytes,
     /// How long to wait if nothing has changed, at most [`WATCH_WAIT_MS_MAX`].
     pub wait_ms: u32,
+    /// A query whose answer takes the place of each key's value.
+    pub query: Option<Bytes>,
 }
 
 /// The current states of some watched keys.

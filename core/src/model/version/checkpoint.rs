@@ -10,9 +10,8 @@
 //! Until the dead actors are removed, a delete that has seen everything but `o` counts as having seen the
 //! whole value, on every replica. Tombstone GC determines when all replicas hold the checkpoint.
 
-use super::{DotSet, Fragment, Fragments, KeyState, Siblings, Stamp, ValidationStatus};
+use super::{DotSet, Fragment, FragmentValue, Fragments, KeyState, Siblings, Stamp};
 use crate::base::id::{ActorId, Dot};
-use bytes::Bytes;
 
 /// The dots of dead actors that are to be removed from a key's context.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,21 +93,13 @@ impl KeyState {
 impl Fragments {
     /// Stores the value that claimed `base` again, with an additional hollow dot. `value` must be equivalent
     /// to it.
-    pub fn checkpoint(
-        &mut self,
-        base: &DotSet,
-        dot: Dot,
-        previous: u64,
-        stamp: Stamp,
-        value: Bytes,
-        validation_status: ValidationStatus,
-    ) {
+    pub fn checkpoint(&mut self, base: &DotSet, dot: Dot, previous: u64, stamp: Stamp, value: FragmentValue) {
         let own = DotSet::single(dot, previous);
         let claim = DotSet::union([base, &own].into_iter());
         let mut hollow = self.hollow_within(&claim);
         hollow.join(&own);
         self.stamp = self.stamp.max(stamp);
-        self.add(Fragment { claim, hollow, value, validation_status });
+        self.add(value.claiming(claim, hollow));
     }
 
     /// Removes the departed dots. A fragment that does not include the checkpoint keeps its claim, because
@@ -138,7 +129,8 @@ impl Fragments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::version::codec;
+    use crate::model::version::{ValidationStatus, codec};
+    use bytes::Bytes;
 
     const STAMP: Stamp = Stamp { millis: 1, logical: 0 };
     const DEAD: [ActorId; 2] = [ActorId(1), ActorId(2)];
@@ -156,7 +148,12 @@ mod tests {
     /// Returns a value written by two dead actors and a live one, after a delete of an earlier value.
     fn written() -> Fragments {
         let mut state = Fragments::default();
-        state.put(dot(1, 1), 0, STAMP, Bytes::from_static(b"gone"), ValidationStatus::valid(1));
+        state.put(
+            dot(1, 1),
+            0,
+            STAMP,
+            FragmentValue::new(Bytes::from_static(b"gone"), ValidationStatus::valid(1)),
+        );
         state.delete(&state.seen(), dot(2, 1), 0, STAMP, false);
         for (actor, counter) in [(1, 2), (2, 2), (3, 1)] {
             let base = state.iter().next().map(|fragment| fragment.claim.clone());
@@ -166,8 +163,7 @@ mod tests {
                 dot(actor, counter),
                 counter - 1,
                 STAMP,
-                value,
-                ValidationStatus::valid(1),
+                FragmentValue::new(value, ValidationStatus::valid(1)),
             );
         }
         state
@@ -176,7 +172,13 @@ mod tests {
     fn checkpointed() -> Fragments {
         let mut state = written();
         let base = state.iter().next().map(|fragment| fragment.claim.clone()).expect("a value");
-        state.checkpoint(&base, dot(4, 7), 0, STAMP, Bytes::from_static(b"v3"), ValidationStatus::valid(1));
+        state.checkpoint(
+            &base,
+            dot(4, 7),
+            0,
+            STAMP,
+            FragmentValue::new(Bytes::from_static(b"v3"), ValidationStatus::valid(1)),
+        );
         assert_eq!(state.len(), 1);
         state
     }
@@ -258,20 +260,31 @@ mod tests {
         let mut state = left(&checkpointed(), &departure);
         // A checkpointed fragment is already included or was deleted with the value, so it does not return.
         let mut part = Fragments::default();
-        part.put(dot(2, 2), 1, STAMP, Bytes::from_static(b"v2"), ValidationStatus::valid(1));
+        part.put(
+            dot(2, 2),
+            1,
+            STAMP,
+            FragmentValue::new(Bytes::from_static(b"v2"), ValidationStatus::valid(1)),
+        );
         let late = KeyState::Lattice(part.clone());
         assert!(late.since(&departure).is_some_and(|left| left.is_empty()));
         // A replica that holds it as a separate fragment keeps it, because its other fragments may lack it.
         assert_eq!(late.departed(&departure), None);
         // A node that had not seen the checkpoint applied an operation to it.
         let base = DotSet::single(dot(2, 2), 1);
-        part.applied(Some(&base), dot(6, 1), 0, STAMP, Bytes::from_static(b"v5"), ValidationStatus::valid(1));
+        part.applied(
+            Some(&base),
+            dot(6, 1),
+            0,
+            STAMP,
+            FragmentValue::new(Bytes::from_static(b"v5"), ValidationStatus::valid(1)),
+        );
         let old = KeyState::Lattice(part.clone());
         assert_eq!(old.departed(&departure), None);
         state.sync(&part);
         assert_eq!(state.len(), 2);
         let claims: Vec<DotSet> = state.valid().map(|fragment| fragment.claim.clone()).collect();
-        state.joined(&claims, Bytes::from_static(b"v3"), ValidationStatus::valid(1));
+        state.joined(&claims, FragmentValue::new(Bytes::from_static(b"v3"), ValidationStatus::valid(1)));
         let again = left(&state, &departure);
         let news = DotSet::single(dot(6, 1), 0);
         assert_eq!(
@@ -286,12 +299,11 @@ mod tests {
             dot(3, 2),
             1,
             STAMP,
-            Bytes::from_static(b"v4"),
-            ValidationStatus::valid(1),
+            FragmentValue::new(Bytes::from_static(b"v4"), ValidationStatus::valid(1)),
         );
         news.sync(&checkpointed());
         let claims: Vec<DotSet> = news.valid().map(|fragment| fragment.claim.clone()).collect();
-        news.joined(&claims, Bytes::from_static(b"v4"), ValidationStatus::valid(1));
+        news.joined(&claims, FragmentValue::new(Bytes::from_static(b"v4"), ValidationStatus::valid(1)));
         assert_eq!(news.iter().next().map(|f| f.hollow.clone()), Some(DotSet::single(dot(4, 7), 0)));
     }
 }

@@ -32,10 +32,9 @@ impl KeyState {
                 Some((_, version)) => ends(version),
                 None => (!state.is_empty()).then_some(Millis(0)),
             },
-            KeyState::Lattice(state) => {
-                let gone = state.is_empty() && !state.is_unwritten() && state.epoch == 0;
-                gone.then_some(Millis(0))
-            }
+            KeyState::Lattice(state) if state.is_unwritten() || state.epoch > 0 => None,
+            KeyState::Lattice(state) if state.is_empty() => Some(Millis(0)),
+            KeyState::Lattice(state) => Fragments::expiry_of(state.iter()),
         }
     }
 
@@ -145,7 +144,7 @@ impl DotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::version::{Siblings, Stamp, ValidationStatus, codec};
+    use crate::model::version::{FragmentValue, Siblings, Stamp, ValidationStatus, codec};
 
     fn version(content: Content, expires_at: Option<u64>) -> Version {
         let stamp = Stamp { millis: 1, logical: 0 };
@@ -195,7 +194,12 @@ mod tests {
         let stamp = Stamp { millis: 1, logical: 0 };
         for (reset, gone_at) in [(false, Some(Millis(0))), (true, None)] {
             let mut state = Fragments::default();
-            state.put(dot(1, 1), 0, stamp, Bytes::from_static(b"a"), ValidationStatus::valid(1));
+            state.put(
+                dot(1, 1),
+                0,
+                stamp,
+                FragmentValue::new(Bytes::from_static(b"a"), ValidationStatus::valid(1)),
+            );
             assert_eq!(KeyState::Lattice(state.clone()).gone_at(), None);
             let seen = state.seen();
             state.delete(&seen, dot(2, 1), 0, stamp, reset);
@@ -213,15 +217,13 @@ mod tests {
             dot(1, 1),
             0,
             Stamp { millis: 1, logical: 0 },
-            Bytes::from_static(b"a"),
-            ValidationStatus::valid(1),
+            FragmentValue::new(Bytes::from_static(b"a"), ValidationStatus::valid(1)),
         );
         lattice.put(
             dot(2, 1),
             0,
             Stamp { millis: 1, logical: 0 },
-            Bytes::from_static(b"b"),
-            ValidationStatus::UNVALIDATED,
+            FragmentValue::new(Bytes::from_static(b"b"), ValidationStatus::UNVALIDATED),
         );
         for whole in [KeyState::Causal(siblings), KeyState::Lattice(lattice)] {
             let outline = whole.outline();

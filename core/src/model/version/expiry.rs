@@ -6,8 +6,10 @@
 //!
 //! If only one side of a merge has dropped the bytes, the bytes are kept, so a fast clock cannot destroy a
 //! value on other nodes. Tombstone GC removes expired keys.
+//!
+//! A lattice has rules of its own, in `fragments::expiry`.
 
-use super::{Acceptor, Content, KeyState, Register, Siblings, Version};
+use super::{Acceptor, Content, Fragments, KeyState, Register, Siblings, Version};
 use crate::base::id::Millis;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -68,7 +70,7 @@ impl KeyState {
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 register.winner.iter().any(|(_, version)| !version.is_gone(now))
             }
-            KeyState::Lattice(fragments) => !fragments.is_empty(),
+            KeyState::Lattice(fragments) => fragments.iter().any(|it| !it.is_expired(fragments.time(now))),
         }
     }
 
@@ -83,6 +85,10 @@ impl KeyState {
                 let version = Version { content: Content::Tombstone, ..version.clone() };
                 Cow::Owned(KeyState::Lww(Register::of(*dot, version)))
             }
+            KeyState::Lattice(fragments) => match fragments.live_at(now) {
+                Cow::Owned(live) => Cow::Owned(KeyState::Lattice(live)),
+                Cow::Borrowed(_) => Cow::Borrowed(self),
+            },
             _ => Cow::Borrowed(self),
         }
     }
@@ -95,7 +101,9 @@ impl KeyState {
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 register.winner.as_ref().and_then(|(_, version)| later(version))
             }
-            KeyState::Lattice(_) => None,
+            KeyState::Lattice(fragments) => {
+                fragments.iter().filter_map(|it| it.expires_at).filter(|at| *at > fragments.time(now)).min()
+            }
         }
     }
 
@@ -106,7 +114,7 @@ impl KeyState {
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 of_resolution(register.winner.iter().map(|(_, version)| version))
             }
-            KeyState::Lattice(_) => None,
+            KeyState::Lattice(fragments) => Fragments::expiry_of(fragments.iter()),
         }
     }
 
@@ -121,6 +129,11 @@ impl KeyState {
             KeyState::Lattice(_) | KeyState::Atomic(_) => false,
         }
     }
+}
+
+/// Returns the later of two times of expiry, where `None` means never.
+pub fn later_expiry(one: Option<Millis>, other: Option<Millis>) -> Option<Millis> {
+    Some(one?.max(other?))
 }
 
 /// Returns the expiry of a resolution of `inputs`: the latest one if all values expire, and otherwise `None`.

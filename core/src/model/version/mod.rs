@@ -42,7 +42,7 @@ pub use done::{Done, DoneSet};
 pub(crate) use edits::{AppliedEdit, Edits};
 pub use edits::{EDITS_MAX, EditId};
 pub(crate) use fill::{filled, squeezed};
-pub use fragments::{Fragment, Fragments};
+pub use fragments::{Fragment, FragmentValue, Fragments};
 pub use lineage::{Era, Lineage, Parent, Shown};
 pub use mark::RequestMark;
 pub(crate) use past::PAST_ENTRIES_MAX;

@@ -10,7 +10,8 @@ use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
 use crate::model::request::{
-    MergeOptions, OutcomeReply, Piece, SCAN_KEYS_MAX, Segment, Watch, WatchReply, WriteEffect, WriteId,
+    ApplyOptions, MergeOptions, OutcomeReply, Piece, QueryAnswer, SCAN_KEYS_MAX, Segment, Watch, WatchReply,
+    WriteEffect, WriteId,
 };
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
@@ -84,11 +85,17 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             put_basis(b, basis);
             b.put_slice(&request_id.0);
         }
-        Operation::Apply { op, context, request_id } => {
-            b.put_u8(4);
+        Operation::Apply { op, context, request_id, options } => {
+            let has_options = *options != ApplyOptions::default();
+            b.put_u8(if has_options { 15 } else { 4 });
             b.bytes(op);
             put_optional(b, context.as_ref());
             b.put_slice(&request_id.0);
+            if has_options {
+                b.varint(options.ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
+                b.put_u8(u8::from(options.extend_ttl));
+                put_optional(b, options.query.as_ref());
+            }
         }
         Operation::Query { path, at_least } if at_least.len() <= 1 => {
             b.put_u8(5);
@@ -117,10 +124,13 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.varint(u64::from(scan.segment.index));
             b.varint(u64::from(scan.segment.count));
         }
-        Operation::Watch(Watch { sort, cursor, wait_ms }) => {
-            b.put_u8(12);
+        Operation::Watch(Watch { sort, cursor, wait_ms, query }) => {
+            b.put_u8(if query.is_some() { 16 } else { 12 });
             [&sort.from, &sort.to, cursor].into_iter().for_each(|field| b.bytes(field));
             b.varint(u64::from(*wait_ms));
+            if let Some(path) = query {
+                b.bytes(path);
+            }
         }
         Operation::Inspect | Operation::Import { .. } => unreachable!("{NEVER_FORWARDED}"),
         Operation::GetOutcome(WriteId::Request(id)) => {
@@ -170,10 +180,11 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             merge: if matches!(kind, 13 | 14) { read_options(r)? } else { MergeOptions::default() },
         },
         3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
-        4 => Operation::Apply {
+        kind @ (4 | 15) => Operation::Apply {
             op: r.bytes("operation")?,
             context: read_optional(r)?,
             request_id: RequestId(r.array("request id")?),
+            options: if kind == 15 { read_apply_options(r)? } else { ApplyOptions::default() },
         },
         5 => Operation::Query { path: r.bytes("path")?, at_least: read_optional(r)?.into_iter().collect() },
         7 => Operation::Get { want: read_want(r)?, at_least: read_contexts(r)? },
@@ -183,6 +194,8 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             backwards: r.u8("direction")? != 0,
             // A page that is sent over a link has the full item for each key.
             is_bare: false,
+            // A scan with a query is served by the node that receives it.
+            query: None,
             limit: r.varint_u32("limit")?,
             show: match r.varint("show")? {
                 0 => Show::Keys,
@@ -195,10 +208,11 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         }),
         9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
         10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
-        12 => Operation::Watch(Watch {
+        kind @ (12 | 16) => Operation::Watch(Watch {
             sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
             cursor: r.bytes("cursor")?,
             wait_ms: r.varint_u32("wait")?,
+            query: if kind == 16 { Some(r.bytes("query")?) } else { None },
         }),
         _ => return Err(Malformed("operation")),
     };
@@ -213,6 +227,26 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         may_be_retry,
         operation,
     })
+}
+
+fn read_apply_options(r: &mut Reader) -> Result<ApplyOptions, Malformed> {
+    Ok(ApplyOptions {
+        ttl_ms: r.varint("ttl")?.checked_sub(1),
+        extend_ttl: r.flag("extend ttl")?,
+        query: read_optional(r)?,
+    })
+}
+
+fn put_expiry(b: &mut BytesMut, expires_at: Option<Millis>) {
+    b.varint(expires_at.map_or(0, |at| at.0.saturating_add(1)));
+}
+
+fn read_expiry(r: &mut Reader) -> Result<Option<Millis>, Malformed> {
+    Ok(r.varint("expiry")?.checked_sub(1).map(Millis))
+}
+
+fn read_answer(r: &mut Reader) -> Result<QueryAnswer, Malformed> {
+    Ok(QueryAnswer { presence: read_presence(r)?, result: r.bytes("result")?, expires_at: read_expiry(r)? })
 }
 
 fn read_want(r: &mut Reader) -> Result<Want, Malformed> {
@@ -351,7 +385,11 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             put_got(b, reply);
         }
         Outcome::Wrote(reply) => {
-            b.put_u8(if reply.merge.is_some() { 8 } else { 2 });
+            b.put_u8(match (&reply.merge, &reply.answer) {
+                (Some(_), _) => 8,
+                (None, Some(_)) => 9,
+                (None, None) => 2,
+            });
             put_dot(b, reply.dot);
             b.bytes(&reply.context);
             put_acks(b, &reply.acks);
@@ -359,12 +397,19 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             put_text(b, reply.unvalidated.as_ref());
             if let Some(merge) = &reply.merge {
                 put_write_merge(b, merge);
+            } else if let Some(answer) = &reply.answer {
+                put_presence(b, answer.presence);
+                b.bytes(&answer.result);
+                put_expiry(b, answer.expires_at);
             }
         }
         Outcome::Queried(reply) => {
-            b.put_u8(3);
+            b.put_u8(if reply.expires_at.is_some() { 10 } else { 3 });
             put_presence(b, reply.presence);
             b.bytes(&reply.result);
+            if reply.expires_at.is_some() {
+                put_expiry(b, reply.expires_at);
+            }
             b.bytes(&reply.context);
             put_resolution(b, &reply.resolution);
             put_acks(b, &reply.acks);
@@ -406,7 +451,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
 pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
     Ok(match r.u8("outcome")? {
         1 => Outcome::Got(read_got(r, SIBLINGS_MAX)?),
-        kind @ (2 | 8) => Outcome::Wrote(WriteReply {
+        kind @ (2 | 8 | 9) => Outcome::Wrote(WriteReply {
             dot: read_dot(r)?,
             context: r.bytes("context")?,
             acks: read_acks(r)?,
@@ -415,10 +460,12 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             // The node that forwarded the write fills this in.
             durability: Durability::None,
             merge: if kind == 8 { Some(Box::new(read_write_merge(r)?)) } else { None },
+            answer: if kind == 9 { Some(Box::new(read_answer(r)?)) } else { None },
         }),
-        3 => Outcome::Queried(QueryReply {
+        kind @ (3 | 10) => Outcome::Queried(QueryReply {
             presence: read_presence(r)?,
             result: r.bytes("result")?,
+            expires_at: if kind == 10 { read_expiry(r)? } else { None },
             context: r.bytes("context")?,
             resolution: read_resolution(r)?,
             acks: read_acks(r)?,
@@ -522,7 +569,7 @@ pub(crate) fn put_sibling(b: &mut BytesMut, sibling: &SiblingView) {
     if let Some(receipt) = &sibling.receipt {
         put_receipt(b, receipt);
     }
-    b.varint(sibling.expires_at.map_or(0, |at| at.0.saturating_add(1)));
+    put_expiry(b, sibling.expires_at);
     put_text(b, sibling.apart.as_ref());
     b.bytes(&sibling.context);
 }
@@ -542,7 +589,7 @@ pub(crate) fn read_sibling(r: &mut Reader) -> Result<SiblingView, Malformed> {
             0 => None,
             _ => Some(read_receipt(r)?),
         },
-        expires_at: r.varint("expiry")?.checked_sub(1).map(Millis),
+        expires_at: read_expiry(r)?,
         apart: read_text(r)?,
         context: r.bytes("context")?,
     })

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// The names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they can be decoded to
 /// static strings.
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 23] = [
     "item",
     "base",
     "key",
@@ -31,6 +31,8 @@ const NAMES: [&str; 21] = [
     "if_absent",
     "at_least",
     "request_id",
+    "query",
+    "extend_ttl",
 ];
 
 fn put_name(b: &mut BytesMut, name: &str) {

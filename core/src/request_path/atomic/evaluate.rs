@@ -139,6 +139,7 @@ impl Chosen<'_> {
             unvalidated: None,
             durability: self.target.entry.settings.durability,
             merge: None,
+            answer: None,
         })
     }
 

@@ -72,6 +72,9 @@ impl Coordinator {
             let reason = "is damaged, or belongs to another kind of keyspace".to_owned();
             return Err(Problem::InvalidArgument { field: "state", reason });
         }
+        if matches!(codec::outline(&record.head), Ok(KeyState::Lattice(state)) if state.has_expiry()) {
+            cluster_view.check_lattice_expiry("state")?;
+        }
         required.check(cluster_view.reachable(&required.primaries))?;
         let (primaries, others) =
             (cluster_view.primaries(target), cluster_view.replica_map(target).other_primaries(target.token));

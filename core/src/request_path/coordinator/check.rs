@@ -31,13 +31,12 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
             limit("value", value.len(), VALUE_BYTES_MAX)?;
             limit("content type", content_type.as_ref().map_or(0, Bytes::len), CONTENT_TYPE_BYTES_MAX)?;
             check_basis(basis)?;
-            if let Some(ttl_ms) = ttl_ms.filter(|ttl_ms| *ttl_ms > TTL_MS_MAX) {
-                let reason = format!("must be at most {TTL_MS_MAX}, got {ttl_ms}");
-                return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
-            }
+            check_ttl(*ttl_ms)?;
         }
         Operation::Delete { basis, .. } => check_basis(basis)?,
-        Operation::Apply { op, context, .. } => {
+        Operation::Apply { op, context, options, .. } => {
+            check_ttl(options.ttl_ms)?;
+            check_query(options.query.as_ref())?;
             limit("operation", op.len(), OPERATION_BYTES_MAX)?;
             limit("context", context.as_ref().map_or(0, Bytes::len), CONTEXT_BYTES_MAX)?;
         }
@@ -49,7 +48,20 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     Ok(())
 }
 
-fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms }: &Watch) -> Result<(), Problem> {
+fn check_ttl(ttl_ms: Option<u64>) -> Result<(), Problem> {
+    if let Some(ttl_ms) = ttl_ms.filter(|ttl_ms| *ttl_ms > TTL_MS_MAX) {
+        let reason = format!("must be at most {TTL_MS_MAX}, got {ttl_ms}");
+        return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
+    }
+    Ok(())
+}
+
+pub(super) fn check_query(path: Option<&Bytes>) -> Result<(), Problem> {
+    limit("query", path.map_or(0, Bytes::len), OPERATION_BYTES_MAX)
+}
+
+fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query }: &Watch) -> Result<(), Problem> {
+    check_query(query.as_ref())?;
     if *wait_ms > WATCH_WAIT_MS_MAX {
         let reason = format!("must be at most {WATCH_WAIT_MS_MAX}, got {wait_ms}");
         return Err(Problem::InvalidArgument { field: "wait_ms", reason });

@@ -11,23 +11,28 @@ use crate::base::ring::PlanVersion;
 use crate::cluster::membership::MemberState;
 use crate::model::catalog::Policy;
 use crate::model::quorum::Requirement;
-use crate::model::request::{Acks, Operation, Outcome, Problem, Request};
+use crate::model::request::{Acks, OPERATION_BYTES_MAX, Operation, Outcome, Problem, Request};
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// A forwarded read leaves one part in this many of its time for the way back, but at most `RETURN_MS_MAX`.
 const RETURN_ONE_IN: u64 = 10;
 const RETURN_MS_MAX: u64 = 200;
+/// How long the operations of replicated types avoid a coordinator that was slow to fail.
+const AVOIDED_MS: u64 = 10_000;
 
 /// A request that another node coordinates.
 pub(super) struct Forwarding {
     origin: Origin,
     /// The node, if the key has one coordinator. Another then takes over as soon as the link to it breaks.
     sole_coordinator: Option<NodeId>,
+    /// Set if the request [`is_lattice_work`]. A failure from this time on shows that its coordinator is slow.
+    slow_from: Option<Millis>,
     deadline: Millis,
     is_write: bool,
     needed: u32,
@@ -35,6 +40,56 @@ pub(super) struct Forwarding {
     durability: Durability,
     /// The request, if this node can coordinate it should the other one be unable to.
     fallback: Option<Box<Request>>,
+}
+
+/// The members that have recently failed to apply an operation in time, and when they did.
+///
+/// A member may look healthy and yet finish nothing, for example because its disk or its plugins hang. The retry of an
+/// operation does not say when its first attempt was sent, so this node must remember that itself.
+#[derive(Default)]
+pub(super) struct SlowNodes(BTreeMap<NodeId, Millis>);
+
+impl SlowNodes {
+    /// Returns the members that should not coordinate this request.
+    pub(super) fn avoided_by(
+        &mut self,
+        now: Millis,
+        admitted: &Admitted,
+        operation: &Operation,
+    ) -> Vec<NodeId> {
+        if !is_lattice_work(admitted, operation) {
+            return Vec::new();
+        }
+        self.0.retain(|_, failed_at| (*failed_at..failed_at.after(AVOIDED_MS)).contains(&now));
+        self.0.keys().copied().collect()
+    }
+
+    /// Records a failed request. Returns whether it took so long that its coordinator is avoided.
+    fn note_failure(&mut self, now: Millis, forwarding: &Forwarding) -> bool {
+        let is_slow = forwarding.slow_from.is_some_and(|from| from <= now);
+        if let Some(node) = forwarding.sole_coordinator.filter(|_| is_slow) {
+            self.0.insert(node, now);
+        }
+        is_slow
+    }
+}
+
+/// Moves the avoided candidates behind the other primaries.
+pub(super) fn put_last(candidates: &mut [NodeId], admitted: &Admitted, avoided: &[NodeId]) {
+    candidates[..admitted.required.primaries.len()].sort_by_key(|node| avoided.contains(node));
+}
+
+/// Returns whether a request is an operation on a replicated type, or a large put to a lattice.
+///
+/// With several coordinators, every replica would have to merge their whole states after each operation. And only a
+/// coordinator that has all large puts can refuse the one that would make the value too large.
+fn is_lattice_work(admitted: &Admitted, operation: &Operation) -> bool {
+    let is_lattice = matches!(admitted.target.entry.settings.policy, Policy::Lattice(_));
+    match operation {
+        Operation::Apply { .. } => is_lattice,
+        Operation::Put { value, .. } => is_lattice && value.len() > OPERATION_BYTES_MAX,
+        _ => false,
+    }
 }
 
 /// Which primary coordinates a request that [`needs_one_coordinator`].
@@ -59,6 +114,7 @@ fn needs_one_coordinator(cluster_view: &ClusterView, admitted: &Admitted, operat
         Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
     );
     entry.settings.policy == Policy::Atomic
+        || is_lattice_work(admitted, operation)
         || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere))
         || (operation.is_write() && cluster_view.merges_at_write(entry))
 }
@@ -71,6 +127,7 @@ pub(super) fn first_primary(
     admitted: &Admitted,
     request: &Request,
     routing: Routing,
+    avoided: &[NodeId],
 ) -> Option<NodeId> {
     if routing == Routing::AnyPrimary
         || !matches!(admitted.origin, Origin::Client { .. } | Origin::Scan { .. } | Origin::Watch { .. })
@@ -86,6 +143,7 @@ pub(super) fn first_primary(
     let mut earlier = admitted.required.primaries.iter().copied().take_while(|node| *node != ctx.config.node);
     earlier.find(|node| {
         cluster_view.is_up(*node)
+            && !avoided.contains(node)
             && (!cluster_view.is_remote(*node) || admitted.target.entry.settings.policy == Policy::Atomic)
             && cluster_view.speaks(*node, request.operation.protocol())
             && cluster_view.membership.uptime_at(*node, until_ms).is_some()
@@ -219,8 +277,18 @@ impl Coordinator {
         let durability = admitted.target.entry.settings.durability;
         let sole_coordinator =
             needs_one_coordinator(cluster_view, admitted, &request.operation).then_some(to);
-        let forwarding =
-            Forwarding { origin, sole_coordinator, deadline, is_write, needed, durability, fallback };
+        let slow_from =
+            is_lattice_work(admitted, &request.operation).then(|| ctx.now.after(deadline.since(ctx.now) / 2));
+        let forwarding = Forwarding {
+            origin,
+            sole_coordinator,
+            slow_from,
+            deadline,
+            is_write,
+            needed,
+            durability,
+            fallback,
+        };
         self.forwarding.insert(op, forwarding);
         ctx.set_timer(deadline, Timer::Forward(op));
         ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
@@ -265,7 +333,15 @@ impl Coordinator {
             "nothing is forwarded twice under one plan"
         );
         ctx.clear_timer(forwarding.deadline, Timer::Forward(op));
-        if let Some(request) = forwarding.fallback.filter(|_| is_fault_of_node(&outcome)) {
+        let was_slow =
+            matches!(outcome, Outcome::Failed(_)) && self.slow_nodes.note_failure(ctx.now, &forwarding);
+        // This node's plugin may work, for example if the other is still compiling the module.
+        let is_fault_of_plugin = forwarding.slow_from.is_some()
+            && !was_slow
+            && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));
+        if let Some(request) =
+            forwarding.fallback.filter(|_| is_fault_of_node(&outcome) || is_fault_of_plugin)
+        {
             let (origin, deadline) = (forwarding.origin, forwarding.deadline);
             match self.route(ctx, cluster_view, origin, *request, deadline, Routing::AnyPrimary) {
                 Ok(()) => return,
@@ -280,6 +356,7 @@ impl Coordinator {
 
     pub(crate) fn forward_timed_out(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(forwarding) = self.forwarding.remove(&op) else { return };
+        self.slow_nodes.note_failure(ctx.now, &forwarding);
         let problem = forwarding.unanswered(ctx);
         self.refuse(ctx, cluster_view, forwarding.origin, problem);
     }

@@ -30,11 +30,11 @@ use crate::base::ring::ReplicationFactor;
 use crate::cluster::conflict::EntryId;
 use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
-use crate::model::plugin::PluginAnswer;
+use crate::model::plugin::{PluginAnswer, World};
 use crate::model::quorum::{Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
-    Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, WriteId,
+    Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, Watch, WriteId,
 };
 use crate::model::target::Target;
 use crate::model::version::{Context, Kind};
@@ -44,7 +44,7 @@ use crate::request_path::origin::Origin;
 use crate::runtime::step::load;
 use crate::runtime::step::{Actions, StepContext};
 use crate::services::scan::ScanRequest;
-use forward::{Forwarding, Routing};
+use forward::{Forwarding, Routing, SlowNodes};
 use std::collections::BTreeMap;
 
 /// The retry delay for a request that cannot be served just now.
@@ -77,6 +77,7 @@ pub(crate) enum Action {
 pub(crate) struct Coordinator {
     forwarding: BTreeMap<OpId, Forwarding>,
     forwarded_here: ForwardedHere,
+    slow_nodes: SlowNodes,
     hot_keys: HotKeys,
     pages: scan::ScanPages,
     all_copies: BTreeMap<OpId, all_copies::Gathering>,
@@ -139,6 +140,7 @@ impl Coordinator {
             ));
         };
         check_restore(ctx, &entry, origin, &request.operation)?;
+        check_answers_queries(cluster_view, &entry, &request.operation)?;
         if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
@@ -207,10 +209,12 @@ impl Coordinator {
             _ => {}
         }
         let is_write = request.operation.is_write();
-        if let Some(candidates) = forward::candidates(cluster_view, &admitted, is_write)? {
+        let avoided = self.slow_nodes.avoided_by(ctx.now, &admitted, &request.operation);
+        if let Some(mut candidates) = forward::candidates(cluster_view, &admitted, is_write)? {
+            forward::put_last(&mut candidates, &admitted, &avoided);
             return self.forward(ctx, cluster_view, &admitted, request, &candidates, None);
         }
-        match forward::first_primary(ctx, cluster_view, &admitted, &request, routing) {
+        match forward::first_primary(ctx, cluster_view, &admitted, &request, routing, &avoided) {
             Some(first) if is_write || routing == Routing::ToProposer => {
                 let fallback = Some(Box::new(request.clone()));
                 self.forward(ctx, cluster_view, &admitted, request, &[first], fallback)
@@ -326,6 +330,27 @@ fn check_admission(
     let cost = load::cost(&request.operation);
     ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
     Ok((cost, now.after(timeout)))
+}
+
+/// Refuses a scan or watch with a query, unless the keyspace has a replicated type.
+fn check_answers_queries(
+    cluster_view: &ClusterView,
+    entry: &KeyspaceEntry,
+    operation: &Operation,
+) -> Result<(), Problem> {
+    let (Operation::Scan(Scan { query: Some(_), .. }) | Operation::Watch(Watch { query: Some(_), .. })) =
+        operation
+    else {
+        return Ok(());
+    };
+    let plugin = entry.settings.policy.plugin();
+    if plugin.and_then(|plugin| cluster_view.metadata_service.world_of(plugin.hash))
+        == Some(World::ReplicatedType)
+    {
+        return Ok(());
+    }
+    let reason = "needs a keyspace with a replicated type, such as a counter or set".to_owned();
+    Err(Problem::InvalidArgument { field: "query", reason })
 }
 
 /// Refuses an explicit local level unless this node's datacenter has copies of the keyspace, and keeps them.

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The `scan` component finds the keys. A page starts at most `GETS_MAX` gets, and ends before the next key
-//! that would need another. Keys on which replicas differ are repaired in the background.
+//! that would need another. In a scan with a query, each key needs a query instead. Keys on which replicas differ
+//! are repaired in the background.
 
 use super::{Action, Coordinator};
 use crate::base::id::{Millis, OpId};
@@ -60,6 +61,8 @@ pub(crate) struct Page {
     range: Range,
     is_bare: bool,
     has_values: bool,
+    /// The query whose answers take the place of values, and the size at which they end the page.
+    query: Option<(Bytes, usize)>,
     level: Level,
     wall: Millis,
     deadline: Millis,
@@ -92,6 +95,10 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
         && !(1..=SCAN_BYTES_MAX).contains(&bytes_max)
     {
         return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, got {bytes_max}"));
+    }
+    super::check::check_query(scan.query.as_ref())?;
+    if scan.query.is_some() && !matches!(scan.show, Show::Values { .. }) {
+        return invalid("query", "needs a scan that shows values".into());
     }
     let Segment { index, count } = scan.segment;
     if index >= count || count > SCAN_SEGMENTS_MAX {
@@ -126,6 +133,14 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
         return invalid("sort_to", "the range ends before it begins".into());
     }
     super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
+}
+
+/// Returns the read that produces an item of a scan or watch.
+pub(super) fn read_of_item(query: Option<&Bytes>) -> Operation {
+    match query {
+        Some(path) => Operation::Query { path: path.clone(), at_least: Vec::new() },
+        None => Operation::Get { want: Want::Resolved, at_least: Vec::new() },
+    }
 }
 
 /// Returns the half-open range of storage keys for a validated segment.
@@ -171,11 +186,17 @@ impl Coordinator {
             }
         }
         let (wall, page) = (cluster_view.membership.wall_time(ctx.now), ctx.op());
+        let query = scan.query.zip(scan.show.bytes_max().map(|bytes_max| bytes_max as usize));
+        // Each query reads its key itself, so the page needs only the keys.
+        let (show, limit) = match query {
+            Some(_) => (Show::Keys, GETS_MAX.min(scan.limit as usize)),
+            None => (scan.show, scan.limit as usize),
+        };
         let wanted = ScanRequest {
             entry: entry.clone(),
             range: range.clone(),
-            limit: scan.limit as usize,
-            show: scan.show,
+            limit,
+            show,
             need,
             needs_own_copy: matches!(origin, Origin::Watch { .. }) && !mutant!(ctx, WatchSkipsOwnCopy),
             wall,
@@ -189,6 +210,7 @@ impl Coordinator {
             range,
             is_bare: scan.is_bare,
             has_values: scan.show != Show::Keys,
+            query,
             level,
             wall,
             deadline,
@@ -248,7 +270,7 @@ impl Coordinator {
                 Held::State(state) => Self::immediate_reply(cluster_view, &target(), state, page.wall),
                 Held::NotRequested | Held::NeedsGet => None,
             };
-            if reply.is_none() && !matches!(held, Held::NotRequested) {
+            if page.query.is_some() || (reply.is_none() && !matches!(held, Held::NotRequested)) {
                 if gets.len() >= GETS_MAX {
                     page.end_before(&target().storage_key);
                     break;
@@ -259,13 +281,8 @@ impl Coordinator {
         }
         page.awaited += gets.len();
         for (place, key) in &gets {
-            self.get(
-                &page,
-                Origin::Scan { page: op, place: *place },
-                key.clone(),
-                page.level,
-                Want::Resolved,
-            );
+            let read = read_of_item(page.query.as_ref().map(|(path, _)| path));
+            self.read(&page, Origin::Scan { page: op, place: *place }, key.clone(), page.level, read);
         }
         self.actions.push(Action::PollPage(op));
         for target in
@@ -285,16 +302,12 @@ impl Coordinator {
             true => page.level,
             false => Level::Count(cluster_view.count_reachable(cluster_view.primaries(&target)).max(1)),
         };
-        self.get(page, Origin::Scan { page: ctx.op(), place: 0 }, target.key, level, Want::Siblings);
+        let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
+        self.read(page, Origin::Scan { page: ctx.op(), place: 0 }, target.key, level, get);
     }
 
-    fn get(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, want: Want) {
-        let request = Request::strict(
-            page.entry.name.clone(),
-            key,
-            level,
-            Operation::Get { want, at_least: Vec::new() },
-        );
+    fn read(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, operation: Operation) {
+        let request = Request::strict(page.entry.name.clone(), key, level, operation);
         self.actions.push(Action::Coordinate { origin, request, deadline: page.deadline });
     }
 
@@ -331,13 +344,21 @@ impl Coordinator {
         outcome: Outcome,
     ) {
         let Some(page) = self.pages.get_mut(&op) else { return };
+        if let (Some(_), Outcome::Failed(Problem::InvalidArgument { reason, .. })) = (&page.query, &outcome) {
+            // The plugin has rejected the query, which is no fault of this key.
+            let (origin, problem) =
+                (page.origin, Problem::InvalidArgument { field: "query", reason: reason.clone() });
+            self.pages.remove(&op);
+            return self.refuse(ctx, cluster_view, origin, problem);
+        }
         let Piece::Item(item) = &mut page.pieces[place] else {
             unreachable!("gets are started only for items")
         };
         item.got = match outcome {
             Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply }).into()),
+            Outcome::Queried(reply) => Some(Ok(reply.into_item()).into()),
             Outcome::Failed(problem) => Some(Err(problem).into()),
-            // A get has no other outcomes.
+            // A read has no other outcomes.
             _ => None,
         };
         self.poll_page(ctx, cluster_view, op);
@@ -362,9 +383,10 @@ impl Coordinator {
             }
         }
         let (mut bytes, mut fitting) = (0, 0);
+        let answers_bytes_max = page.query.as_ref().map_or(usize::MAX, |(_, bytes_max)| *bytes_max);
         for piece in &mut pieces {
             let size = piece.size_bytes();
-            if fitting > 0 && bytes + size > SCAN_PAGE_BYTES_MAX {
+            if fitting > 0 && (bytes + size > SCAN_PAGE_BYTES_MAX || bytes >= answers_bytes_max) {
                 page.end_before(&storage_key::object(page.entry.id, piece.first_key()));
                 break;
             }

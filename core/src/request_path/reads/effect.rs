@@ -24,7 +24,9 @@ pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
         KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
             register.winner.iter().any(is_it)
         }
-        KeyState::Lattice(fragments) => fragments.iter().any(|fragment| fragment.claim.contains(dot)),
+        KeyState::Lattice(fragments) => {
+            fragments.live_at(now).iter().any(|fragment| fragment.claim.contains(dot))
+        }
     };
     if is_live { WriteEffect::Live(dot) } else { WriteEffect::Replaced(dot) }
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   joined state ─▶ view ─▶ (plugin) ─▶ reply
-//!                     └ a query ─▶ (plugin joins) ─▶ plugin projects ─▶ reply
+//!                     └ a query, unless its answer is cached ─▶ (plugin joins) ─▶ plugin projects ─▶ reply
 //! ```
 
 use super::{Action, Awaits, Read, Reads, Task, view_cache};
@@ -16,16 +16,20 @@ use crate::model::request::{
     GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
 };
 use crate::model::three_way;
-use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
+use crate::model::version::{Context, EffectiveStatus, Fragment, Fragments, KeyState};
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::{Goal, Resolved};
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::plugin_calls::{count_report, key_info, plugin_failed, reason, within_limit};
+use crate::runtime::plugin_calls::{
+    count_report, key_info, plugin_failed, reason, result_of_query, within_limit,
+};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
 /// How soon a watched key is read again if its plugin was unavailable.
 const WATCH_RETRY_MS: u64 = 5_000;
+/// The retry delay for a watch whose query could not be run.
+const QUERY_RETRY_MS: u32 = 500;
 
 impl Reads {
     /// Computes the result of a read that has gathered all of its replies.
@@ -57,10 +61,15 @@ impl Reads {
                 );
             }
             Goal::Get(want) => want,
-            Goal::Query { .. } => {
+            Goal::Query { ref path } => {
                 // Nothing else may be about to validate them, as after a restore from a backup.
                 if has_unvalidated_operand(read) {
                     self.actions.push(Action::ProcessOperands(read.target.clone()));
+                }
+                let id = view_cache::query_id(&read.target, &read.live(), path);
+                if let Some(answer) = id.and_then(|id| self.view_cache.get(&id)) {
+                    ctx.counters.view_hits += 1;
+                    return self.view_done(ctx, cluster_view, op, answer);
                 }
                 Want::Resolved
             }
@@ -141,9 +150,13 @@ impl Reads {
             plugin_failed(ctx, &read.target.entry, reason.clone());
         }
         match (&read.goal, read.awaits) {
-            (Goal::Query { .. }, Awaits::View) => match result_of_query(answer) {
+            // A watch ends at an error that is not retryable, which a busy plugin must not cause.
+            (Goal::Query { .. }, _) if read.is_for_watch() && matches!(answer, PluginAnswer::Failed(_)) => {
+                self.fail(ctx, op, Problem::Overloaded { retry_after_ms: QUERY_RETRY_MS })
+            }
+            (Goal::Query { .. }, Awaits::View) => match result_of_query("path", answer) {
                 Ok(result) => {
-                    let resolution = view::of_query(&read.target.entry, &read.merged);
+                    let resolution = view::of_query(&read.target.entry, &read.live());
                     self.reply_to_query(ctx, cluster_view, op, Presence::Found, result, resolution);
                 }
                 Err(problem) => self.fail(ctx, op, problem),
@@ -183,7 +196,7 @@ impl Reads {
             Goal::Get(_) => self.reply_to_get(ctx, cluster_view, op, view, None),
             Goal::Query { .. } => {
                 match view.siblings.into_iter().next().and_then(|sibling| sibling.content) {
-                    Some(_) if has_no_valid_operand(&read.merged) => {
+                    Some(_) if has_no_valid_operand(&read.live()) => {
                         let reason = match view.resolution {
                             Resolution::Unresolved { reason, .. } => reason,
                             _ => "no operand of the key is valid".to_owned(),
@@ -252,6 +265,7 @@ impl Reads {
     /// pending operands to be joined in the background.
     fn operands_seen(&mut self, cluster_view: &ClusterView, read: &Read, siblings: &mut [SiblingView]) {
         let KeyState::Lattice(fragments) = &read.merged else { return };
+        let fragments = fragments.live_at(read.viewed_at);
         let quarantined = siblings.iter_mut().filter(|sibling| sibling.apart.is_some());
         for (sibling, fragment) in quarantined.zip(fragments.unjoined()) {
             sibling.context =
@@ -267,6 +281,8 @@ impl Reads {
         let Some(read) = self.reads.get_mut(&op) else { return };
         let Goal::Query { path } = &read.goal else { return };
         read.awaits = Awaits::View;
+        read.call = view_cache::query_id(&read.target, &read.live(), path);
+        ctx.counters.views += 1;
         let call = PluginCall::Query { key: key_info(&read.target), state, path: path.clone() };
         self.call_plugin(ctx, op, call);
     }
@@ -283,11 +299,18 @@ impl Reads {
     ) {
         let Some(read) = self.finish(ctx, op) else { return };
         debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
+        if let Some(at) = read.merged.next_expiry(read.viewed_at).filter(|_| read.is_for_watch()) {
+            self.actions.push(Action::Recheck(read.target.storage_key.clone(), at));
+        }
+        let expires_at = match read.live().as_ref() {
+            KeyState::Lattice(fragments) => Fragments::expiry_of(fragments.valid()),
+            _ => None,
+        };
         let (context, acks) = (
             cluster_view.context_token_for_state(&read.target, &read.merged, read.viewed_at),
             read.quorum.tracker.into_acks(),
         );
-        let reply = QueryReply { presence, result, context, resolution, acks };
+        let reply = QueryReply { presence, result, expires_at, context, resolution, acks };
         self.answer(&read.waiters, Outcome::Queried(reply));
     }
 }
@@ -296,23 +319,9 @@ fn has_unvalidated_operand(read: &Read) -> bool {
     let epoch = read.target.entry.epoch;
     let waits =
         |fragment: &Fragment| fragment.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated;
-    matches!(&read.merged, KeyState::Lattice(fragments) if fragments.unjoined().any(waits))
+    matches!(read.live().as_ref(), KeyState::Lattice(fragments) if fragments.unjoined().any(waits))
 }
 
 fn has_no_valid_operand(state: &KeyState) -> bool {
     matches!(state, KeyState::Lattice(fragments) if fragments.valid().next().is_none())
-}
-
-fn result_of_query(answer: PluginAnswer) -> Result<Bytes, Problem> {
-    match answer {
-        PluginAnswer::Value(result) => Ok(result),
-        // A state that the plugin cannot read arrives as `Unresolved`.
-        PluginAnswer::Rejected { message, .. } => {
-            Err(Problem::InvalidArgument { field: "path", reason: message })
-        }
-        PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
-            Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes })
-        }
-        other => Err(Problem::Unresolved { reason: reason(other) }),
-    }
 }

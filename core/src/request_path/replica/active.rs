@@ -60,8 +60,8 @@ pub(super) struct Call {
 pub(super) enum Purpose {
     /// Validating this operand.
     Validate(DotSet),
-    /// Joining these operands.
-    Join(Vec<DotSet>),
+    /// Joining these operands. They may be gone when the result arrives, so this has its time of expiry.
+    Join(Vec<DotSet>, Option<Millis>),
     /// Applying an operation.
     Apply(Box<Applying>),
 }
@@ -71,7 +71,7 @@ impl Call {
     pub(super) fn applying(&self) -> Option<&Applying> {
         match &self.purpose {
             Purpose::Apply(applying) => Some(applying),
-            Purpose::Validate(_) | Purpose::Join(_) => None,
+            Purpose::Validate(_) | Purpose::Join(..) => None,
         }
     }
 }

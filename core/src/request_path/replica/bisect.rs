@@ -97,7 +97,7 @@ impl Bisection {
 mod tests {
     use super::*;
     use crate::base::id::{ActorId, Dot};
-    use crate::model::version::{Stamp, ValidationStatus};
+    use crate::model::version::{FragmentValue, Stamp, ValidationStatus};
     use bytes::Bytes;
 
     fn dot(actor: u64) -> Dot {
@@ -108,7 +108,12 @@ mod tests {
     fn search(count: u64, bad: &[u64]) -> (Vec<u64>, Fragments, usize) {
         let mut state = Fragments::default();
         for actor in 1..=count {
-            state.put(dot(actor), 0, Stamp::default(), Bytes::from(vec![b'x']), ValidationStatus::valid(1));
+            state.put(
+                dot(actor),
+                0,
+                Stamp::default(),
+                FragmentValue::new(Bytes::from(vec![b'x']), ValidationStatus::valid(1)),
+            );
         }
         let fails = |claims: &[DotSet]| {
             let of = |actor: &u64| claims.iter().any(|claim| claim.contains(dot(*actor)));
@@ -125,7 +130,10 @@ mod tests {
                     if fails(&operands) {
                         bisection.failed(&operands, "it does not join");
                     } else {
-                        state.joined(&operands, Bytes::from(vec![b'x']), ValidationStatus::valid(1));
+                        state.joined(
+                            &operands,
+                            FragmentValue::new(Bytes::from(vec![b'x']), ValidationStatus::valid(1)),
+                        );
                         bisection.joined(&operands);
                     }
                 }

@@ -6,12 +6,12 @@
 use super::active::{ActiveKey, Call, Purpose};
 use super::bisect::Bisection;
 use super::{Neighbours, Replica, Task};
-use crate::base::id::{OpId, Ticket};
+use crate::base::id::{Millis, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::plugin::PluginAnswer;
-use crate::model::version::{DotSet, KeyState, ValidationStatus};
+use crate::model::version::{DotSet, FragmentValue, KeyState, ValidationStatus};
 use crate::protocol::event::{Effect, Notice};
-use crate::runtime::draft::{Applied, Draft};
+use crate::runtime::draft::{Attempt, Draft};
 use crate::runtime::plugin_calls::{plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -47,12 +47,16 @@ impl Replica {
                 Purpose::Validate(claim) => {
                     self.on_validation_result(ctx, &mut active, &claim, epoch, answer)
                 }
-                Purpose::Join(claims) => self.on_join_result(ctx, &mut active, &claims, epoch, answer),
+                Purpose::Join(claims, expires_at) => {
+                    self.on_join_result(ctx, &mut active, (&claims, expires_at), epoch, answer)
+                }
                 Purpose::Apply(applying) => {
-                    if let Applied::NeedsPlugin =
-                        components.on_operation_result(ctx, &mut active.draft, &applying, epoch, answer)
-                    {
-                        active.operations.push_front(applying.op);
+                    match components.on_operation_result(ctx, &mut active.draft, &applying, epoch, answer) {
+                        Attempt::Over => {}
+                        Attempt::Call(next, call) => self.call(ctx, &mut active, Purpose::Apply(next), *call),
+                        Attempt::Again | Attempt::JoinFirst | Attempt::NoDot => {
+                            active.operations.push_front(applying.op)
+                        }
                     }
                 }
             }
@@ -90,14 +94,16 @@ impl Replica {
         &mut self,
         ctx: &mut StepContext,
         active: &mut ActiveKey,
-        claims: &[DotSet],
+        (claims, expires_at): (&[DotSet], Option<Millis>),
         epoch: u64,
         answer: PluginAnswer,
     ) {
         let Some(KeyState::Lattice(fragments)) = active.draft.state_mut() else { return };
+        let valid =
+            |value| FragmentValue { value, validation_status: ValidationStatus::valid(epoch), expires_at };
         let answer = match within_limit(answer) {
             PluginAnswer::Value(value) => {
-                fragments.joined(claims, value, ValidationStatus::valid(epoch));
+                fragments.joined(claims, valid(value));
                 active.draft.changed(None);
                 if let Some(bisection) = &mut active.bisection {
                     bisection.joined(claims);
@@ -110,7 +116,7 @@ impl Replica {
         if mutant!(ctx, FailedJoinIsAValue)
             && let Some(operand) = first
         {
-            fragments.joined(claims, operand, ValidationStatus::valid(epoch));
+            fragments.joined(claims, valid(operand));
             active.draft.changed(None);
             return;
         }

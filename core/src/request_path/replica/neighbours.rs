@@ -55,7 +55,7 @@ pub(crate) trait Neighbours {
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Applied;
+    ) -> Attempt;
 
     /// Sends a draft's unsent writes to the other replicas. Returns the replication's id, and the primaries
     /// that need a marker.

@@ -13,7 +13,7 @@ use super::active::{ActiveKey, Call, Grace, Purpose};
 use super::bisect::Step;
 use super::join::quarantine;
 use super::{Job, Neighbours, Replica, Task};
-use crate::base::id::OpId;
+use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::Problem;
@@ -22,7 +22,7 @@ use crate::model::target::Target;
 use crate::model::version::{DotSet, EffectiveStatus, Fragments, KeyState, Kind};
 use crate::protocol::event::Effect;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Attempt, Destination, Draft};
+use crate::runtime::draft::{Attempt, Destination};
 use crate::runtime::plugin_calls::key_info;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -45,9 +45,11 @@ impl Replica {
     ) {
         // A restored state must stay as it was imported until it has been verified.
         let is_restoring = active.draft.target.entry.settings.is_restoring();
-        if active.call.is_some() || fragments_of(&active.draft).is_none() || is_restoring {
+        let is_lattice = matches!(active.draft.state(), Some(KeyState::Lattice(_)));
+        if active.call.is_some() || !is_lattice || is_restoring {
             return;
         }
+        let wall = components.membership().wall_time(ctx.now);
         let mut is_awaited = false;
         while let Some(op) = active.operations.pop_front() {
             match components.attempt(ctx, &mut active.draft, op) {
@@ -57,17 +59,19 @@ impl Replica {
                     components.membership().hold(active.name.clone());
                     break;
                 }
-                Attempt::JoinFirst => match self.backoffs.recent_failure(ctx.now, &active.name) {
-                    Some(reason) => {
-                        let reason = format!("the operands of the key could not be joined: {reason}");
-                        components.refuse(ctx, op, Problem::Unresolved { reason });
+                Attempt::JoinFirst | Attempt::Again => {
+                    match self.backoffs.recent_failure(ctx.now, &active.name) {
+                        Some(reason) => {
+                            let reason = format!("the operands of the key could not be joined: {reason}");
+                            components.refuse(ctx, op, Problem::Unresolved { reason });
+                        }
+                        None => {
+                            active.operations.push_front(op);
+                            is_awaited = true;
+                            break;
+                        }
                     }
-                    None => {
-                        active.operations.push_front(op);
-                        is_awaited = true;
-                        break;
-                    }
-                },
+                }
                 Attempt::Call(applying, call) => {
                     return self.call(ctx, active, Purpose::Apply(applying), *call);
                 }
@@ -76,7 +80,7 @@ impl Replica {
         if !is_awaited && self.backoffs.is_backing_off(ctx.now, &active.name) {
             return;
         }
-        if let Some((about, call)) = self.next_of_operands(ctx, active) {
+        if let Some((about, call)) = self.next_of_operands(ctx, wall, active) {
             self.call(ctx, active, about, call);
         } else if !self.backoffs.is_backing_off(ctx.now, &active.name) {
             self.backoffs.end(&active.name);
@@ -87,27 +91,36 @@ impl Replica {
     fn next_of_operands(
         &mut self,
         ctx: &mut StepContext,
+        wall: Millis,
         active: &mut ActiveKey,
     ) -> Option<(Purpose, PluginCall)> {
         let epoch = active.draft.target.entry.epoch;
         let quarantine_stops_joins = mutant!(ctx, QuarantineStopsOthers);
-        let fragments = fragments_of(&active.draft)?;
-        let about = match active.bisection.as_mut().map(|sorting| sorting.next(fragments)) {
+        let fragments = active.draft.live_fragments(wall, ctx)?;
+        let join = |claims: Vec<DotSet>| {
+            let operands = fragments.iter().filter(|it| claims.contains(&it.claim));
+            let expires_at = match mutant!(ctx, JoinExpiresEarly) {
+                false => Fragments::expiry_of(operands),
+                true => operands.filter_map(|it| it.expires_at).min(),
+            };
+            Purpose::Join(claims, expires_at)
+        };
+        let about = match active.bisection.as_mut().map(|sorting| sorting.next(&fragments)) {
             Some(Step::Validate(claim)) => Purpose::Validate(claim),
-            Some(Step::Join(claims)) => Purpose::Join(claims),
+            Some(Step::Join(claims)) => join(claims),
             Some(Step::Quarantine(aside)) => {
                 active.bisection = None;
+                let is_unjoined = fragments.valid().count() > 1;
                 let mut any = false;
                 for (claim, reason) in aside {
                     any |= quarantine(ctx, &mut active.draft, &claim, epoch, &reason);
                 }
-                if !any && fragments_of(&active.draft).is_some_and(|fragments| fragments.valid().count() > 1)
-                {
+                if !any && is_unjoined {
                     // The join of all operands failed, but no single operand is at fault. Retry later.
                     self.backoffs.failed(ctx, &active.name, "the join fails intermittently".into(), false);
                     return None;
                 }
-                return self.next_of_operands(ctx, active);
+                return self.next_of_operands(ctx, wall, active);
             }
             None => {
                 let valid: Vec<DotSet> = fragments.valid().map(|fragment| fragment.claim.clone()).collect();
@@ -116,7 +129,7 @@ impl Replica {
                 });
                 match (valid.len(), unvalidated.next()) {
                     (2.., _) if !(quarantine_stops_joins && fragments.unjoined().next().is_some()) => {
-                        Purpose::Join(valid)
+                        join(valid)
                     }
                     (_, Some(fragment)) => Purpose::Validate(fragment.claim.clone()),
                     _ => return None,
@@ -126,11 +139,11 @@ impl Replica {
         let key = key_info(&active.draft.target);
         let call = match &about {
             Purpose::Validate(claim) => {
-                let value = value_of(fragments, claim)?;
+                let value = value_of(&fragments, claim)?;
                 PluginCall::Validate { key, value }
             }
-            Purpose::Join(claims) => {
-                let states = claims.iter().filter_map(|claim| value_of(fragments, claim)).collect();
+            Purpose::Join(claims, _) => {
+                let states = claims.iter().filter_map(|claim| value_of(&fragments, claim)).collect();
                 PluginCall::Merge { key, states }
             }
             Purpose::Apply(_) => return None,
@@ -138,10 +151,16 @@ impl Replica {
         Some((about, call))
     }
 
-    fn call(&mut self, ctx: &mut StepContext, active: &mut ActiveKey, purpose: Purpose, call: PluginCall) {
+    pub(super) fn call(
+        &mut self,
+        ctx: &mut StepContext,
+        active: &mut ActiveKey,
+        purpose: Purpose,
+        call: PluginCall,
+    ) {
         assert!(active.call.is_none(), "a key has one call of its plugin at a time");
         let id = ctx.op();
-        let is_join = matches!(purpose, Purpose::Join(_));
+        let is_join = matches!(purpose, Purpose::Join(..));
         ctx.counters.joins += u64::from(is_join);
         let waits_on = mutant!(ctx, PutWaitsForJoin);
         let may_wait = waits_on || active.grace == Grace::Offered;
@@ -253,13 +272,6 @@ fn own_key(cluster_view: &ClusterView, name: &Bytes) -> Option<Target> {
     let (keyspace, key) = storage_key::parse_object(name)?;
     let target = Target::new(cluster_view.metadata_service.by_id(keyspace)?, &key);
     cluster_view.primaries(&target).contains(&cluster_view.config.node).then_some(target)
-}
-
-fn fragments_of(draft: &Draft) -> Option<&Fragments> {
-    match draft.state() {
-        Some(KeyState::Lattice(fragments)) => Some(fragments),
-        _ => None,
-    }
 }
 
 fn value_of(fragments: &Fragments, claim: &DotSet) -> Option<Bytes> {

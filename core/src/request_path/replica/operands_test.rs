@@ -90,7 +90,7 @@ fn send(cluster: &mut Cluster, node: usize, ticket: ClientTicket, level: Level, 
         sloppiness: Sloppiness::Keyspace,
         timeout_ms: None,
         until: None,
-        retry_of_ms_ago: None,
+        retry_of_ms_ago: LATE_RETRY.filter(|_| matches!(operation, Operation::Apply { .. })),
         may_be_retry: false,
         operation,
     };
@@ -101,7 +101,11 @@ fn send(cluster: &mut Cluster, node: usize, ticket: ClientTicket, level: Level, 
 fn apply(cluster: &mut Cluster, node: usize, op: &str, context: Option<Bytes>) -> Outcome {
     let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
     let op = Bytes::copy_from_slice(op.as_bytes());
-    cluster.request(node, Level::One, Operation::Apply { op, context, request_id })
+    cluster.request_at(
+        node,
+        Level::One,
+        Operation::Apply { op, context, request_id, options: Default::default() },
+    )
 }
 
 fn query(cluster: &mut Cluster, node: usize, level: Level, context: Option<Bytes>) -> Outcome {
@@ -306,7 +310,13 @@ fn an_operation_whose_plugin_hangs_is_refused_with_nothing_done_and_stops_no_put
     let request_id = RequestId([7; 16]);
     let op = Bytes::from_static(b"x");
     let ticket = ClientTicket(777);
-    send(&mut cluster, 0, ticket, Level::One, Operation::Apply { op, context: None, request_id });
+    send(
+        &mut cluster,
+        0,
+        ticket,
+        Level::One,
+        Operation::Apply { op, context: None, request_id, options: Default::default() },
+    );
     // The put's operand is stored alongside the state that the plugin is working on.
     wrote(put_now(&mut cluster, 0, "b"));
     assert!(!cluster.outcomes.contains_key(&ticket));
@@ -336,7 +346,13 @@ fn an_answer_to_an_operation_finds_puts_that_came_meanwhile_and_keeps_them() {
     let ticket = ClientTicket(777);
     let op = Bytes::from_static(b"x");
     let request_id = RequestId([7; 16]);
-    send(&mut cluster, 0, ticket, Level::One, Operation::Apply { op, context: None, request_id });
+    send(
+        &mut cluster,
+        0,
+        ticket,
+        Level::One,
+        Operation::Apply { op, context: None, request_id, options: Default::default() },
+    );
     wrote(put_now(&mut cluster, 0, "b"));
     cluster.plugin_override = |_| None;
     for (node, ticket, call) in std::mem::take(&mut cluster.unanswered) {

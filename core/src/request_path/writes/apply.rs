@@ -1,8 +1,10 @@
 //! Applies a write to its key's draft, for siblings, lattices and `lww` keys.
 //!
-//! Operations and checkpoints need the plugin, and continue in `operation`.
+//! Operations, checkpoints and the puts that may make a lattice too large need the plugin, and continue in `operation`.
 
+use super::begin::check_clock;
 use super::merge::Admission;
+use super::operation::{may_exceed_limit, put_expiry};
 use super::shown_values::ShownValues;
 use super::{AppliedWrite, Awaits, Change, DotIssuer, LastDots, LocalRegisters, Write, Writes};
 use crate::base::id::{Dot, Millis, OpId};
@@ -13,14 +15,13 @@ use crate::model::catalog::DeleteSemantics;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{
-    Ancestry, Context, Done, DotSet, KeyState, Kind, Parent, Past, Register, Shown, Siblings,
-    ValidationStatus, Version, filled,
+    Ancestry, Context, Done, DotSet, FragmentValue, Fragments, KeyState, Kind, Parent, Past, Register, Shown,
+    Siblings, ValidationStatus, Version, filled,
 };
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
 use crate::runtime::step::StepContext;
-use crate::services::tombstone_gc::GcMarkers;
 use bytes::Bytes;
 
 impl Writes {
@@ -91,6 +92,12 @@ impl Writes {
             write.awaits = Awaits::Replicas { applied_write, replication: None };
             self.leave_merge_queue(ctx, op);
             return self.give_up(ctx, cluster_view, op);
+        }
+        if let KeyState::Lattice(fragments) = state
+            && let Some(path) = write.unanswered_query()
+        {
+            let live = fragments.live_at(cluster_view.membership.wall_time(ctx.now));
+            return self.answer_retry(ctx, op, &live, issued.dot, path);
         }
         let mut seen = write.seen();
         seen.join(&issued.claim());
@@ -188,15 +195,13 @@ impl Write {
             Destination::Object => issuer.membership.observe(ctx, &seen, &known),
             Destination::Hints(_) => issuer.membership.observe_all(ctx, &seen),
         }
-        match (state, &self.change) {
-            (KeyState::Lattice(_), Change::Op(_) | Change::Checkpoint { .. }) => {
+        if let KeyState::Lattice(fragments) = state {
+            if self.needs_plugin(ctx, &issuer.cluster_view(), draft, fragments)? {
                 self.awaits = Awaits::Plugin;
                 return Ok(Applied::NeedsPlugin);
             }
-            (KeyState::Lattice(_), Change::Put { value, .. }) => {
-                check_operand_limit(&issuer.cluster_view(), draft, value.len())?
-            }
-            (_, change) => check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, change)?,
+        } else {
+            check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, &self.change)?;
         }
         let with_operation =
             applying.map(|applying| DotSet::union([&known, &applying.issued.claim()].into_iter()));
@@ -210,13 +215,36 @@ impl Write {
                 let ancestry = self.ancestry(ctx, issuer.membership, shown_values, siblings, issued);
                 self.add_sibling(ctx, wall, draft, (issued, ancestry), seen, &known)
             }
-            _ => self.change_operands(ctx, issuer.gc_markers, draft, issued, seen, &known),
+            _ => self.change_operands(ctx, issuer, draft, issued, seen, &known),
         };
         let Some(applied_write) = applied_write else { return Ok(Applied::Done) };
         draft.changed(None);
         self.attach_to(draft, op, applied_write);
         let has_shrunk = is_lattice && matches!(self.change, Change::Delete { .. });
         Ok(if has_shrunk { Applied::Shrunk } else { Applied::Done })
+    }
+
+    /// Checks a write against a lattice's state. Returns whether it must wait for the plugin.
+    fn needs_plugin(
+        &self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        draft: &Draft,
+        fragments: &Fragments,
+    ) -> Result<bool, Problem> {
+        // Every write raises the state's timestamp, which can expire its value.
+        if fragments.has_expiry() {
+            check_clock(ctx, cluster_view)?;
+        }
+        match &self.change {
+            Change::Op { .. } | Change::Checkpoint { .. } => Ok(true),
+            Change::Put { value, .. } => {
+                let live = fragments.live_at(cluster_view.membership.wall_time(ctx.now));
+                check_operand_limit(cluster_view, draft, &live, value.len())?;
+                Ok(may_exceed_limit(&live, draft.target.entry.epoch, value.len()))
+            }
+            Change::Delete { .. } | Change::Retry(_) => Ok(false),
+        }
     }
 
     fn add_sibling(
@@ -257,7 +285,7 @@ impl Write {
     fn change_operands(
         &mut self,
         ctx: &StepContext,
-        gc_markers: &GcMarkers,
+        issuer: &DotIssuer,
         draft: &mut Draft,
         issued: Issued,
         seen: DotSet,
@@ -271,16 +299,20 @@ impl Write {
         let KeyState::Lattice(fragments) = draft.state_mut()? else { return None };
         let Issued { dot, previous, stamp } = issued;
         match &mut self.change {
-            Change::Put { value, .. } if !mutant!(ctx, LatticeOverwrite) => {
-                fragments.put(dot, previous, stamp, std::mem::take(value), validation_status)
-            }
-            Change::Put { value, .. } => {
-                fragments.put_over(dot, previous, stamp, std::mem::take(value), validation_status);
+            Change::Put { value, expires_at, .. } => {
+                let expires_at =
+                    put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
+                let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
+                if mutant!(ctx, LatticeOverwrite) {
+                    fragments.put_over(dot, previous, stamp, value);
+                } else {
+                    fragments.put(dot, previous, stamp, value);
+                }
             }
             _ => {
                 // Deleting only unvalidated or quarantined operands does not reset the rest.
                 let reset = delete_wins && !fragments.is_of_unjoined(&seen);
-                let widened = gc_markers.widened(&self.target.storage_key, &seen);
+                let widened = issuer.gc_markers.widened(&self.target.storage_key, &seen);
                 fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
             }
         }
@@ -355,11 +387,12 @@ fn check_sibling_limit(
 pub(super) fn check_operand_limit(
     cluster_view: &ClusterView,
     draft: &Draft,
+    live: &Fragments,
     bytes: usize,
 ) -> Result<(), Problem> {
-    let Some(state @ KeyState::Lattice(fragments)) = draft.state() else { return Ok(()) };
+    let Some(state) = draft.state() else { return Ok(()) };
     let operands_max = draft.target.entry.settings.siblings_max;
-    let (operands, size_bytes) = (fragments.len() as u32, fragments.size_bytes() + bytes);
+    let (operands, size_bytes) = (live.len() as u32, live.size_bytes() + bytes);
     if operands < operands_max.max(2) && size_bytes <= CLIENT_STATE_BYTES_MAX {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 //! A put whose value the plugin does not validate in time is stored as *unvalidated*, unless its keyspace is
 //! configured to reject it (R7).
 
-use super::change::{check_base, context_of, expiry};
+use super::change::{check_base, context_of, of_operation, time_to_live};
 use super::{Awaits, Change, Condition, Merge, RETRY_AFTER_MS, Task, Write, Writes};
 use crate::base::id::{ActorId, OpId, Ticket};
 use crate::base::mutant::mutant;
@@ -57,9 +57,17 @@ impl Write {
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             unvalidated: None,
+            answer: None,
             awaits: Awaits::Key,
         }
     }
+}
+
+/// Fails if this node's clock is skewed.
+pub(super) fn check_clock(ctx: &mut StepContext, cluster_view: &ClusterView) -> Result<(), Problem> {
+    let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now) else { return Ok(()) };
+    ctx.counters.clock_refused += 1;
+    Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms })
 }
 
 /// Builds an internal request for a key that needs a majority of the primaries. A write-back counts only its
@@ -100,13 +108,14 @@ impl Writes {
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
             Operation::Put { value, content_type, basis, request_id, ttl_ms, base, .. } => {
-                let expires_at =
-                    expiry(cluster_view.membership.wall_time(ctx.now), &admitted.target, ttl_ms)?;
+                let expires_at = time_to_live(cluster_view, &admitted.target, ttl_ms)?
+                    .map(|ttl_ms| cluster_view.membership.wall_time(ctx.now).after(ttl_ms));
                 (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at, base })
             }
             Operation::Delete { basis, request_id } => (basis, request_id, Change::Delete { receipt: None }),
-            Operation::Apply { op, context, request_id } => {
-                (context.map_or(Basis::Unsaid, Basis::Context), request_id, Change::Op(op))
+            Operation::Apply { op, context, request_id, options } => {
+                let change = of_operation(cluster_view, &admitted.target, op, options)?;
+                (context.map_or(Basis::Unsaid, Basis::Context), request_id, change)
             }
             Operation::Get { .. }
             | Operation::Query { .. }
@@ -158,11 +167,8 @@ impl Writes {
         if !matches!(write.change, Change::Delete { .. }) {
             cluster_view.check_disk_space(&write.target, write.need, write.sloppy)?;
         }
-        if write.change.needs_clock(&write.target.entry.settings.policy)
-            && let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now)
-        {
-            ctx.counters.clock_refused += 1;
-            return Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms });
+        if write.change.needs_clock(&write.target.entry.settings.policy) {
+            check_clock(ctx, cluster_view)?;
         }
         if !self.recent.ensure_capacity(cluster_view.membership.running_ms()) {
             ctx.counters.shed += 1;
@@ -245,7 +251,7 @@ impl Writes {
         }
     }
 
-    /// Handles the result of a put's plugin call.
+    /// Handles the result of a write's plugin call.
     pub(crate) fn plugin_done(
         &mut self,
         ctx: &mut StepContext,
@@ -256,6 +262,9 @@ impl Writes {
         match self.tasks.remove(ticket) {
             Some(Task::Validate(op)) => self.validated(ctx, cluster_view, op, answer),
             Some(Task::Merge(op)) => self.merge_answered(ctx, cluster_view, (op, ticket), answer),
+            Some(Task::Answer(op, expires_at)) => {
+                self.retry_answered(ctx, cluster_view, (op, expires_at), answer)
+            }
             None => {}
         }
     }

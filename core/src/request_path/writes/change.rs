@@ -2,7 +2,7 @@
 
 use crate::base::id::{ActorId, Millis};
 use crate::model::catalog::Policy;
-use crate::model::request::{Basis, Problem};
+use crate::model::request::{ApplyOptions, Basis, Problem};
 use crate::model::target::Target;
 use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
@@ -23,8 +23,9 @@ pub(super) enum Change {
     },
     /// Stores a tombstone. It has a receipt if it comes from a resolution.
     Delete { receipt: Option<Receipt> },
-    /// Applies an operation to a replicated type.
-    Op(Bytes),
+    /// Applies an operation to a replicated type. `ttl_ms` is for a value that it creates and, with `extend_ttl`, for
+    /// one that exists. `None` means no expiry.
+    Op { body: Bytes, ttl_ms: Option<u64>, extend_ttl: bool, query: Option<Bytes> },
     /// Stores the value unchanged, under a dot that stands for `did`, the writes of these dead actors.
     Checkpoint { actors: Vec<ActorId>, did: DotSet },
     /// A retry of a write that already has this dot.
@@ -41,14 +42,17 @@ impl Change {
                 xxh3_64_with_seed(value, 1) ^ xxh3_64_with_seed(content_type, 2).rotate_left(1)
             }
             Change::Delete { .. } => 3,
-            Change::Op(op) => xxh3_64_with_seed(op, 4),
+            Change::Op { body, query, .. } => {
+                xxh3_64_with_seed(body, 4) ^ query.as_ref().map_or(0, |path| xxh3_64_with_seed(path, 5))
+            }
             Change::Checkpoint { .. } | Change::Retry(_) => 0,
         }
     }
 
     /// Returns whether the change's order or expiry depends on the clock.
     pub(super) fn needs_clock(&self, policy: &Policy) -> bool {
-        let expires = matches!(self, Change::Put { expires_at: Some(_), .. });
+        let expires =
+            matches!(self, Change::Put { expires_at: Some(_), .. } | Change::Op { ttl_ms: Some(_), .. });
         expires || *policy == Policy::Lww
     }
 
@@ -59,7 +63,7 @@ impl Change {
                 (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
             }
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
-            Change::Op(_) | Change::Checkpoint { .. } | Change::Retry(_) => return None,
+            Change::Op { .. } | Change::Checkpoint { .. } | Change::Retry(_) => return None,
         };
         Some(Version { content, stamp, content_type, request, receipt, expires_at, ancestry: None })
     }
@@ -74,7 +78,7 @@ pub(super) fn context_of(
     is_patch: bool,
 ) -> Result<Option<Context>, Problem> {
     let policy = &target.entry.settings.policy;
-    if matches!(change, Change::Op(_)) {
+    if matches!(change, Change::Op { .. }) {
         if !matches!(policy, Policy::Lattice(_)) {
             let reason = "operations need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "operation", reason });
@@ -132,12 +136,30 @@ pub(super) fn check_base(context: Option<&Context>, change: &Change) -> Result<(
     Err(Problem::InvalidArgument { field: "base", reason: reason.to_owned() })
 }
 
-/// Returns when the value of a put made at `now` expires.
-pub(super) fn expiry(now: Millis, target: &Target, ttl_ms: Option<u64>) -> Result<Option<Millis>, Problem> {
+/// Returns the time to live of a write that asks for `ttl_ms`, or `None` if its value never expires.
+pub(super) fn time_to_live(
+    cluster_view: &ClusterView,
+    target: &Target,
+    ttl_ms: Option<u64>,
+) -> Result<Option<u64>, Problem> {
     let settings = &target.entry.settings;
-    if ttl_ms.is_some_and(|ttl_ms| ttl_ms > 0) && settings.policy.kind() == Kind::Lattice {
-        let reason = "a lattice's value is the join of many puts and does not expire".to_owned();
-        return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
+    let ttl_ms = ttl_ms.or(settings.ttl_ms).filter(|ttl_ms| *ttl_ms > 0);
+    if ttl_ms.is_some() && settings.policy.kind() == Kind::Lattice {
+        cluster_view.check_lattice_expiry("ttl_ms")?;
     }
-    Ok(ttl_ms.or(settings.ttl_ms).filter(|ttl_ms| *ttl_ms > 0).map(|ttl_ms| now.after(ttl_ms)))
+    Ok(ttl_ms)
+}
+
+/// Returns the change that an operation makes.
+pub(super) fn of_operation(
+    cluster_view: &ClusterView,
+    target: &Target,
+    body: Bytes,
+    ApplyOptions { ttl_ms, extend_ttl, query }: ApplyOptions,
+) -> Result<Change, Problem> {
+    if extend_ttl && ttl_ms.or(target.entry.settings.ttl_ms).is_none() {
+        let reason = "needs a time to live, of the operation or of its keyspace".to_owned();
+        return Err(Problem::InvalidArgument { field: "extend_ttl", reason });
+    }
+    Ok(Change::Op { body, ttl_ms: time_to_live(cluster_view, target, ttl_ms)?, extend_ttl, query })
 }

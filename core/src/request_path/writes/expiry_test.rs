@@ -1,7 +1,7 @@
 //! Scenario tests of expiring values.
 
 use crate::base::id::{Millis, RequestId};
-use crate::model::catalog::{PluginRef, Policy, Settings};
+use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{
     Basis, GetReply, Level, Operation, Outcome, Presence, Problem, Resolution, Want,
 };
@@ -138,23 +138,6 @@ fn expired_siblings_do_not_count_against_the_limit() {
     assert!(matches!(refused, Outcome::Failed(Problem::SiblingLimit { .. })), "{refused:?}");
     cluster.advance(1_000);
     assert!(matches!(put(&mut cluster, "c", Basis::Blind, None), Outcome::Wrote(_)));
-}
-
-#[test]
-fn a_lattice_does_not_expire() {
-    let join = || Policy::Lattice(PluginRef { name: "join".into(), hash: crate::scenario::JOIN });
-    let with_ttl = Settings { ttl_ms: Some(5), ..Settings::new(join()) };
-    assert_eq!(with_ttl.check().map_err(|(field, _)| field), Err("ttl_ms"));
-    let mut cluster = Cluster::new(3);
-    cluster.keyspace("k", Policy::Lattice(named("join")));
-    let refused = put(&mut cluster, "a", Basis::Unsaid, Some(5));
-    let problem = Problem::InvalidArgument { field: "ttl_ms", reason: String::new() };
-    match refused {
-        Outcome::Failed(given) => {
-            assert_eq!(std::mem::discriminant(&given), std::mem::discriminant(&problem));
-        }
-        other => panic!("{other:?}"),
-    }
 }
 
 #[test]

@@ -14,6 +14,7 @@
 mod ancestors;
 #[cfg(test)]
 mod ancestors_test;
+mod answer;
 mod apply;
 mod begin;
 mod change;
@@ -21,6 +22,8 @@ mod condition;
 #[cfg(test)]
 mod expiry_test;
 mod issue;
+#[cfg(test)]
+mod lattice_test;
 mod merge;
 mod operation;
 mod outcome;
@@ -41,7 +44,7 @@ use crate::base::ring::Primaries;
 use crate::cluster::conflict::LogEntry;
 use crate::model::quorum::Need;
 use crate::model::recent::Recent;
-use crate::model::request::{Acks, Level, Request};
+use crate::model::request::{Acks, Level, QueryAnswer, Request};
 use crate::model::target::Target;
 use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark, Siblings};
 use crate::request_path::admitted::Admitted;
@@ -84,10 +87,12 @@ pub(crate) struct Displaced {
     pub(crate) deadline: Millis,
 }
 
-/// The put that a pending plugin call belongs to.
+/// The write that a pending plugin call belongs to.
 enum Task {
     Validate(OpId),
     Merge(OpId),
+    /// The query of a retried operation, on a state with this time of expiry.
+    Answer(OpId, Option<Millis>),
 }
 
 impl crate::runtime::step::Task for Task {
@@ -142,6 +147,8 @@ struct Write {
     until_ms: u64,
     /// Why the value could not be validated, if it was not.
     unvalidated: Option<String>,
+    /// The answer to an operation's query.
+    answer: Option<Box<QueryAnswer>>,
     awaits: Awaits,
 }
 
@@ -151,7 +158,7 @@ enum Awaits {
     Validation(Millis),
     /// A pre-read of its key, or the key's draft.
     Key,
-    /// The plugin, which applies an operation.
+    /// The plugin, which applies an operation or answers its query.
     Plugin,
     /// A stage of its merge, until this time.
     Merge(Millis),

@@ -1,8 +1,10 @@
-//! The writes that a plugin applies: operations on a replicated type, and checkpoints.
+//! The writes that a plugin applies: operations on a replicated type, checkpoints, and puts to a large lattice.
 //!
 //! Puts continue during the plugin call, so the state may have changed when the result arrives. The result
 //! replaces the fragment that the plugin received, and newer fragments are kept. If a delete removed that
 //! fragment, the plugin is called again.
+//!
+//! A put that may take its key over the size limit is merged before it is stored, so that it can be refused.
 //!
 //! A checkpoint stores a lattice's value again under a hollow dot, before dead actors are removed from its
 //! claim (R14). For a replicated type, the plugin first folds in the data that it kept per dead actor. A
@@ -10,13 +12,16 @@
 
 use super::apply::check_operand_limit;
 use super::{AppliedWrite, Awaits, Change, DotIssuer, Write, Writes};
-use crate::base::id::OpId;
+use crate::base::id::{Millis, OpId};
 use crate::cluster::metadata::MetadataService;
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation, World};
-use crate::model::request::Problem;
+use crate::model::request::{MERGED_BYTES_MAX, Problem};
 use crate::model::target::Target;
-use crate::model::version::{DotSet, KeyState, ValidationStatus};
-use crate::runtime::draft::{Applied, Applying, Attempt, Draft, Issued};
+use crate::model::version::expiry::later_expiry;
+use crate::model::version::{
+    DotSet, EffectiveStatus, Fragment, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus,
+};
+use crate::runtime::draft::{Applying, Attempt, Draft, Issued};
 use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -46,67 +51,79 @@ impl Writes {
         let Some(write) = self.writes.get_mut(&op) else { return Ok(Attempt::Over) };
         debug_assert!(matches!(write.awaits, Awaits::Plugin), "only a write that needs the plugin calls it");
         write.may_take_effect(ctx, &issuer.cluster_view())?;
-        let Some(KeyState::Lattice(fragments)) = draft.state() else { return Ok(Attempt::Over) };
-        let (known, shown) = (fragments.seen(), fragments.valid().next());
+        let wall = issuer.membership.wall_time(ctx.now);
+        let Some(live) = draft.live_fragments(wall, ctx) else { return Ok(Attempt::Over) };
+        let (known, epoch) = (live.seen(), draft.target.entry.epoch);
         match &write.change {
-            Change::Op(body) => check_operand_limit(&issuer.cluster_view(), draft, body.len())?,
+            Change::Op { body, .. } => check_operand_limit(&issuer.cluster_view(), draft, &live, body.len())?,
             Change::Checkpoint { actors, did } => {
                 // The state that all replicas agreed on may have changed.
-                if shown.is_none() || fragments.len() != 1 || known.minus(&known.without(actors)) != *did {
+                if live.valid().count() != 1 || live.len() != 1 || known.minus(&known.without(actors)) != *did
+                {
                     return Err(Problem::Stale { missing: Vec::new() });
                 }
             }
-            Change::Put { .. } | Change::Delete { .. } | Change::Retry(_) => return Ok(Attempt::Over),
+            Change::Put { .. } => {
+                if let Some(reason) = &write.unvalidated {
+                    let reason = format!(
+                        "the key is near its size limit, and the value could not be validated: {reason}"
+                    );
+                    return Err(Problem::Unresolved { reason });
+                }
+                if live.iter().any(|it| it.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated)
+                {
+                    return Ok(Attempt::JoinFirst);
+                }
+            }
+            Change::Delete { .. } | Change::Retry(_) => return Ok(Attempt::Over),
         }
-        if fragments.valid().count() > 1 {
+        if live.valid().count() > 1 {
             return Ok(Attempt::JoinFirst);
         }
         let Some(issued) = issuer.issue(ctx, &mut self.last_dots, draft, &known) else {
             return Ok(Attempt::NoDot);
         };
-        let (base, state) = shown.map(|fragment| (fragment.claim.clone(), fragment.value.clone())).unzip();
-        let applying = Applying { op, issued, base, resets: fragments.epoch, deadline: write.deadline };
-        let call = match (&write.change, state) {
-            (Change::Op(body), state) => {
-                let Issued { dot, previous, stamp } = issued;
-                // A replicated type stores ids to recognise retries, and an assigned id has none.
-                let retried_by = write.request_id.filter(|id| !id.is_assigned());
-                let op_id = retried_by.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
-                // A value can hold dots that no context names: those of an imported state, and of retired
-                // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
-                let is_partial = |seen: &&DotSet| shown.is_none_or(|it| !it.written().within(seen));
-                let seen = write.context.as_ref().map(|context| &context.seen).filter(is_partial).cloned();
-                // Otherwise the built-in types can tell from the writes that the client has missed.
-                let unseen = match (&seen, &applying.base) {
-                    (Some(seen), Some(claim))
-                        if !seen.is_empty() && is_built_in(issuer.metadata_service, &draft.target) =>
-                    {
-                        claim.minus(seen)
-                    }
-                    _ => DotSet::new(),
-                };
-                let operation =
-                    PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen, unseen };
-                PluginCall::Apply { key: key_info(&draft.target), state, operation }
+        // The write's timestamp may be ahead of the clock, and will be the state's.
+        let time = live.time(wall).max(Millis(issued.stamp.millis));
+        let is_checkpoint = matches!(write.change, Change::Checkpoint { .. });
+        let shown = live.valid().find(|fragment| is_checkpoint || !fragment.is_expired(time));
+        let applying = Applying {
+            op,
+            issued,
+            base: shown.map(|fragment| fragment.claim.clone()),
+            resets: live.epoch,
+            deadline: write.deadline,
+            expires_at: write.change.expiry_of_result(shown, wall, time),
+            result: None,
+        };
+        let key = key_info(&draft.target);
+        let call = match (&write.change, shown.map(|fragment| fragment.value.clone())) {
+            (Change::Op { body, .. }, state) => {
+                let is_built_in = is_built_in(issuer.metadata_service, &draft.target);
+                PluginCall::Apply { key, state, operation: write.operation(body, issued, shown, is_built_in) }
+            }
+            (Change::Put { value, .. }, Some(state)) => {
+                PluginCall::Merge { key, states: vec![state, value.clone()] }
             }
             (Change::Checkpoint { actors, .. }, Some(state))
                 if is_replicated_type(issuer.metadata_service, &draft.target) =>
             {
-                PluginCall::Retire { key: key_info(&draft.target), state, actors: actors.clone() }
+                PluginCall::Retire { key, state, actors: actors.clone() }
             }
-            // Other lattices keep no per-actor data, so their value is checkpointed unchanged.
-            (_, Some(value)) => {
-                let epoch = draft.target.entry.epoch;
-                write.put_result(issuer, draft, &applying, value, epoch);
+            // A put to a key without a value needs no merge. Other lattices keep no per-actor data, so their value is
+            // checkpointed unchanged.
+            (change, state) => {
+                let value = if let Change::Put { value, .. } = change { Some(value.clone()) } else { state };
+                if let Some(value) = value {
+                    write.put_result(issuer, draft, &applying, applying.result_of(value, epoch));
+                }
                 return Ok(Attempt::Over);
             }
-            (_, None) => return Ok(Attempt::Over),
         };
         Ok(Attempt::Call(Box::new(applying), Box::new(call)))
     }
 
-    /// Applies the plugin's result, which was computed under policy `epoch`. Returns `NeedsPlugin` if the
-    /// write must be attempted again.
+    /// Applies the plugin's answer, which was computed under policy `epoch`.
     pub(crate) fn on_operation_result(
         &mut self,
         ctx: &mut StepContext,
@@ -115,13 +132,11 @@ impl Writes {
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Applied {
-        let result = value_of(ctx, &draft.target, answer)
-            .and_then(|value| self.apply_result(ctx, issuer, draft, applying, epoch, value));
-        result.unwrap_or_else(|problem| {
+    ) -> Attempt {
+        self.apply_result(ctx, issuer, draft, applying, epoch, answer).unwrap_or_else(|problem| {
             fill(draft, &applying.issued);
             self.refuse(ctx, &issuer.cluster_view(), applying.op, problem);
-            Applied::Done
+            Attempt::Over
         })
     }
 
@@ -132,51 +147,151 @@ impl Writes {
         draft: &mut Draft,
         applying: &Applying,
         epoch: u64,
-        value: Bytes,
-    ) -> Result<Applied, Problem> {
+        answer: PluginAnswer,
+    ) -> Result<Attempt, Problem> {
+        let (result, query_answer) = match &applying.result {
+            Some(result) => (result.clone(), Some(answer)),
+            None => (applying.result_of(value_of(ctx, &draft.target, answer)?, epoch), None),
+        };
         // If the write timed out meanwhile, its client was told that nothing was stored.
         let write = self.writes.get_mut(&applying.op).ok_or(Problem::Late)?;
         debug_assert!(matches!(write.awaits, Awaits::Plugin), "the plugin answers a write that waits for it");
         write.may_take_effect(ctx, &issuer.cluster_view())?;
-        let Some(KeyState::Lattice(fragments)) = draft.state() else { return Ok(Applied::NeedsPlugin) };
-        let is_gone = |base: &DotSet| !fragments.iter().any(|fragment| base.within(&fragment.claim));
-        if fragments.epoch != applying.resets || applying.base.as_ref().is_some_and(is_gone) {
+        let query_answer = query_answer.map(|it| write.answer_of(ctx, it, result.expires_at)).transpose()?;
+        let Some(live) = draft.live_fragments(issuer.membership.wall_time(ctx.now), ctx) else {
+            return Ok(Attempt::Again);
+        };
+        if write.change.is_outdated(&live, applying, &result, epoch) {
             if let Change::Checkpoint { .. } = write.change {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
             fill(draft, &applying.issued);
-            return Ok(Applied::NeedsPlugin);
+            return Ok(Attempt::Again);
         }
-        write.put_result(issuer, draft, applying, value, epoch);
-        Ok(Applied::Done)
+        write.answer = query_answer;
+        if let Some(path) = write.unanswered_query() {
+            let call = PluginCall::Query { key: key_info(&draft.target), state: result.value.clone(), path };
+            let applying = Applying { result: Some(result), ..applying.clone() };
+            return Ok(Attempt::Call(Box::new(applying), Box::new(call)));
+        }
+        write.put_result(issuer, draft, applying, result);
+        Ok(Attempt::Over)
+    }
+}
+
+impl Applying {
+    fn result_of(&self, value: Bytes, epoch: u64) -> FragmentValue {
+        FragmentValue {
+            value,
+            validation_status: ValidationStatus::valid(epoch),
+            expires_at: self.expires_at,
+        }
+    }
+}
+
+impl Change {
+    /// Returns when the result of applying the change to `base` expires. A deadline never moves earlier, because a join
+    /// with an older copy would move it back.
+    fn expiry_of_result(&self, base: Option<&Fragment>, wall: Millis, time: Millis) -> Option<Millis> {
+        let (own, extends) = match *self {
+            Change::Op { ttl_ms, extend_ttl, .. } => (ttl_ms.map(|ttl_ms| time.after(ttl_ms)), extend_ttl),
+            Change::Put { expires_at, .. } => (expires_at.map(|at| at.after(time.since(wall))), true),
+            Change::Checkpoint { .. } | Change::Delete { .. } | Change::Retry(_) => (None, false),
+        };
+        match base {
+            None => own,
+            Some(base) if extends => later_expiry(base.expires_at, own),
+            Some(base) => base.expires_at,
+        }
+    }
+
+    /// Returns whether the state has changed so much during the plugin call that its result must not be stored.
+    fn is_outdated(&self, live: &Fragments, applying: &Applying, result: &FragmentValue, epoch: u64) -> bool {
+        let is_gone = |base: &DotSet| !live.iter().any(|fragment| base.within(&fragment.claim));
+        if live.epoch != applying.resets || applying.base.as_ref().is_some_and(is_gone) {
+            return true;
+        }
+        let arrived = live.iter().filter(|fragment| Some(&fragment.claim) != applying.base.as_ref());
+        matches!(self, Change::Put { .. })
+            && bytes_to_join(arrived, epoch) + result.value.len() > MERGED_BYTES_MAX
     }
 }
 
 impl Write {
+    /// Returns an operation as the plugin receives it.
+    fn operation(
+        &self,
+        body: &Bytes,
+        issued: Issued,
+        base: Option<&Fragment>,
+        is_built_in: bool,
+    ) -> PluginOperation {
+        let Issued { dot, previous, stamp } = issued;
+        // A replicated type stores ids to recognise retries, and an assigned id has none.
+        let retried_by = self.request_id.filter(|id| !id.is_assigned());
+        let op_id = retried_by.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
+        // A value can hold dots that no context names: those of an imported state, and of retired
+        // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
+        let is_partial = |seen: &&DotSet| base.is_none_or(|it| !it.written().within(seen));
+        let seen = self.context.as_ref().map(|context| &context.seen).filter(is_partial).cloned();
+        // Otherwise the built-in types can tell from the writes that the client has missed.
+        let unseen = match (&seen, base) {
+            (Some(seen), Some(base)) if is_built_in && !seen.is_empty() => base.claim.minus(seen),
+            _ => DotSet::new(),
+        };
+        PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen, unseen }
+    }
+
     /// Replaces the fragment that the plugin received with its result.
     fn put_result(
         &mut self,
         issuer: &mut DotIssuer,
         draft: &mut Draft,
         applying: &Applying,
-        value: Bytes,
-        epoch: u64,
+        value: FragmentValue,
     ) {
         let Some(KeyState::Lattice(fragments)) = draft.state_mut() else { return };
         let issued @ Issued { dot, previous, stamp } = applying.issued;
-        let mut seen = fragments.seen();
+        // The client of a put has not seen the value that it was merged into.
+        let mut seen = if let Change::Put { .. } = self.change { self.seen() } else { fragments.seen() };
         seen.join(&issued.claim());
         match (&self.change, applying.base.as_ref()) {
             (Change::Checkpoint { actors, did }, Some(base)) => {
-                fragments.checkpoint(base, dot, previous, stamp, value, ValidationStatus::valid(epoch));
+                fragments.checkpoint(base, dot, previous, stamp, value);
                 issuer.checkpoints.set(self.target.storage_key.clone(), dot, actors.clone(), did.clone());
             }
-            (_, base) => fragments.applied(base, dot, previous, stamp, value, ValidationStatus::valid(epoch)),
+            (_, base) => fragments.applied(base, dot, previous, stamp, value),
         }
         let siblings = fragments.len() as u32;
         draft.changed(None);
         self.attach_to(draft, applying.op, AppliedWrite { issued, seen, siblings, parent: None });
     }
+}
+
+/// Returns whether a put of `bytes` bytes may make the join of a key's fragments too large. A join is assumed to be no
+/// larger than its operands together.
+pub(super) fn may_exceed_limit(live: &Fragments, epoch: u64, bytes: usize) -> bool {
+    bytes_to_join(live.iter(), epoch) + bytes > MERGED_BYTES_MAX
+}
+
+/// Returns the total size of the fragments that are not quarantined.
+fn bytes_to_join<'a>(fragments: impl Iterator<Item = &'a Fragment>, epoch: u64) -> usize {
+    let is_quarantined = |fragment: &Fragment| {
+        matches!(fragment.validation_status.in_epoch(epoch), EffectiveStatus::Quarantined(_))
+    };
+    fragments.filter(|fragment| !is_quarantined(fragment)).map(|fragment| fragment.value.len()).sum()
+}
+
+/// Returns the deadline of a put's operand. It is later than `expires_at` by as much as the state's time is ahead of the
+/// clock, because the operand would otherwise expire early.
+pub(super) fn put_expiry(
+    expires_at: Option<Millis>,
+    wall: Millis,
+    fragments: &Fragments,
+    stamp: Stamp,
+) -> Option<Millis> {
+    let time = fragments.time(wall).max(Millis(stamp.millis));
+    Some(expires_at?.after(time.since(wall)))
 }
 
 fn is_replicated_type(metadata_service: &MetadataService, target: &Target) -> bool {

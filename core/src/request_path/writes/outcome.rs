@@ -127,6 +127,7 @@ impl Writes {
             unvalidated: write.unvalidated.take(),
             durability: write.target.entry.settings.durability,
             merge: write.merge.as_mut().and_then(|merge| merge.result.take()).map(Box::new),
+            answer: write.answer.take(),
         };
         write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
     }

@@ -87,7 +87,7 @@ impl Write {
         let just_in_time = Millis(self.deadline.0.saturating_sub(1)).max(ctx.now);
         match (&self.change, &self.context) {
             (Change::Retry(_), _) => Ok(self.store(ctx, op)),
-            (Change::Op(_), Some(context)) if !context.seen.is_empty() => {
+            (Change::Op { .. }, Some(context)) if !context.seen.is_empty() => {
                 read_first(Count::Exactly(1).within(scope), self.sloppy, just_in_time, context.seen.clone())
             }
             _ if self.condition.is_some() => {

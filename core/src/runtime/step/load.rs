@@ -54,7 +54,9 @@ pub(crate) fn cost(operation: &Operation) -> u32 {
             WRITE_COST + value.len() + base.as_ref().map_or(0, |base| base.len())
         }
         Operation::Delete { .. } => WRITE_COST,
-        Operation::Apply { op, .. } => APPLY_COST + op.len(),
+        Operation::Apply { op, options, .. } => {
+            APPLY_COST + op.len() + options.query.as_ref().map_or(0, |path| QUERY_COST + path.len())
+        }
         Operation::Scan(scan) => match scan.show {
             Show::Keys | Show::Digests => SCAN_COST_PER_KEY * scan.limit as usize,
             Show::Values { bytes_max } | Show::States { bytes_max } => {

@@ -7,7 +7,7 @@ use crate::model::catalog::Policy;
 use crate::model::leaf::{Share, Total};
 use crate::model::request::{Basis, Level, Operation, Request};
 use crate::model::storage_key;
-use crate::model::version::{DotSet, Fragments, KeyState, Stamp, ValidationStatus, codec};
+use crate::model::version::{DotSet, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus, codec};
 use crate::protocol::event::{Event, Notice, Record};
 use crate::protocol::message::Message;
 use crate::scenario::*;
@@ -224,20 +224,21 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
         Dot { actor: ActorId(5), counter: 1 },
         0,
         Stamp::default(),
-        Bytes::from_static(b"a"),
-        ValidationStatus::valid(1),
+        FragmentValue::new(Bytes::from_static(b"a"), ValidationStatus::valid(1)),
     );
     operands.put(
         Dot { actor: ActorId(6), counter: 1 },
         0,
         Stamp::default(),
-        Bytes::from_static(b"b"),
-        ValidationStatus::valid(1),
+        FragmentValue::new(Bytes::from_static(b"b"), ValidationStatus::valid(1)),
     );
     let claims: Vec<DotSet> = operands.iter().map(|fragment| fragment.claim.clone()).collect();
     for (node, value) in [(0, "a b"), (1, "b a")] {
         let mut state = operands.clone();
-        state.joined(&claims, Bytes::copy_from_slice(value.as_bytes()), ValidationStatus::valid(1));
+        state.joined(
+            &claims,
+            FragmentValue::new(Bytes::copy_from_slice(value.as_bytes()), ValidationStatus::valid(1)),
+        );
         let record = codec::record(&KeyState::Lattice(state));
         let key = Bytes::from_static(b"key");
         let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };

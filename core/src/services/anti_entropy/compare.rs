@@ -53,7 +53,7 @@ mod tests {
     use super::*;
     use crate::base::id::{ActorId, Dot};
     use crate::model::version::{
-        Content, DotSet, Fragments, Register, Siblings, Stamp, ValidationStatus, Version,
+        Content, DotSet, FragmentValue, Fragments, Register, Siblings, Stamp, ValidationStatus, Version,
     };
 
     fn dot(actor: u64, counter: u64) -> Dot {
@@ -108,12 +108,22 @@ mod tests {
     #[test]
     fn a_lattice_merged_here_and_in_operands_there_is_equal_and_so_are_other_bytes_of_one_claim() {
         let mut operands = Fragments::default();
-        operands.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), ValidationStatus::valid(1));
-        operands.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), ValidationStatus::valid(1));
+        operands.put(
+            dot(1, 1),
+            0,
+            Stamp::default(),
+            FragmentValue::new(Bytes::from_static(b"a"), ValidationStatus::valid(1)),
+        );
+        operands.put(
+            dot(2, 1),
+            0,
+            Stamp::default(),
+            FragmentValue::new(Bytes::from_static(b"b"), ValidationStatus::valid(1)),
+        );
         let claims: Vec<DotSet> = operands.iter().map(|fragment| fragment.claim.clone()).collect();
         let (mut merged, mut otherwise) = (operands.clone(), operands.clone());
-        merged.joined(&claims, Bytes::from_static(b"ab"), ValidationStatus::valid(1));
-        otherwise.joined(&claims, Bytes::from_static(b"ba"), ValidationStatus::valid(2));
+        merged.joined(&claims, FragmentValue::new(Bytes::from_static(b"ab"), ValidationStatus::valid(1)));
+        otherwise.joined(&claims, FragmentValue::new(Bytes::from_static(b"ba"), ValidationStatus::valid(2)));
         let [operands, merged, otherwise] =
             [operands, merged, otherwise].map(|fragments| head(KeyState::Lattice(fragments)));
         assert_ne!(merged, otherwise);

@@ -21,7 +21,11 @@ fn cluster() -> Cluster {
 fn apply(cluster: &mut Cluster, node: usize, op: &str, context: Option<Bytes>) -> Outcome {
     let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
     let op = Bytes::copy_from_slice(op.as_bytes());
-    cluster.request(node, Level::Quorum, Operation::Apply { op, context, request_id })
+    cluster.request_at(
+        node,
+        Level::Quorum,
+        Operation::Apply { op, context, request_id, options: Default::default() },
+    )
 }
 
 fn applied(cluster: &mut Cluster, node: usize, op: &str) -> WriteReply {

@@ -179,7 +179,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.view_cache_mb",
         "16",
-        "Size of the cache of conflict resolutions computed by plugins, in MiB.",
+        "Size of the cache of conflict resolutions and query answers computed by plugins, in MiB.",
     ),
     key(
         "limits.connections",

@@ -80,6 +80,9 @@ pub(super) fn apply(
 ) -> Result<Request, Problem> {
     let ids = ids.of_user(requester.user());
     requester.may(Right::Write, &apply.keyspace)?;
+    if apply.query.is_some() {
+        requester.may(Right::Read, &apply.keyspace)?;
+    }
     convert::apply(apply, &ids)
 }
 

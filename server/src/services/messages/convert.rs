@@ -13,9 +13,9 @@ use merganser_core::base::uptime::Uptime;
 use merganser_core::model::catalog::{KeyspaceEntry, Policy};
 use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
-    Acks, Basis, Counts, GetReply, Item, Level, LoneValues, MergeOptions, Operation, OutcomeReply, Piece,
-    Presence, Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView,
-    Sloppiness, Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
+    Acks, ApplyOptions, Basis, Counts, GetReply, Item, Level, LoneValues, MergeOptions, Operation,
+    OutcomeReply, Piece, Presence, Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show,
+    SiblingView, Sloppiness, Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -113,7 +113,9 @@ pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Req
 
 pub(crate) fn apply(apply: v1::ApplyRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
     let context = (!apply.context.is_empty()).then_some(apply.context);
-    let operation = Operation::Apply { op: apply.op, context, request_id: ids.of(&apply.request_id)? };
+    let options = ApplyOptions { ttl_ms: apply.ttl_ms, extend_ttl: apply.extend_ttl, query: apply.query };
+    let operation =
+        Operation::Apply { op: apply.op, context, request_id: ids.of(&apply.request_id)?, options };
     let key = whole_key(apply.key, &apply.sort_key)?;
     request(apply.keyspace, key, apply.write, "write", (apply.timeout_ms, apply.until, 0), operation)
 }
@@ -135,6 +137,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
         sort: sort_range(scan.sort_from, scan.sort_to, &scan.sort_prefix),
         backwards: scan.backwards,
         is_bare: scan.bare,
+        query: scan.query,
         segment: Segment { index: scan.segment, count: or_default(scan.segments, 1) },
         limit: or_default(scan.limit, limit),
         show: match v1::scan_request::Show::try_from(scan.show) {
@@ -170,6 +173,7 @@ pub(crate) fn watch(watch: v1::WatchRequest) -> Result<Request, Problem> {
         sort,
         cursor: watch.cursor,
         wait_ms: watch.wait_ms.unwrap_or(WATCH_WAIT_MS_DEFAULT),
+        query: watch.query,
     });
     request(watch.keyspace, key, watch.read, "read", (watch.timeout_ms, None, 0), operation)
 }
@@ -395,6 +399,11 @@ pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply 
             unlogged: merge.is_unlogged,
             duplicate: merge.is_duplicate,
         }),
+        answer: reply.answer.map(|answer| v1::QueryAnswer {
+            state: state(answer.presence),
+            result: answer.result,
+            expires_at_ms: answer.expires_at.map_or(0, |at| at.0),
+        }),
         context: reply.context,
         acks: Some(acks(&reply.acks, directory)),
         siblings: reply.siblings,
@@ -425,6 +434,7 @@ pub(crate) fn queried(reply: QueryReply, directory: &Directory) -> v1::QueryRepl
     v1::QueryReply {
         state: state(reply.presence),
         result: reply.result,
+        expires_at_ms: reply.expires_at.map_or(0, |at| at.0),
         context: reply.context,
         acks: Some(acks(&reply.acks, directory)),
         resolution: Some(resolution(reply.resolution)),

@@ -104,6 +104,11 @@ pub(crate) fn writes(items: &mut [v1::WriteOutcome], bytes_max: usize) {
         Some(write_outcome::Outcome::Problem(problem)) => omit_context(problem),
         None => {}
     });
+    batch(items, bytes_max, |item| {
+        if let Some(write_outcome::Outcome::Reply(reply)) = &mut item.outcome {
+            reply.answer = None;
+        }
+    });
 }
 
 #[cfg(test)]

@@ -93,6 +93,23 @@ pub(super) const IDEMPOTENCY_KEY: &Param = &header(
 );
 pub(super) const PATH: &Param =
     &query("path", Kind::Bytes, "What to query, in the plugin's format. The default is the whole state.");
+pub(super) const APPLY_TTL: &Param = &query(
+    "ttl_ms",
+    Kind::I64,
+    "If the key has no value, the time after which the new one expires. 0 means never. The default is the keyspace's.",
+);
+pub(super) const EXTEND_TTL: &Param =
+    &query("extend_ttl", Kind::Flag, "An existing value, too, lives for at least the TTL from now.");
+pub(super) const APPLY_QUERY: &Param = &query(
+    "query",
+    Kind::Bytes,
+    "A query of the state right after the operation, answered in `answer`. It may be empty, for the whole state.",
+);
+pub(super) const ITEM_QUERY: &Param = &query(
+    "query",
+    Kind::Bytes,
+    "For a replicated type: each key's value is the answer to this query. It may be empty, for the whole state.",
+);
 pub(super) const PARTITION: &Param =
     &query("key", Kind::Bytes, "The partition to scan in sort key order. The default is the whole keyspace.");
 pub(super) const FROM: &Param = &query("from", Kind::Bytes, "The first sort key, inclusive.");
@@ -190,6 +207,12 @@ fn add_context(headers: &mut HeaderMap, context: &[u8]) {
     }
 }
 
+fn add_expiry(headers: &mut HeaderMap, at_ms: u64) {
+    if at_ms != 0 {
+        headers.insert("merganser-expires-at-ms", at_ms.into());
+    }
+}
+
 /// Adds the facts about a read that a raw body cannot hold.
 fn add_caveats(headers: &mut HeaderMap, acks: Option<&v1::Acks>, resolution: Option<&v1::Resolution>) {
     if acks.is_some_and(|acks| acks.sloppy) {
@@ -234,9 +257,7 @@ async fn get(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<B
         Some((only, Some(sibling::Content::Value(value)))) if !args.flag(JSON) => {
             let mut response = response(browser::BINARY, value.clone());
             browser::label(response.headers_mut(), &only.content_type);
-            if let Some(at_ms) = only.expires_at_ms.filter(|at_ms| *at_ms != 0) {
-                response.headers_mut().insert("merganser-expires-at-ms", at_ms.into());
-            }
+            add_expiry(response.headers_mut(), only.expires_at_ms.unwrap_or(0));
             response
         }
         _ => json::response("GetReply", &reply),
@@ -267,6 +288,7 @@ async fn query_state(kv: &KvService, Call { head, args, body }: Call) -> Result<
     let is_text = json::as_text(&reply.result).is_some();
     let mut response =
         response(if is_text { "text/plain; charset=utf-8" } else { browser::BINARY }, reply.result);
+    add_expiry(response.headers_mut(), reply.expires_at_ms);
     add_context(response.headers_mut(), &reply.context);
     add_caveats(response.headers_mut(), reply.acks.as_ref(), reply.resolution.as_ref());
     conditions::read(&args, &reply.context, reply.resolution.as_ref(), response)
@@ -293,6 +315,7 @@ async fn scan(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<
         segments: args.small(SEGMENTS),
         segment: args.small(SEGMENT),
         bare: args.flag(BARE),
+        query: args.all(ITEM_QUERY).next(),
     };
     Ok(json::response("ScanReply", kv.scan(service_request(head, request)).await?.get_ref()))
 }
@@ -459,6 +482,9 @@ impl KeyWrite<'_> {
                     key,
                     sort_key,
                     op: self.body.bytes.clone(),
+                    ttl_ms: args.number(APPLY_TTL),
+                    extend_ttl: args.flag(EXTEND_TTL),
+                    query: args.all(APPLY_QUERY).next(),
                     context,
                     write,
                     timeout_ms,

@@ -77,6 +77,7 @@ pub(super) async fn run(
         cursor: args.bytes(if args.has(LAST_EVENT_ID) { LAST_EVENT_ID } else { CURSOR }),
         read: keys::quorum(&args, READ),
         wait_ms: None,
+        query: args.all(keys::ITEM_QUERY).next(),
         timeout_ms: args.small(TIMEOUT),
     };
     let mut watch = Watch {

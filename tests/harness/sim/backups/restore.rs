@@ -203,7 +203,12 @@ impl Stage<'_> {
                 plugins::plain(id)
             };
             let operation = match policy.plugin() == Some(&Plugin::Counter.reference()) {
-                true => Operation::Apply { op: "+1".into(), context: None, request_id },
+                true => Operation::Apply {
+                    op: "+1".into(),
+                    context: None,
+                    request_id,
+                    options: Default::default(),
+                },
                 false => Operation::Put {
                     value,
                     content_type: None,

@@ -66,6 +66,10 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
     let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
     let needs_v8 = entries.keyspaces.values().any(|entry| entry.settings.merge_at_write);
     let is_atomic = entries.keyspaces.values().any(|entry| entry.settings.policy == Policy::Atomic);
+    let has_expiring_lattice = entries
+        .keyspaces
+        .values()
+        .any(|entry| matches!(entry.settings.policy, Policy::Lattice(_)) && entry.settings.ttl_ms.is_some());
     let lacking = if needs_v7 && protocol < Protocol::V7 {
         "datacenters need protocol 7"
     } else if needs_v5 && protocol < Protocol::V5 {
@@ -76,6 +80,8 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
         "merging at write needs protocol 8"
     } else if is_atomic && protocol < Protocol::V8 {
         "atomic keyspaces need protocol 8"
+    } else if has_expiring_lattice && protocol < Protocol::V8 {
+        "expiry in a lattice keyspace needs protocol 8"
     } else {
         return Ok(());
     };

@@ -5,7 +5,7 @@
 //!     causal   dots seen │ count │ per sibling: dot, version-head │ requests done?
 //!     lww      0 or 1 │ dot, version-head
 //!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, validation status,
-//!              length, value digest
+//!              expires at?, length, value digest
 //!     atomic   promised ballot │ accepted ballot │ as for lww │ history
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
 //!                 │ expires at? │ lineage? │ length and digest of the past?
@@ -43,6 +43,8 @@ const OLD_LATTICE: u8 = 3;
 const LATTICE: u8 = 4;
 /// Since protocol 8.
 const ATOMIC: u8 = 5;
+/// A lattice in which a fragment has a deadline. Since protocol 8.
+const EXPIRING_LATTICE: u8 = 6;
 
 const TOMBSTONE: u8 = 1;
 const SHARED: u8 = 2;
@@ -99,7 +101,8 @@ pub fn record(state: &KeyState) -> Record {
             acceptor::put_history(&mut head, &state.history);
         }
         KeyState::Lattice(fragments) => {
-            head.put_u8(LATTICE);
+            let has_expiry = fragments.has_expiry();
+            head.put_u8(if has_expiry { EXPIRING_LATTICE } else { LATTICE });
             head.varint(fragments.epoch);
             put_dots(&mut head, &fragments.removed);
             put_stamp(&mut head, fragments.stamp);
@@ -108,6 +111,9 @@ pub fn record(state: &KeyState) -> Record {
                 put_dots(&mut head, &fragment.claim);
                 put_dots(&mut head, &fragment.hollow);
                 put_validation_status(&mut head, &fragment.validation_status);
+                if has_expiry {
+                    head.varint(fragment.expires_at.map_or(0, |at| at.0));
+                }
                 put_value(&mut head, &mut values, &fragment.value);
             }
         }
@@ -262,7 +268,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                 history: Box::new(acceptor::read_history(&mut head)?),
             })
         }
-        kind @ (LATTICE | OLD_LATTICE) => {
+        kind @ (LATTICE | OLD_LATTICE | EXPIRING_LATTICE) => {
             let epoch = head.varint("epoch")?;
             let removed = read_dots(&mut head)?;
             let stamp = read_stamp(&mut head)?;
@@ -274,8 +280,13 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                     OLD_LATTICE => (DotSet::new(), ValidationStatus::valid(0)),
                     _ => (read_dots(&mut head)?, read_validation_status(&mut head)?),
                 };
+                let expires_at_ms = if kind == EXPIRING_LATTICE { head.varint("expiry")? } else { 0 };
+                let expires_at = (expires_at_ms > 0).then_some(Millis(expires_at_ms));
                 let value = read_value(&mut head, values)?;
-                fragments.push(Fragment { claim, hollow, value, validation_status });
+                fragments.push(Fragment { claim, hollow, value, validation_status, expires_at });
+            }
+            if kind == EXPIRING_LATTICE && fragments.iter().all(|fragment| fragment.expires_at.is_none()) {
+                return Err(Malformed("expiry"));
             }
             KeyState::Lattice(
                 Fragments::from_parts(epoch, removed, stamp, fragments).ok_or(Malformed("fragment order"))?,
@@ -293,7 +304,7 @@ pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
         [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
         [FORMAT, LWW, ..] => Ok(Kind::Lww),
         [FORMAT, ATOMIC, ..] => Ok(Kind::Atomic),
-        [FORMAT, LATTICE | OLD_LATTICE, ..] => Ok(Kind::Lattice),
+        [FORMAT, LATTICE | OLD_LATTICE | EXPIRING_LATTICE, ..] => Ok(Kind::Lattice),
         _ => Err(Malformed("state kind")),
     }
 }
@@ -359,6 +370,14 @@ pub fn digest(state: &KeyState) -> Digest {
             for fragment in fragments.unjoined() {
                 put_dots(&mut buffer, &fragment.claim);
                 put_validation_status(&mut buffer, &fragment.validation_status);
+            }
+            // One replica may have joined a fragment that expired on another before it could be joined. They then
+            // show different values, so repair must notice.
+            for fragment in fragments.iter() {
+                if let Some(at) = fragment.expires_at {
+                    put_dots(&mut buffer, &fragment.claim);
+                    buffer.varint(at.0);
+                }
             }
         }
     }

@@ -33,14 +33,16 @@ fn puts_syncs_and_decodes_of_five_thousand_operands_compare_few() {
     cost("a decode", &mut || assert!(codec::state(&record).is_ok()));
     cost("a put", &mut || {
         let value = Bytes::from_static(b"y");
-        state.put(dot(2, 1), 0, Stamp::default(), value, ValidationStatus::UNVALIDATED);
+        state.put(dot(2, 1), 0, Stamp::default(), FragmentValue::new(value, ValidationStatus::UNVALIDATED));
     });
     cost("what it has seen", &mut || assert_eq!(state.seen().spans().len(), 2));
     let other = operands(COUNT + 500);
     cost("a sync", &mut || state.sync(&other));
     assert_eq!(state.len() as u64, COUNT + 501);
     let claims: Vec<DotSet> = state.valid().map(|fragment| fragment.claim.clone()).collect();
-    cost("a join", &mut || state.joined(&claims, Bytes::from_static(b"z"), ValidationStatus::valid(1)));
+    cost("a join", &mut || {
+        state.joined(&claims, FragmentValue::new(Bytes::from_static(b"z"), ValidationStatus::valid(1)))
+    });
     assert_eq!(state.len(), 2, "the join, and what was not validated");
     cost("a sync of operands that are joined here", &mut || state.sync(&other));
     assert_eq!(state.len(), 2);
@@ -50,7 +52,12 @@ fn puts_syncs_and_decodes_of_five_thousand_operands_compare_few() {
 fn of_two_verdicts_on_an_operand_the_greater_counts_in_either_order() {
     let put = |validation_status: ValidationStatus| {
         let mut state = Fragments::default();
-        state.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), validation_status);
+        state.put(
+            dot(1, 1),
+            0,
+            Stamp::default(),
+            FragmentValue::new(Bytes::from_static(b"a"), validation_status),
+        );
         state
     };
     for (less, greater) in [
@@ -77,11 +84,15 @@ fn what_contains_an_operand_takes_its_place_whatever_was_said_of_it() {
         dot(1, 1),
         0,
         Stamp::default(),
-        Bytes::from_static(b"a"),
-        ValidationStatus::quarantined(3, "poison"),
+        FragmentValue::new(Bytes::from_static(b"a"), ValidationStatus::quarantined(3, "poison")),
     );
-    state.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), ValidationStatus::valid(1));
+    state.put(
+        dot(2, 1),
+        0,
+        Stamp::default(),
+        FragmentValue::new(Bytes::from_static(b"b"), ValidationStatus::valid(1)),
+    );
     let claims: Vec<DotSet> = state.iter().map(|fragment| fragment.claim.clone()).collect();
-    state.joined(&claims, Bytes::from_static(b"ab"), ValidationStatus::valid(1));
+    state.joined(&claims, FragmentValue::new(Bytes::from_static(b"ab"), ValidationStatus::valid(1)));
     assert_eq!((state.len(), state.unjoined().count()), (1, 0));
 }

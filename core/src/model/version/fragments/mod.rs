@@ -9,11 +9,16 @@
 //! discards everything older. A claim may contain *hollow* dots, under which nothing was written: see
 //! `checkpoint`.
 //!
+//! A fragment may have a deadline: see `expiry`.
+//!
 //! This module never calls the plugin. [`Fragments::joined`] takes its result.
 
+mod expiry;
+
 use super::antichain::within_another;
+use super::expiry::later_expiry;
 use super::{DotSet, Stamp, ValidationStatus};
-use crate::base::id::Dot;
+use crate::base::id::{Dot, Millis};
 use bytes::Bytes;
 use std::borrow::Cow;
 
@@ -29,12 +34,37 @@ pub struct Fragment {
     pub value: Bytes,
     /// Whether the plugin has validated the value.
     pub validation_status: ValidationStatus,
+    /// When the value expires, if it does.
+    pub expires_at: Option<Millis>,
+}
+
+/// What a write or a join stores in a fragment. The fields are those of [`Fragment`].
+#[derive(Clone, Debug)]
+pub struct FragmentValue {
+    /// The value, in the plugin's encoding.
+    pub value: Bytes,
+    /// Whether the plugin has validated the value.
+    pub validation_status: ValidationStatus,
+    /// When the value expires, if it does.
+    pub expires_at: Option<Millis>,
+}
+
+impl FragmentValue {
+    /// Creates a value that never expires.
+    pub fn new(value: Bytes, validation_status: ValidationStatus) -> FragmentValue {
+        FragmentValue { value, validation_status, expires_at: None }
+    }
+
+    pub(super) fn claiming(self, claim: DotSet, hollow: DotSet) -> Fragment {
+        let FragmentValue { value, validation_status, expires_at } = self;
+        Fragment { claim, hollow, value, validation_status, expires_at }
+    }
 }
 
 impl Fragment {
-    /// Creates a fragment without hollow dots.
+    /// Creates a fragment that has no hollow dots and never expires.
     pub fn new(claim: DotSet, value: Bytes, validation_status: ValidationStatus) -> Fragment {
-        Fragment { claim, hollow: DotSet::new(), value, validation_status }
+        FragmentValue::new(value, validation_status).claiming(claim, DotSet::new())
     }
 
     /// Returns the claim without its hollow dots.
@@ -132,17 +162,9 @@ impl Fragments {
     }
 
     /// Adds a put as a separate operand. Its dot's span starts after `previous`.
-    pub fn put(
-        &mut self,
-        dot: Dot,
-        previous: u64,
-        stamp: Stamp,
-        value: Bytes,
-        validation_status: ValidationStatus,
-    ) {
-        self.fragments.push(Fragment::new(DotSet::single(dot, previous), value, validation_status));
-        self.stamp = self.stamp.max(stamp);
-        self.normalize();
+    pub fn put(&mut self, dot: Dot, previous: u64, stamp: Stamp, value: FragmentValue) {
+        self.add(value.claiming(DotSet::single(dot, previous), DotSet::new()));
+        self.advance_to(stamp);
     }
 
     /// Adds the result of an operation on the fragment that claimed `base`, or on no state. The result claims
@@ -153,29 +175,22 @@ impl Fragments {
         dot: Dot,
         previous: u64,
         stamp: Stamp,
-        value: Bytes,
-        validation_status: ValidationStatus,
+        value: FragmentValue,
     ) {
         let mut claim = DotSet::single(dot, previous);
         if let Some(base) = base {
             claim.join(base);
         }
-        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
-        self.stamp = self.stamp.max(stamp);
+        let hollow = self.hollow_within(&claim);
+        self.add(value.claiming(claim, hollow));
+        self.advance_to(stamp);
     }
 
     /// Implements `Mutant::LatticeOverwrite`, in which a put replaces the state.
-    pub(crate) fn put_over(
-        &mut self,
-        dot: Dot,
-        previous: u64,
-        stamp: Stamp,
-        value: Bytes,
-        validation_status: ValidationStatus,
-    ) {
+    pub(crate) fn put_over(&mut self, dot: Dot, previous: u64, stamp: Stamp, value: FragmentValue) {
         let claims = DotSet::union(self.fragments.iter().map(|fragment| &fragment.claim));
         self.fragments.clear();
-        self.applied(Some(&claims), dot, previous, stamp, value, validation_status);
+        self.applied(Some(&claims), dot, previous, stamp, value);
     }
 
     /// Applies a delete that has seen `context`. With `reset`, it also wins against all concurrent writes.
@@ -187,8 +202,8 @@ impl Fragments {
         }
         self.removed.join(context);
         self.removed.join(&DotSet::single(dot, previous));
-        self.stamp = self.stamp.max(stamp);
         self.normalize();
+        self.advance_to(stamp);
     }
 
     /// Merges `other` into this state. If equal claims have different bytes, the local ones are kept.
@@ -209,9 +224,10 @@ impl Fragments {
     }
 
     /// Adds the plugin's join of `operands`, which replaces those that are still present.
-    pub fn joined(&mut self, operands: &[DotSet], value: Bytes, validation_status: ValidationStatus) {
+    pub fn joined(&mut self, operands: &[DotSet], value: FragmentValue) {
         let claim = DotSet::union(operands.iter());
-        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
+        let hollow = self.hollow_within(&claim);
+        self.add(value.claiming(claim, hollow));
     }
 
     /// Adds a fragment and drops those that it contains.
@@ -259,7 +275,7 @@ impl Fragments {
     }
 
     /// Restores canonical form: sorted by claim, with no fragment removed or contained in another. Of two
-    /// equal claims, keeps the earlier bytes and the greater validation status.
+    /// equal claims, keeps the earlier bytes, the greater validation status and the later deadline.
     fn normalize(&mut self) {
         loop {
             let mut hollow = DotSet::new();
@@ -286,6 +302,7 @@ impl Fragments {
             }
             if equal {
                 earlier.hollow.join(&later.hollow);
+                earlier.expires_at = later_expiry(earlier.expires_at, later.expires_at);
             }
             equal
         });

@@ -79,7 +79,7 @@ enum Stage {
     Forwarded(NodeId),
     Parked,
     Queued,
-    Reading(Reading),
+    Reading(Box<Reading>),
 }
 
 impl Poll {
@@ -157,6 +157,7 @@ fn serving_node(
     cluster_view: &ClusterView,
     admitted: &Admitted,
     cursor: Option<&Cursor>,
+    protocol: Protocol,
 ) -> Result<Option<NodeId>, Problem> {
     let candidates = forward::candidates(cluster_view, admitted, false)?;
     let own = cluster_view.config.node;
@@ -165,7 +166,7 @@ fn serving_node(
             && *node != own
             && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
-            && cluster_view.speaks(*node, Protocol::V6)
+            && cluster_view.speaks(*node, protocol)
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
     {
@@ -194,7 +195,7 @@ impl Coordinator {
             admitted.target.entry.id,
             &watch.cursor,
         );
-        let other = serving_node(cluster_view, &admitted, cursor.as_ref())?;
+        let other = serving_node(cluster_view, &admitted, cursor.as_ref(), request.operation.protocol())?;
         let (op, wait_ms) = (ctx.op(), u64::from(watch.wait_ms));
         let mut poll = Box::new(Poll {
             watched: Watched::new(&admitted.target.storage_key, &watch.sort),
@@ -259,7 +260,7 @@ impl Coordinator {
         });
         let reading = Reading::start(ctx, &mut self.actions, (op, poll), subscription, (cursor, reset));
         *reads += reading.reserved;
-        poll.enter(ctx, op, Stage::Reading(reading));
+        poll.enter(ctx, op, Stage::Reading(Box::new(reading)));
         self.watches.note_clock(ctx, cluster_view);
     }
 

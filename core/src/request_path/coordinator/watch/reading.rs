@@ -9,11 +9,12 @@ use crate::base::key::{self, SortRange};
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
 use crate::model::request::{
-    Acks, GetReply, Item, Level, Operation, Outcome, Request, SCAN_PAGE_BYTES_MAX, Scan, Show, Want,
+    Acks, GetReply, Item, Level, Operation, Outcome, Problem, Request, SCAN_PAGE_BYTES_MAX, Scan, Show,
     WatchReply,
 };
 use crate::model::storage_key;
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coordinator::scan::read_of_item;
 use crate::request_path::coordinator::{Action, Coordinator};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{Actions, StepContext};
@@ -29,6 +30,7 @@ pub(super) struct Reading {
     op: OpId,
     keyspace: String,
     level: Level,
+    query: Option<Bytes>,
     deadline: Millis,
     /// What the watcher had been sent before this reply.
     cursor: Cursor,
@@ -59,6 +61,7 @@ impl Reading {
             op,
             keyspace: target.entry.name.clone(),
             level: poll.level,
+            query: poll.watch.query.clone(),
             deadline: ctx.now.after(poll.timeout_ms),
             cursor,
             reset,
@@ -101,8 +104,8 @@ impl Reading {
             _ => (SCAN_PAGE_BYTES_MAX.saturating_sub(bytes) * read / bytes.max(1)).min(4 * read),
         };
         for place in read..self.items.len().min(read + count) {
-            let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
-            self.request(actions, Some(place as u32), self.items[place].1.key.clone(), get);
+            let operation = read_of_item(self.query.as_ref());
+            self.request(actions, Some(place as u32), self.items[place].1.key.clone(), operation);
         }
     }
 
@@ -169,6 +172,20 @@ impl Coordinator {
                 }
                 reading.items[place as usize].1.got =
                     Some(Box::new(Ok(GetReply { acks: Acks::default(), ..reply })))
+            }
+            (Outcome::Queried(reply), Some(place)) => {
+                let item = &mut reading.items[place as usize].1;
+                item.got = Some(Box::new(Ok(reply.into_item())));
+                // A client reads an item that is too large with a get, which would not return the answer.
+                let (size_bytes, limit_bytes) = (item.size_bytes() as u64, SCAN_PAGE_BYTES_MAX as u64);
+                if size_bytes > limit_bytes {
+                    let problem = Problem::TooLarge { what: "result", size_bytes, limit_bytes };
+                    return self.end_poll(ctx, cluster_view, op, Outcome::Failed(problem));
+                }
+            }
+            (Outcome::Failed(Problem::InvalidArgument { field: "path", reason }), _) => {
+                let problem = Problem::InvalidArgument { field: "query", reason };
+                return self.end_poll(ctx, cluster_view, op, Outcome::Failed(problem));
             }
             (Outcome::Scanned(page), None) => {
                 page.items().into_iter().for_each(|item| reading.add(None, item.key));

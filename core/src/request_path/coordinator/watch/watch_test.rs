@@ -21,7 +21,7 @@ fn put(cluster: &mut Cluster, sort_key: &str, value: &str) {
 }
 
 fn poll(cluster: &mut Cluster, node: usize, sort: &SortRange, cursor: &Bytes) -> ClientTicket {
-    let watch = Watch { sort: sort.clone(), cursor: cursor.clone(), wait_ms: 60_000 };
+    let watch = Watch { sort: sort.clone(), cursor: cursor.clone(), wait_ms: 60_000, query: None };
     cluster.send(node, Request::strict("k".into(), "p".into(), Level::Keyspace, Operation::Watch(watch)))
 }
 

@@ -9,15 +9,16 @@
 //! - Fragments are identified by their claims, which say exactly whose values they contain. Replicas that
 //!   joined them in a different order may hold different bytes, but by the lattice laws they hold the same
 //!   state, so one join serves for both.
+//! - A query is identified by those claims and its path, so a hit saves the join as well.
 //!
 //! The id describes the actual input, after deletes and expiry have been applied, so an entry cannot become
 //! stale. Cached results are only returned to clients: a resolution that will be stored is always recomputed
-//! (R3). Failures and rejections are not cached (R7), except for a join whose result is too large.
+//! (R3). Failures and rejections are not cached (R7), except for a result that is too large.
 
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::target::Target;
-use crate::model::version::KeyState;
+use crate::model::version::{Fragments, KeyState};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -71,22 +72,43 @@ pub(super) fn call_id(target: &Target, state: &KeyState, call: &PluginCall) -> O
         }
         (PluginCall::Merge { .. }, KeyState::Lattice(fragments)) => {
             hasher.update(b"merge");
-            number(&mut hasher, fragments.epoch);
-            for fragment in fragments.valid() {
-                let spans = fragment.claim.spans();
-                number(&mut hasher, spans.len() as u64);
-                for span in spans {
-                    hasher.update(&span.actor.0.to_be_bytes());
-                    number(&mut hasher, span.after);
-                    number(&mut hasher, span.upto);
-                }
-            }
+            claims(&mut hasher, fragments);
         }
         _ => return None,
     }
+    Some(finish(target, &hasher))
+}
+
+/// Returns the cache key for a query of the live `state` of a key, or `None` if it has nothing to query.
+pub(super) fn query_id(target: &Target, state: &KeyState, path: &[u8]) -> Option<CallId> {
+    let KeyState::Lattice(fragments) = state else { return None };
+    fragments.valid().next()?;
+    let mut hasher = blake3::Hasher::new();
+    policy(&mut hasher, &target.entry)?;
+    hasher.update(b"query");
+    number(&mut hasher, path.len() as u64);
+    hasher.update(path);
+    claims(&mut hasher, fragments);
+    Some(finish(target, &hasher))
+}
+
+fn finish(target: &Target, hasher: &blake3::Hasher) -> CallId {
     let mut digest = [0; 16];
     digest.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    Some(CallId { storage_key: target.storage_key.clone(), digest })
+    CallId { storage_key: target.storage_key.clone(), digest }
+}
+
+fn claims(hasher: &mut blake3::Hasher, fragments: &Fragments) {
+    number(hasher, fragments.epoch);
+    for fragment in fragments.valid() {
+        let spans = fragment.claim.spans();
+        number(hasher, spans.len() as u64);
+        for span in spans {
+            hasher.update(&span.actor.0.to_be_bytes());
+            number(hasher, span.after);
+            number(hasher, span.upto);
+        }
+    }
 }
 
 fn policy(hasher: &mut blake3::Hasher, entry: &KeyspaceEntry) -> Option<()> {

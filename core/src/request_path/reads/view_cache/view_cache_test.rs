@@ -79,7 +79,7 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
     assert!(
         matches!(cluster.outcomes.remove(&ticket), Some(Outcome::Queried(reply)) if reply.result == "a b")
     );
-    assert_eq!(counts(&cluster, 2), (1, 3));
+    assert_eq!(counts(&cluster, 2), (2, 3));
 }
 
 #[test]

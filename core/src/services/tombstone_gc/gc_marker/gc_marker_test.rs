@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::base::id::{ActorId, Millis};
-use crate::model::version::{Content, Register, Stamp, ValidationStatus, Version, codec};
+use crate::model::version::{Content, FragmentValue, Register, Stamp, ValidationStatus, Version, codec};
 use bytes::Bytes;
 
 fn dot(actor: u64, counter: u64) -> Dot {
@@ -91,12 +91,22 @@ fn a_register_that_was_reaped_takes_what_is_higher_and_nothing_else() {
 fn a_lattice_that_was_reaped_takes_only_puts_that_the_delete_had_not_seen() {
     let stamp = Stamp { millis: 1, logical: 0 };
     let mut before = Fragments::default();
-    before.put(dot(1, 1), 0, stamp, Bytes::from_static(b"old"), ValidationStatus::valid(1));
+    before.put(
+        dot(1, 1),
+        0,
+        stamp,
+        FragmentValue::new(Bytes::from_static(b"old"), ValidationStatus::valid(1)),
+    );
     let mut after = before.clone();
     after.delete(&before.seen(), dot(2, 1), 0, stamp, false);
     let gc_marker = gc_marker(KeyState::Lattice(after), GcAction::Remove);
     assert_eq!(gc_marker.filter(&KeyState::Lattice(before.clone())), Filtered::Covered);
-    before.put(dot(3, 1), 0, stamp, Bytes::from_static(b"new"), ValidationStatus::valid(1));
+    before.put(
+        dot(3, 1),
+        0,
+        stamp,
+        FragmentValue::new(Bytes::from_static(b"new"), ValidationStatus::valid(1)),
+    );
     let KeyState::Lattice(rest) = rest(gc_marker.filter(&KeyState::Lattice(before.clone()))) else {
         panic!("expected a partly covered state");
     };
@@ -111,10 +121,10 @@ fn a_lattice_whose_dead_actors_retire_keeps_its_value_and_what_deletes_removed_s
     let stamp = Stamp { millis: 1, logical: 0 };
     let (bytes, valid) = (Bytes::from_static, ValidationStatus::valid(1));
     let mut deleted = Fragments::default();
-    deleted.put(dot(1, 1), 0, stamp, bytes(b"deleted"), valid.clone());
+    deleted.put(dot(1, 1), 0, stamp, FragmentValue::new(bytes(b"deleted"), valid.clone()));
     let mut state = deleted.clone();
     state.delete(&deleted.seen(), dot(2, 1), 0, stamp, false);
-    state.applied(None, dot(1, 2), 1, stamp, bytes(b"a"), valid.clone());
+    state.applied(None, dot(1, 2), 1, stamp, FragmentValue::new(bytes(b"a"), valid.clone()));
     let written = DotSet::single(dot(1, 2), 1);
     let without_checkpoint = gc_marker(KeyState::Lattice(state.clone()), retire());
     assert_eq!(
@@ -122,7 +132,7 @@ fn a_lattice_whose_dead_actors_retire_keeps_its_value_and_what_deletes_removed_s
         None,
         "there is no checkpoint"
     );
-    state.checkpoint(&written, dot(3, 1), 0, stamp, bytes(b"a"), valid.clone());
+    state.checkpoint(&written, dot(3, 1), 0, stamp, FragmentValue::new(bytes(b"a"), valid.clone()));
     let whole = KeyState::Lattice(state.clone());
     let gc_marker = gc_marker(whole.clone(), retire());
     let left = gc_marker.shortened(&whole).expect("the value is left");
@@ -134,7 +144,7 @@ fn a_lattice_whose_dead_actors_retire_keeps_its_value_and_what_deletes_removed_s
     assert_eq!(rest(gc_marker.accept(&whole)), left, "and no long claim comes back with it");
     // A write made in the meantime is accepted, with the same short context.
     let long = state.seen();
-    state.applied(Some(&long), dot(3, 2), 1, stamp, bytes(b"ab"), valid);
+    state.applied(Some(&long), dot(3, 2), 1, stamp, FragmentValue::new(bytes(b"ab"), valid));
     let KeyState::Lattice(next) = rest(gc_marker.accept(&KeyState::Lattice(state))) else { panic!() };
     assert_eq!(next.seen(), DotSet::single(dot(3, 2), 0));
     assert_eq!(next.iter().map(|fragment| fragment.value.clone()).collect::<Vec<_>>(), ["ab"]);
@@ -150,17 +160,27 @@ fn retire() -> GcAction {
 fn a_late_checkpointed_operand_does_not_outlive_a_delete_of_the_value() {
     let stamp = Stamp { millis: 1, logical: 0 };
     let mut state = Fragments::default();
-    state.put(dot(1, 1), 0, stamp, Bytes::from_static(b"dead"), ValidationStatus::valid(1));
+    state.put(
+        dot(1, 1),
+        0,
+        stamp,
+        FragmentValue::new(Bytes::from_static(b"dead"), ValidationStatus::valid(1)),
+    );
     let straggler = KeyState::Lattice(state.clone());
     let base = state.seen();
-    state.applied(Some(&base), dot(3, 1), 0, stamp, Bytes::from_static(b"lives"), ValidationStatus::valid(1));
+    state.applied(
+        Some(&base),
+        dot(3, 1),
+        0,
+        stamp,
+        FragmentValue::new(Bytes::from_static(b"lives"), ValidationStatus::valid(1)),
+    );
     state.checkpoint(
         &state.seen(),
         dot(3, 2),
         1,
         stamp,
-        Bytes::from_static(b"lives"),
-        ValidationStatus::valid(1),
+        FragmentValue::new(Bytes::from_static(b"lives"), ValidationStatus::valid(1)),
     );
     let gc_marker = gc_marker(KeyState::Lattice(state), retire());
     assert_eq!(gc_marker.accept(&straggler), Filtered::Covered);
@@ -171,15 +191,14 @@ fn a_late_checkpointed_operand_does_not_outlive_a_delete_of_the_value() {
 fn a_reaped_lattice_refuses_what_an_older_gc_marker_of_the_key_had_seen() {
     let stamp = Stamp { millis: 1, logical: 0 };
     let mut old = Fragments::default();
-    old.put(dot(1, 1), 0, stamp, Bytes::from_static(b"old"), ValidationStatus::valid(1));
+    old.put(dot(1, 1), 0, stamp, FragmentValue::new(Bytes::from_static(b"old"), ValidationStatus::valid(1)));
     let mut state = old.clone();
     state.checkpoint(
         &old.seen(),
         dot(3, 1),
         0,
         stamp,
-        Bytes::from_static(b"old"),
-        ValidationStatus::valid(1),
+        FragmentValue::new(Bytes::from_static(b"old"), ValidationStatus::valid(1)),
     );
     let older = gc_marker(KeyState::Lattice(state.clone()), GcAction::Retire(vec![ActorId(1)]));
     let KeyState::Lattice(mut state) = older.shortened(&KeyState::Lattice(state)).unwrap() else { panic!() };
@@ -199,11 +218,17 @@ fn a_reap_that_comes_late_takes_nothing_from_a_value_that_was_written_since() {
     // In the second case only dead actors wrote the value, so afterwards only its checkpoint names it.
     for writer in [dot(3, 1), dot(2, 1)] {
         let mut state = Fragments::default();
-        state.put(dot(1, 1), 0, stamp, bytes(b"old"), valid.clone());
+        state.put(dot(1, 1), 0, stamp, FragmentValue::new(bytes(b"old"), valid.clone()));
         state.delete(&state.seen(), dot(1, 2), 1, stamp, false);
         let reaped = KeyState::Lattice(state.clone()).outline();
-        state.put(writer, 0, stamp, bytes(b"new"), valid.clone());
-        state.checkpoint(&DotSet::single(writer, 0), dot(4, 1), 0, stamp, bytes(b"new"), valid.clone());
+        state.put(writer, 0, stamp, FragmentValue::new(bytes(b"new"), valid.clone()));
+        state.checkpoint(
+            &DotSet::single(writer, 0),
+            dot(4, 1),
+            0,
+            stamp,
+            FragmentValue::new(bytes(b"new"), valid.clone()),
+        );
         let whole = KeyState::Lattice(state);
         let newer = gc_marker(whole.clone(), retire());
         let short = newer.shortened(&whole).expect("dead actors leave");
@@ -353,8 +378,14 @@ fn a_second_gc_marker_of_a_key_covers_what_the_first_did() {
 fn checkpointed_value_of(actor: u64) -> (Fragments, GcAction) {
     let (stamp, value) = (Stamp { millis: 1, logical: 0 }, Bytes::from_static(b"v"));
     let mut state = Fragments::default();
-    state.put(dot(actor, 1), 0, stamp, value.clone(), ValidationStatus::valid(1));
-    state.checkpoint(&state.seen(), dot(actor + 1, 1), 0, stamp, value, ValidationStatus::valid(1));
+    state.put(dot(actor, 1), 0, stamp, FragmentValue::new(value.clone(), ValidationStatus::valid(1)));
+    state.checkpoint(
+        &state.seen(),
+        dot(actor + 1, 1),
+        0,
+        stamp,
+        FragmentValue::new(value, ValidationStatus::valid(1)),
+    );
     (state, GcAction::Retire(vec![ActorId(actor)]))
 }
 

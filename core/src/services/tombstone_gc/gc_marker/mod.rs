@@ -82,7 +82,13 @@ impl GcMarker {
         let digest = state.digest();
         let retirement = Retirement::new(&state, &outline, &fate, false);
         let mut spent = if fate == GcAction::Remove { state.seen() } else { DotSet::new() };
-        let mut covers = state;
+        let mut covers = match state {
+            // The fragments have expired, and an outline lacks their values, so the marker covers them as deleted.
+            KeyState::Lattice(expired) if fate == GcAction::Remove => {
+                KeyState::Lattice(expired.removing(&spent))
+            }
+            state => state,
+        };
         if let Some(older) = older {
             covers = with_older(covers, &fate, older);
             if older.is_reaped() {

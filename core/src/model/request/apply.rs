@@ -1,0 +1,31 @@
+//! The options of an operation on a replicated type, and the answer to its query.
+
+use super::{Presence, VALUE_BYTES_MAX};
+use crate::base::id::Millis;
+use bytes::Bytes;
+
+/// The largest answer that an operation returns, in bytes.
+pub const ANSWER_BYTES_MAX: usize = VALUE_BYTES_MAX;
+
+/// The options of an operation. Each needs protocol 8.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ApplyOptions {
+    /// The time to live of a value that the operation creates. 0 means no expiry, and `None` uses the keyspace's
+    /// default.
+    pub ttl_ms: Option<u64>,
+    /// Whether an existing value, too, lives for at least that time from now.
+    pub extend_ttl: bool,
+    /// A query of the state that the operation produces. If it fails, the operation has no effect.
+    pub query: Option<Bytes>,
+}
+
+/// The answer to the query of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueryAnswer {
+    /// `Deleted` only for a retry, if the value has been deleted or has expired since the first attempt.
+    pub presence: Presence,
+    /// The result, in a format that the plugin defines.
+    pub result: Bytes,
+    /// When the queried state expires, if it does.
+    pub expires_at: Option<Millis>,
+}

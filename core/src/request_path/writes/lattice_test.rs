@@ -1,0 +1,355 @@
+//! Scenario tests of replicated types: their coordinator, queries, expiry and size limit.
+
+use crate::base::id::{ClientTicket, Millis, RequestId};
+use crate::base::key::SortRange;
+use crate::base::mutant::Mutant;
+use crate::model::catalog::{Change, DeleteSemantics, Policy, Protocol, Settings};
+use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::request::{
+    ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, Presence, Problem, QueryAnswer,
+    QueryReply, Request, Scan, Show, Watch, WriteReply,
+};
+use crate::model::storage_key;
+use crate::model::target::Target;
+use crate::model::version::{KeyState, codec};
+use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use crate::protocol::event::{Effect, Event};
+use crate::scenario::*;
+use bytes::Bytes;
+use std::cell::Cell;
+use std::rc::Rc;
+
+const WINDOW_MS: u64 = 1_000;
+
+fn settings(ttl_ms: Option<u64>) -> Settings {
+    Settings { ttl_ms, ..Settings::new(Policy::Lattice(named("join"))) }
+}
+
+/// Returns a cluster, and the primaries of its key in their order.
+fn cluster_with(settings: Settings) -> (Cluster, [usize; 3]) {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("k", settings);
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    let primaries = [0, 1, 2].map(|place| cluster.index(cluster_view.primaries(&target)[place]));
+    (cluster, primaries)
+}
+
+fn operation(cluster: &Cluster, word: &str, options: ApplyOptions) -> Operation {
+    let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
+    Operation::Apply { op: Bytes::copy_from_slice(word.as_bytes()), context: None, request_id, options }
+}
+
+fn with_query() -> ApplyOptions {
+    ApplyOptions { query: Some(Bytes::new()), ..ApplyOptions::default() }
+}
+
+fn wrote(outcome: Outcome) -> WriteReply {
+    match outcome {
+        Outcome::Wrote(reply) => reply,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Adds a word at one replica, and returns the answer to its query.
+fn add(cluster: &mut Cluster, node: usize, word: &str) -> QueryAnswer {
+    let operation = operation(cluster, word, with_query());
+    *wrote(cluster.request(node, Level::One, operation)).answer.expect("an answer")
+}
+
+fn query(cluster: &mut Cluster, node: usize, path: &'static str) -> QueryReply {
+    match cluster.request(node, Level::All, Operation::Query { path: path.into(), at_least: Vec::new() }) {
+        Outcome::Queried(reply) => reply,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn stored(cluster: &Cluster, node: usize) -> Option<KeyState> {
+    let id = cluster.nodes[node].cluster_view().metadata_service.by_name("k")?.id;
+    Some(codec::state(cluster.disks[node].get(&storage_key::object(id, &cluster.key))?).unwrap())
+}
+
+/// Counts the plugin calls from now on that `counts` selects.
+fn count_calls(cluster: &mut Cluster, counts: fn(&PluginCall) -> bool) -> Rc<Cell<usize>> {
+    let calls = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&calls);
+    cluster.watcher = Box::new(move |_, effect| {
+        if matches!(effect, Effect::Plugin { call, .. } if counts(call)) {
+            counted.set(counted.get() + 1);
+        }
+    });
+    calls
+}
+
+/// Cuts a node off, or reconnects it, in a way that the nodes notice.
+fn set_connected(cluster: &mut Cluster, node: usize, is_connected: bool) {
+    cluster.blocked_links.clear();
+    if !is_connected {
+        cluster.isolate(node);
+    }
+    for other in (0..3).filter(|other| *other != node) {
+        cluster.link(node, other, is_connected);
+    }
+    cluster.run();
+}
+
+fn shown(items: &[Item]) -> Vec<String> {
+    items.iter().flat_map(|item| values(item.got.as_deref().unwrap().as_ref().unwrap())).collect()
+}
+
+#[test]
+fn concurrent_operations_need_no_merge() {
+    let (mut cluster, _) = cluster_with(settings(None));
+    let merges = count_calls(&mut cluster, |call| matches!(call, PluginCall::Merge { .. }));
+    for number in 0..12 {
+        let operation = operation(&cluster, &format!("w{number}"), with_query());
+        let request = Request::strict("k".into(), cluster.key.clone(), Level::Quorum, operation);
+        let ticket = ClientTicket(cluster.next_ticket);
+        cluster.next_ticket += 1;
+        cluster.queue.push_back((number % 3, Event::Client { ticket, request }));
+    }
+    cluster.run();
+    let words = |outcome| wrote(outcome).answer.unwrap().result.split(|byte| *byte == b' ').count();
+    let mut totals = Vec::from_iter(std::mem::take(&mut cluster.outcomes).into_values().map(words));
+    totals.sort_unstable();
+    assert_eq!(totals, Vec::from_iter(1..=12), "each answer shows the state right after its operation");
+    assert_eq!(merges.get(), 0);
+}
+
+#[test]
+fn a_dead_coordinator_is_replaced() {
+    let (mut cluster, [first, _, third]) = cluster_with(settings(None));
+    add(&mut cluster, third, "a");
+    cluster.crash(first, true);
+    assert_eq!(add(&mut cluster, third, "b").result, "a b");
+}
+
+#[test]
+fn a_hung_coordinator_is_avoided_for_a_while() {
+    let (mut cluster, [first, second, _]) = cluster_with(settings(None));
+    cluster.plugin_override = |call| matches!(call, PluginCall::Apply { .. }).then_some(MockReply::Hang);
+    let retried = operation(&cluster, "a", with_query());
+    let request = Request::strict("k".into(), cluster.key.clone(), Level::Quorum, retried.clone());
+    let ticket = cluster.send(second, request);
+    cluster.run_for(5_000);
+    assert!(matches!(cluster.outcomes.remove(&ticket), Some(Outcome::Failed(_))));
+    assert_eq!(cluster.unanswered[0].0, first);
+    cluster.plugin_override = |_| None;
+    let actor_of = |cluster: &Cluster, node: usize| cluster.nodes[node].last_dot().actor;
+    assert_eq!(wrote(cluster.request(second, Level::Quorum, retried)).dot.actor, actor_of(&cluster, second));
+    cluster.run_for(11_000);
+    let later = operation(&cluster, "b", with_query());
+    assert_eq!(wrote(cluster.request(second, Level::Quorum, later)).dot.actor, actor_of(&cluster, first));
+}
+
+#[test]
+fn a_query_is_cached_until_its_input_changes() {
+    let (mut cluster, _) = cluster_with(settings(None));
+    add(&mut cluster, 0, "a");
+    let calls = count_calls(&mut cluster, |call| matches!(call, PluginCall::Query { .. }));
+    for path in ["", "", "other", "", "other"] {
+        assert_eq!(query(&mut cluster, 0, path).result, "a");
+    }
+    assert_eq!(calls.get(), 2);
+    cluster.wrote(1, Level::All, "b", Basis::Unsaid);
+    assert_eq!(query(&mut cluster, 0, "").result, "a b");
+    cluster.update(Change { plugin_config: Some("{}".into()), ..Change::default() });
+    query(&mut cluster, 0, "");
+    assert_eq!(calls.get(), 4);
+}
+
+#[test]
+fn a_failed_query_stores_nothing() {
+    let (mut cluster, _) = cluster_with(settings(None));
+    add(&mut cluster, 0, "a");
+    cluster.plugin_override = |call| {
+        let rejected = PluginAnswer::Rejected { kind: "malformed".into(), message: "no such query".into() };
+        matches!(call, PluginCall::Query { .. }).then_some(MockReply::Answer(rejected))
+    };
+    let refused = cluster.request(0, Level::All, operation(&cluster, "b", with_query()));
+    assert!(
+        matches!(refused, Outcome::Failed(Problem::InvalidArgument { field: "query", .. })),
+        "{refused:?}"
+    );
+    cluster.plugin_override = |_| None;
+    assert_eq!(add(&mut cluster, 0, "c").result, "a c");
+}
+
+#[test]
+fn a_retry_gets_an_answer() {
+    let (mut cluster, _) = cluster_with(settings(Some(WINDOW_MS)));
+    let retried = operation(&cluster, "a", with_query());
+    let first = wrote(cluster.request(0, Level::All, retried.clone()));
+    add(&mut cluster, 0, "b");
+    let again = wrote(cluster.request(1, Level::All, retried.clone()));
+    assert_eq!((again.dot, again.answer.unwrap().result), (first.dot, "a b".into()));
+    cluster.run_for(WINDOW_MS);
+    add(&mut cluster, 0, "c");
+    assert_eq!(wrote(cluster.request(2, Level::All, retried)).answer.unwrap().presence, Presence::Deleted);
+    assert_eq!(query(&mut cluster, 0, "").result, "c");
+}
+
+#[test]
+fn each_window_starts_empty() {
+    for delete_semantics in [DeleteSemantics::UpdateWins, DeleteSemantics::DeleteWins] {
+        let (mut cluster, _) = cluster_with(Settings { delete_semantics, ..settings(Some(WINDOW_MS)) });
+        let ends = Some(cluster.now.after(WINDOW_MS));
+        assert_eq!(add(&mut cluster, 0, "a").expires_at, ends);
+        cluster.run_for(WINDOW_MS - 50);
+        assert_eq!(add(&mut cluster, 1, "b").expires_at, ends);
+        assert_eq!(query(&mut cluster, 2, "").expires_at, ends);
+        assert_eq!(cluster.get(2, Level::All).siblings[0].expires_at, ends);
+        cluster.advance(50);
+        assert_eq!(query(&mut cluster, 2, "").presence, Presence::Deleted);
+        assert_eq!(cluster.get(2, Level::All).presence, Presence::Deleted);
+        assert_eq!(cluster.list(0, Level::All, 10), Ok(Vec::new()));
+        assert_eq!(add(&mut cluster, 2, "c").result, "c");
+        let Some(KeyState::Lattice(state)) = stored(&cluster, 0) else { panic!("the key is stored") };
+        assert_eq!((state.len(), state.epoch), (1, 0));
+    }
+}
+
+#[test]
+fn a_value_expires_with_its_last_put() {
+    let (mut cluster, _) = cluster_with(settings(Some(WINDOW_MS)));
+    cluster.wrote(0, Level::All, "a", Basis::Unsaid);
+    cluster.run_for(WINDOW_MS / 2);
+    cluster.wrote(1, Level::All, "b", Basis::Unsaid);
+    cluster.run_for(WINDOW_MS - 50);
+    assert_eq!(values(&cluster.get(2, Level::All)), ["a b"]);
+    cluster.advance(50);
+    cluster.wrote(1, Level::All, "c", Basis::Unsaid);
+    assert_eq!(values(&cluster.get(2, Level::All)), ["c"]);
+}
+
+/// A replica whose clock is behind still counts in the old window when the new one reaches it.
+#[test]
+fn a_slow_clock_joins_no_old_window() {
+    let next_window = |mutant| {
+        let (mut cluster, [first, _, slow]) = cluster_with(settings(Some(WINDOW_MS)));
+        cluster.set_mutant(mutant);
+        add(&mut cluster, first, "old");
+        cluster.ahead_ms[slow] = -100;
+        cluster.run_for(WINDOW_MS);
+        set_connected(&mut cluster, slow, false);
+        assert_eq!(add(&mut cluster, slow, "late").result, "late old");
+        assert_eq!(add(&mut cluster, first, "new").result, "new");
+        set_connected(&mut cluster, slow, true);
+        query(&mut cluster, slow, "");
+        cluster.run_for(WINDOW_MS / 2);
+        query(&mut cluster, first, "").result
+    };
+    assert_eq!(next_window(None), "new");
+    assert_eq!(next_window(Some(Mutant::ExpiryByClockAlone)), "late new old");
+}
+
+#[test]
+fn a_skewed_node_leaves_expiring_keys_to_others() {
+    let (mut cluster, [first, second, _]) = cluster_with(settings(None));
+    let expiring = ApplyOptions { ttl_ms: Some(3_600_000), ..ApplyOptions::default() };
+    wrote(cluster.request(first, Level::All, operation(&cluster, "a", expiring)));
+    cluster.ahead_ms[first] = 60_000;
+    cluster.run_for(3_000);
+    let refused = cluster.request(first, Level::All, operation(&cluster, "b", with_query()));
+    assert!(matches!(refused, Outcome::Failed(Problem::ClockSkew { .. })), "{refused:?}");
+    assert_eq!(add(&mut cluster, second, "c").result, "a c");
+}
+
+#[test]
+fn an_expired_key_is_collected_and_can_be_written_again() {
+    let (mut cluster, _) = cluster_with(settings(Some(WINDOW_MS)));
+    add(&mut cluster, 0, "a");
+    cluster.run_for(15_000);
+    assert_eq!([0, 1, 2].map(|node| stored(&cluster, node)), [None, None, None]);
+    assert_eq!(add(&mut cluster, 0, "b").result, "b");
+    assert_eq!(query(&mut cluster, 1, "").result, "b");
+}
+
+#[test]
+fn expiry_needs_protocol_8() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V7);
+    cluster.keyspace_with("k", settings(None));
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V8);
+    let expiring = ApplyOptions { ttl_ms: Some(WINDOW_MS), ..ApplyOptions::default() };
+    let refused = cluster.request(0, Level::All, operation(&cluster, "a", expiring));
+    assert!(
+        matches!(refused, Outcome::Failed(Problem::InvalidArgument { field: "ttl_ms", .. })),
+        "{refused:?}"
+    );
+    let change = Change { ttl_ms: Some(Some(WINDOW_MS)), ..Change::default() };
+    let reply = cluster
+        .admin_request(0, AdminRequest::UpdateKeyspace { name: "k".into(), change, if_revision: None });
+    assert!(
+        matches!(&reply, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("finalize")),
+        "{reply:?}"
+    );
+}
+
+#[test]
+fn a_record_keeps_its_deadline() {
+    let (mut cluster, _) = cluster_with(settings(Some(WINDOW_MS)));
+    let ends = add(&mut cluster, 0, "a").expires_at.unwrap();
+    let Some(KeyState::Lattice(state)) = stored(&cluster, 0) else { panic!("the key is stored") };
+    let later = KeyState::Lattice(state.with_later_expiry(5));
+    assert_eq!(later.values_expire_at(), Some(Millis(ends.0 + 5)));
+    assert_ne!(later.digest(), KeyState::Lattice(state).digest());
+    assert!(codec::is_sound(&codec::record(&later)));
+}
+
+#[test]
+fn a_scan_shows_answers() {
+    let (mut cluster, _) = cluster_with(settings(None));
+    for number in 0..70 {
+        cluster.key = format!("key {number}").into();
+        add(&mut cluster, 0, "a");
+    }
+    cluster.plugin_override = |call| match call {
+        PluginCall::Query { path, .. } => Some(MockReply::Answer(PluginAnswer::Value(path.clone()))),
+        _ => None,
+    };
+    for bytes_max in [1, 1 << 20] {
+        let scan =
+            Scan { limit: 100, show: Show::Values { bytes_max }, query: Some("q".into()), ..Scan::default() };
+        assert_eq!(shown(&cluster.scan(1, Level::Quorum, "", scan).unwrap()), ["q"; 70]);
+    }
+}
+
+#[test]
+fn a_watch_reports_an_expiry() {
+    for query in [None, Some(Bytes::new())] {
+        let (mut cluster, _) = cluster_with(settings(Some(WINDOW_MS)));
+        cluster.nodes.iter_mut().for_each(|node| node.node_services.config.collect_period_ms = 0);
+        add(&mut cluster, 0, "a");
+        let mut cursor = Bytes::new();
+        // The second request is forwarded to the node of its cursor.
+        for (node, expected) in [(0, &["a"][..]), (1, &[])] {
+            let watch = Watch { sort: SortRange::only(b""), cursor, wait_ms: 60_000, query: query.clone() };
+            let Outcome::Watched(reply) = cluster.request(node, Level::Quorum, Operation::Watch(watch))
+            else {
+                panic!("the watch failed");
+            };
+            assert_eq!(reply.items.len(), 1);
+            assert_eq!(shown(&reply.items), expected);
+            cursor = reply.cursor;
+        }
+    }
+}
+
+#[test]
+fn a_put_that_would_exceed_the_limit_is_refused() {
+    let (mut cluster, _) = cluster_with(settings(None));
+    let large = |letter: &str| letter.repeat(900_000);
+    for (node, letter) in [(0, "a"), (1, "b"), (2, "c"), (0, "d")] {
+        cluster.wrote(node, Level::All, &large(letter), Basis::Unsaid);
+    }
+    let refused =
+        Problem::TooLarge { what: "state", size_bytes: 4_500_004, limit_bytes: MERGED_BYTES_MAX as u64 };
+    assert_eq!(cluster.put(1, Level::All, &large("e"), Basis::Unsaid), Outcome::Failed(refused));
+    // This put adds nothing, so it fits. Its context must not cover what its client has not seen.
+    let context = cluster.wrote(1, Level::All, &large("a"), Basis::Unsaid).context;
+    let delete = Operation::Delete { basis: Basis::Context(context), request_id: RequestId([9; 16]) };
+    wrote(cluster.request(0, Level::All, delete));
+    wrote(cluster.request(2, Level::All, operation(&cluster, "f", ApplyOptions::default())));
+    assert_eq!(query(&mut cluster, 0, "").result.len(), 4 * 900_001 + 1);
+}
