@@ -31,6 +31,8 @@ type Keyspace struct {
 	strictness  pb.Quorum_Strictness
 	ttlMs       *uint64
 	expiresAtMs *uint64 // the expiry that an update keeps
+	extendTTL   bool
+	query       *string // nil unless the caller set one
 	contentType string
 	requestID   *string // nil unless the caller chose one
 	session     *session
@@ -73,12 +75,37 @@ func (k *Keyspace) WithStrictQuorums(strict bool) *Keyspace {
 
 // WithTTL returns a handle whose puts read as deleted after ttl. With 0 they never expire, regardless of the
 // keyspace's default. A negative ttl, such as the time until a moment that has passed, expires at once.
+//
+// An operation gives this TTL to a value that it creates. A value that exists keeps its time of expiry.
 func (k *Keyspace) WithTTL(ttl time.Duration) *Keyspace {
 	var ms uint64
 	if ttl != 0 {
 		ms = uint64(max(ttl.Milliseconds(), 1))
 	}
 	return k.with(func(k *Keyspace) { k.ttlMs = &ms })
+}
+
+// WithExtendTTL returns a handle whose operations make an existing value, too, live for at least the TTL from now.
+// That is the TTL of the handle, or else of the keyspace.
+func (k *Keyspace) WithExtendTTL(extend bool) *Keyspace {
+	return k.with(func(k *Keyspace) { k.extendTTL = extend })
+}
+
+// WithQuery returns a handle whose operations, scans and watches return the answer to a query of the keyspace's
+// replicated type; see [Keyspace.Query]. An empty path gives the whole value, such as a counter's total.
+//
+// An operation queries the state right after it, and has the result in its Answer. If the query fails, the operation
+// has no effect. In a scan or watch, the answer is the value of each entry.
+func (k *Keyspace) WithQuery(path []byte) *Keyspace {
+	return k.with(func(k *Keyspace) { k.query = new(string(path)) })
+}
+
+// queryField returns the query of a request. An empty one is not nil, which would mean none.
+func (k *Keyspace) queryField() []byte {
+	if k.query == nil {
+		return nil
+	}
+	return append([]byte{}, *k.query...)
 }
 
 // WithContentType returns a handle whose puts store the given content type with the value.

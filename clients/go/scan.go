@@ -38,7 +38,7 @@ func (k *Keyspace) Scan(ctx context.Context, keys Range) iter.Seq2[*Entry, error
 		switch {
 		case item.GetReply() != nil:
 			return k.newEntry(key, item.GetReply())
-		case item.GetProblem().GetTooLarge() != nil:
+		case item.GetProblem().GetTooLarge() != nil && k.query == nil:
 			// Siblings that do not fit into a page can still be read with a get.
 			entry, err := k.Get(ctx, key)
 			if err != nil {
@@ -66,6 +66,9 @@ func scan[T any](ctx context.Context, k *Keyspace, keys Range, show pb.ScanReque
 			Keyspace: k.name, Key: []byte(keys.Partition), Show: show, Read: k.quorum(k.read), Page: page,
 			SortPrefix: []byte(keys.Prefix), SortFrom: []byte(keys.From), SortTo: []byte(keys.To),
 			Backwards: keys.Backwards, Segment: keys.Segment, Segments: keys.Segments, Limit: keys.PageLimit,
+		}
+		if show == pb.ScanRequest_SHOW_VALUES {
+			message.Query = k.queryField()
 		}
 		var reply *pb.ScanReply
 		err := k.client.newRequest(ctx, reading, keys.Partition+string(page)).run(ctx, func(a attempt) (err *Error) {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"unicode/utf8"
+
+	pb "merganser.example/merganser/merganserv1"
 )
 
 // replicated is one key of a built-in replicated type.
@@ -55,6 +57,21 @@ func (k *Keyspace) Counter(key string) Counter { return Counter{replicated{k, ke
 // Add adds amount, which may be negative.
 func (c Counter) Add(ctx context.Context, amount int64) error {
 	return c.apply(ctx, fmt.Appendf(nil, "%+d", amount))
+}
+
+// AddAndGet is like [Counter.Add], and returns the total right after it. A retry's total may include later changes.
+func (c Counter) AddAndGet(ctx context.Context, amount int64) (total int64, err error) {
+	written, err := c.keyspace.WithQuery(nil).Apply(ctx, c.key, fmt.Appendf(nil, "%+d", amount))
+	switch {
+	case err != nil:
+		return 0, err
+	case written.GetAnswer() == nil:
+		return 0, protocolError("the amount was added, but a node of an earlier release returns no total")
+	case written.GetAnswer().GetState() != pb.State_STATE_FOUND:
+		return 0, nil // Only a retry can find that the counter has expired since.
+	}
+	err = decodeJSON(written.GetAnswer().GetResult(), &total)
+	return total, err
 }
 
 // Reset takes back the additions made so far. Concurrent ones survive.

@@ -36,7 +36,7 @@ func (k *Keyspace) WatchPartition(ctx context.Context, keys Range, cursor []byte
 }
 
 func (k *Keyspace) watch(ctx context.Context, message *pb.WatchRequest) iter.Seq2[Event, error] {
-	message.Keyspace, message.Read = k.name, k.quorum(k.read)
+	message.Keyspace, message.Read, message.Query = k.name, k.quorum(k.read), k.queryField()
 	return func(yield func(Event, error) bool) {
 		w := &watcher{keyspace: k, message: proto.CloneOf(message)}
 		w.emit = func(event Event) bool { return yield(event, nil) }

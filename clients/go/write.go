@@ -127,7 +127,10 @@ func (k *Keyspace) newDelete(key string, basis Basis) *write {
 
 func (k *Keyspace) newApply(key string, operation []byte) *write {
 	w := k.newWrite(key, operation, Basis{})
-	w.message = &pb.ApplyRequest{Keyspace: k.name, Key: []byte(key), Op: operation, RequestId: w.id, Write: k.quorum(k.write)}
+	w.message = &pb.ApplyRequest{
+		Keyspace: k.name, Key: []byte(key), Op: operation, RequestId: w.id, Write: k.quorum(k.write),
+		TtlMs: k.ttlMs, ExtendTtl: k.extendTTL, Query: k.queryField(),
+	}
 	return w
 }
 

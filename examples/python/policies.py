@@ -66,6 +66,10 @@ def count_view(page: str) -> None:
     db.keyspace("views").counter(page).add(1)
 
 
+def is_allowed(user: str, limit: int) -> bool:
+    return db.keyspace("limits").counter(user).add_and_get(1) <= limit
+
+
 def cache(page: str, html: str) -> None:
     db.keyspace("pages").put(page, html, blind=True)
 
@@ -98,6 +102,8 @@ with db:
     count_view(key)
     count_view(key)
     print("counter:", db.keyspace("views").counter(key).get())
+
+    print("limit:", is_allowed(key, 2), is_allowed(key, 2), is_allowed(key, 2))
 
     cache(key, "<h1>Tea</h1>")
     print("cache:", db.keyspace("pages").get(key).values[0].decode())

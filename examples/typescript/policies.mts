@@ -69,6 +69,10 @@ async function countView(page: string): Promise<void> {
   await db.keyspace("views").counter(page).add(1);
 }
 
+async function isAllowed(user: string, limit: number): Promise<boolean> {
+  return (await db.keyspace("limits").counter(user).addAndGet(1)) <= limit;
+}
+
 async function cache(page: string, html: string): Promise<void> {
   await db.keyspace("pages").put(page, html, { blind: true });
 }
@@ -99,6 +103,8 @@ console.log("login:", before, await refresh(key));
 await countView(key);
 await countView(key);
 console.log("counter:", String(await db.keyspace("views").counter(key).get()));
+
+console.log("limit:", await isAllowed(key, 2), await isAllowed(key, 2), await isAllowed(key, 2));
 
 await cache(key, "<h1>Tea</h1>");
 console.log("cache:", (await db.keyspace("pages").get(key)).text());

@@ -6,7 +6,7 @@ use merganser_examples::local::LocalCluster;
 use tokio::process::Command;
 
 const GUIDE: &str = "docs/how-to/choose-policy-and-quorums.md";
-const NEEDS: usize = 7;
+const NEEDS: usize = 8;
 
 /// Each client, the name of its code blocks, and its program.
 const LANGUAGES: [(&str, &str, &str); 3] = [
@@ -23,6 +23,7 @@ lease: true false true
 cart: 1 2
 login: true false
 counter: 2
+limit: true true false
 cache: <h1>Tea</h1>
 ";
 

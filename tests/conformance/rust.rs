@@ -130,7 +130,12 @@ impl RustDriver {
                 written(&keys.patch(key, patch).await?)
             }
             ("update", _) => update(&keys, &key, decode(&command["append"])).await?,
-            ("apply", _) => done(keys.apply(key, decode(&command["operation"])).await?),
+            ("apply", _) => match keys.apply(key, decode(&command["operation"])).await?.answer() {
+                Some(answer) => {
+                    json!({"result": encode(&answer.result), "expires_at_ms": answer.expires_at_ms})
+                }
+                None => json!({}),
+            },
             ("query", _) => {
                 json!({"result": encode(&keys.query(key, decode(&command["path"])).await?.result)})
             }
@@ -154,7 +159,10 @@ impl RustDriver {
             ("watch" | "watch_partition", _) => {
                 let bytes = |field: &str| decode(&command[field]);
                 let watch = if op == "watch" { keys.watch(key) } else { keys.watch_partition(key) };
-                let watch = watch.prefix(bytes("prefix")).from(bytes("from")).to(bytes("to"));
+                let mut watch = watch.prefix(bytes("prefix")).from(bytes("from")).to(bytes("to"));
+                if let Some(path) = command.get("query") {
+                    watch = watch.query(decode(path));
+                }
                 done(self.watch.replace(watch.resume(bytes("cursor")).events().boxed()))
             }
             ("idle_watches", _) => {
@@ -197,6 +205,10 @@ impl RustDriver {
         if let Some(ttl_ms) = command["ttl_ms"].as_u64() {
             keys = keys.with_ttl(Duration::from_millis(ttl_ms));
         }
+        if let Some(path) = command.get("query") {
+            keys = keys.with_apply_query(decode(path));
+        }
+        keys = keys.with_extend_ttl(command["extend_ttl"] == true);
         if let Some(id) = request_id(command) {
             keys = keys.with_request_id(id);
         }
@@ -249,6 +261,11 @@ async fn perform_typed(keys: &Keyspace, key: &[u8], op: &str, command: &Value) -
     let field = text(&command["field"]);
     Ok(match op {
         "counter_add" => done(keys.apply(key, format!("{:+}", command["amount"].as_i64().unwrap())).await?),
+        "counter_add_and_get" => {
+            let amount = format!("{:+}", command["amount"].as_i64().unwrap());
+            let written = keys.with_apply_query("").apply(key, amount).await?;
+            json!({"value": parse(&written.answer().unwrap().result)})
+        }
         "counter_get" => json!({"value": query(json!(0)).await?}),
         "set_add" => apply(json!({"add": command["member"]})).await?,
         "set_remove" => apply(json!({"remove": command["member"]})).await?,
@@ -343,6 +360,9 @@ async fn scan(keys: &Keyspace, command: &Value) -> Result<Value, Error> {
     let mut scan = if command["key"].is_null() { keys.scan() } else { keys.scan_partition(bytes("key")) };
     scan = scan.prefix(bytes("prefix")).from(bytes("from")).to(bytes("to"));
     scan = scan.page_limit(command["page_limit"].as_u64().unwrap_or_default() as u32);
+    if let Some(path) = command.get("query") {
+        scan = scan.query(decode(path));
+    }
     if command["backwards"] == true {
         scan = scan.backwards();
     }

@@ -173,7 +173,6 @@ def test_a_setting_can_be_changed_to_its_zero_value(db, node, done):
         ("context", lambda db: db.keyspace("k").put("a", "v", context="00ff")),
         ("context", lambda db: db.keyspace("k").delete("a", context="00ff")),
         ("after", lambda db: db.keyspace("k").apply("a", "+1", after="00ff")),
-        ("ttl", lambda db: db.keyspace("k", ttl=60).counter("a").add()),
         ("amount", lambda db: db.keyspace("k").counter("a").add(0.5)),
         ("ttl", lambda db: db.keyspace("k", ttl=-1)),
         ("timeout", lambda db: db.keyspace("k", timeout=float("nan"))),

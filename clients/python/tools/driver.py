@@ -259,13 +259,26 @@ class Driver:
                     )
                 )
             case "apply":
-                await done(
-                    keyspace.apply(key, decode(command["operation"]), request_id=request_id_of(command))
+                applying = keyspace.apply(
+                    key,
+                    decode(command["operation"]),
+                    ttl=value_options(command)["ttl"],
+                    extend_ttl=command.get("extend_ttl"),
+                    query=command.get("query"),
+                    request_id=request_id_of(command),
                 )
+                if (reply := await done(applying)).HasField("answer"):
+                    return {
+                        "result": encode(reply.answer.result),
+                        "expires_at_ms": reply.answer.expires_at_ms,
+                    }
             case "query":
                 return {"result": encode(await done(keyspace.query(key, decode(command["path"]))) or b"")}
             case "counter_add":
                 await done(keyspace.counter(key).add(command["amount"], request_id=request_id_of(command)))
+            case "counter_add_and_get":
+                limited = keyspace.with_options(ttl=value_options(command)["ttl"])
+                return {"value": await done(limited.counter(key).add_and_get(command["amount"]))}
             case "counter_get":
                 return {"value": await done(keyspace.counter(key).get())}
             case "set_add":
@@ -291,7 +304,12 @@ class Driver:
             case "watch_partition":
                 prefix, start, stop = (decode(command.get(name, "")) for name in ("prefix", "from", "to"))
                 self.watch = keyspace.watch_partition(
-                    key, prefix=prefix, start=start, stop=stop, cursor=decode_cursor(command)
+                    key,
+                    prefix=prefix,
+                    start=start,
+                    stop=stop,
+                    cursor=decode_cursor(command),
+                    query=command.get("query"),
                 )
             case "idle_watches":
                 self.idle += [self.in_background(keyspace.watch(key)) for _ in range(command["count"])]
@@ -310,6 +328,7 @@ class Driver:
                 stop=decode(command.get("to", "")),
                 backwards=command.get("backwards", False),
                 page_limit=command.get("page_limit", 0),
+                query=command.get("query"),
             )
             entries = await collect(scan, self.use_asyncio)
             return [{"key": encode(e.key), "sort_key": encode(e.sort_key), **values_of(e)} for e in entries]

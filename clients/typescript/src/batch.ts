@@ -23,9 +23,9 @@ type ValueOptions = Pick<PutOptions, "ttlMs" | "contentType">;
 /** One write of a batch, with the arguments of the `Keyspace` method of the same name. */
 export type BatchWrite =
   | ({ put: Key; value: Bytes } & PutBasis & ValueOptions)
-  | ({ join: Key; value: Bytes } & Pick<PutOptions, "contentType">)
+  | ({ join: Key; value: Bytes } & Pick<PutOptions, "ttlMs" | "contentType">)
   | ({ delete: Key } & DeleteBasis)
-  | ({ apply: Key; operation: Bytes } & Pick<ApplyOptions, "context">);
+  | ({ apply: Key; operation: Bytes } & Pick<ApplyOptions, "context" | "ttlMs" | "extendTtl" | "query">);
 
 /** A write of a batch whose id the caller may choose. */
 export type BatchWriteWithId = BatchWrite & Pick<PutOptions, "requestId">;

@@ -1,7 +1,8 @@
 // Typed handles on one key of a keyspace with a built-in plugin.
 
 import type { Entry } from "./entry.js";
-import { InvalidArgument, InvalidValue } from "./errors.js";
+import { InvalidArgument, InvalidValue, ServerError } from "./errors.js";
+import { State } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
@@ -9,6 +10,8 @@ import { keepNumbers } from "./numbers.js";
 import type { ApplyOptions, DocumentUpdateOptions, PutOptions, QueryOptions } from "./options.js";
 import type { Written } from "./results.js";
 import { type Round, update } from "./update.js";
+
+const isInteger = (answer: unknown): boolean => typeof answer === "bigint" || Number.isInteger(answer);
 
 abstract class Handle {
   constructor(
@@ -27,7 +30,10 @@ abstract class Handle {
     is: (answer: unknown) => boolean,
     options?: QueryOptions,
   ): Promise<T> {
-    const { result } = await this.keyspace.query(this.key, path, options);
+    return this.parse((await this.keyspace.query(this.key, path, options)).result, empty, is);
+  }
+
+  protected parse<T>(result: Buffer | undefined, empty: T, is: (answer: unknown) => boolean): T {
     const answer = result ? parseJson(result) : empty;
     if (!is(answer)) throw new InvalidValue(`the keyspace ${this.keyspace.name} does not hold this type of value`);
     return answer as T;
@@ -43,9 +49,17 @@ export class Counter extends Handle {
     return this.keyspace.apply(this.key, amount < 0 ? String(amount) : `+${amount}`, options);
   }
 
+  /** Like `add`, and returns the total right after it. A retry's total may include later changes. */
+  async addAndGet(amount: number | bigint = 1, options?: Omit<ApplyOptions, "query">): Promise<bigint> {
+    const { answer } = await this.add(amount, { ...options, query: "" });
+    if (!answer) throw new ServerError("the amount was added, but a node of an earlier release returns no total");
+    // Only a retry can find that the counter has expired since.
+    const result = answer.state === State.STATE_FOUND ? answer.result : undefined;
+    return BigInt(this.parse<number | bigint>(result, 0, isInteger));
+  }
+
   /** Returns the exact total, which is 0 for a missing key. */
   async get(options?: QueryOptions): Promise<bigint> {
-    const isInteger = (answer: unknown): boolean => typeof answer === "bigint" || Number.isInteger(answer);
     return BigInt(await this.queryJson<number | bigint>("", 0, isInteger, options));
   }
 

@@ -16,7 +16,7 @@ export {
   type PolicyAnswer,
   PolicyAnswer_Kind as AnswerKind,
 } from "./generated/merganser/v1/conflicts.js";
-export type { Acks, Dot, MergeReport, Problem, Sibling, WriteMerge } from "./generated/merganser/v1/kv.js";
+export type { Acks, Dot, MergeReport, Problem, QueryAnswer, Sibling, WriteMerge } from "./generated/merganser/v1/kv.js";
 export {
   LawCheck_Outcome as LawCheckOutcome,
   type Plugin,

@@ -119,10 +119,19 @@ export interface PatchOptions extends WriteOptions {
 export interface ApplyOptions extends WriteOptions {
   /** The operation acts on a state that covers this context, and a removal affects only what the context covers. */
   context?: Uint8Array;
+  /** If the key has no value, the time after which the new one expires; 0 means never. Default: the keyspace's. */
+  ttlMs?: number;
+  /** Makes an existing value, too, live for at least the TTL from now. */
+  extendTtl?: boolean;
+  /**
+   * A query of the state right after the operation, whose result is in `Written.answer`. If it fails, the operation
+   * has no effect.
+   */
+  query?: Bytes;
 }
 
 /** The defaults for all calls through one `Keyspace`. */
-export type KeyspaceOptions = ReadOptions & PutOptions;
+export type KeyspaceOptions = ReadOptions & PutOptions & Pick<ApplyOptions, "extendTtl">;
 
 /** What a delete is based on. */
 export type DeleteBasis =
@@ -153,11 +162,18 @@ export interface ScanOptions extends ReadOptions {
   page?: Uint8Array;
   /** Scans one of `count` disjoint parts of a whole keyspace, counted from 0. */
   segment?: { index: number; count: number };
+  /**
+   * For a replicated type, makes each entry's value the answer to this query: `""` gives a counter's total. Such a
+   * scan does not wait for the writes of a session.
+   */
+  query?: Bytes;
 }
 
 export interface WatchOptions extends ReadOptions {
   /** Continues from a `synced` event, in any process. If the cluster cannot, the watch begins with `reset`. */
   cursor?: Uint8Array;
+  /** See `ScanOptions.query`. */
+  query?: Bytes;
 }
 
 export type WatchPartitionOptions = WatchOptions & Pick<ScanOptions, "prefix" | "from" | "to">;

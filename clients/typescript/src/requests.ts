@@ -148,12 +148,20 @@ export function apply(target: Target, operation: Bytes, options: ApplyOptions): 
     sortKey: target.sortKey,
     requestId: target.requestId,
     op: toValue("the operation", operation),
+    ttlMs: options.ttlMs === undefined ? undefined : duration("ttlMs", options.ttlMs),
+    extendTtl: options.extendTtl === true,
+    query: optionalQuery(options.query),
     context: orEmpty("the context", options.context),
     write: quorum(options.write, options.strict),
     timeoutMs: 0,
     until: undefined,
   };
   return { apply: request };
+}
+
+/** Converts a query, for which being empty differs from being absent. */
+export function optionalQuery(query: Bytes | undefined): Buffer | undefined {
+  return query === undefined ? undefined : toValue("the query", query);
 }
 
 function checkBasis({ context, ifUnchangedSince, blind, ifAbsent }: Basis): void {

@@ -7,7 +7,7 @@ import { fromProblem } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, type KeyParts, orEmpty, wholeNumber } from "./input.js";
 import type { ScanOptions } from "./options.js";
-import { quorum } from "./requests.js";
+import { optionalQuery, quorum } from "./requests.js";
 import { type Result, settle } from "./results.js";
 import { idOf } from "./session.js";
 import type { Store } from "./store.js";
@@ -22,14 +22,16 @@ export interface Page {
 export async function* pages(store: Store, partition: Bytes | undefined, options: ScanOptions): AsyncGenerator<Page> {
   const request = requestOf(store, partition, options, wire.ScanRequest_Show.SHOW_VALUES);
   for await (const reply of replies(store, request, options)) {
-    const outdated = outdatedKeys(store, request.key, reply);
+    // A get would return the state, not the answer to a query.
+    const mayGet = request.query === undefined;
+    const outdated = mayGet ? outdatedKeys(store, request.key, reply) : new Map<string, KeyParts>();
     const items = new Map<string, Page["items"][number]>();
     for (const item of reply.items) {
       const { key, sortKey } = item;
       if (outdated.has(idOf(item))) continue;
       const result = settle(() => entryOf(store, item));
       // Siblings that do not fit into a page can still be read with a get.
-      if (!result.ok && result.error instanceof TooLarge) outdated.set(idOf(item), item);
+      if (mayGet && !result.ok && result.error instanceof TooLarge) outdated.set(idOf(item), item);
       items.set(idOf(item), { key, sortKey, ...result });
     }
 
@@ -77,6 +79,7 @@ function requestOf(
     keyspace: store.name,
     key,
     show,
+    query: show === wire.ScanRequest_Show.SHOW_VALUES ? optionalQuery(options.query) : undefined,
     sortFrom: orEmpty("from", options.from),
     sortTo: orEmpty("to", options.to),
     sortPrefix: orEmpty("prefix", options.prefix),

@@ -11,7 +11,7 @@ import * as wire from "./generated/merganser/v1/kv.js";
 import { type KeyParts, orEmpty } from "./input.js";
 import { type Attempt, type Link, nodeTimeoutMs } from "./link.js";
 import type { WatchPartitionOptions } from "./options.js";
-import { quorum } from "./requests.js";
+import { optionalQuery, quorum } from "./requests.js";
 import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
 
@@ -47,6 +47,7 @@ export async function* watch(
     sortTo: orEmpty("to", options.to),
     sortPrefix: orEmpty("prefix", options.prefix),
     cursor: orEmpty("cursor", options.cursor),
+    query: optionalQuery(options.query),
     read: quorum(options.read, options.strict),
   });
   const { cluster } = store;

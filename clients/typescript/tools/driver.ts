@@ -45,6 +45,8 @@ interface Command {
   abandon_ms?: number;
   value: Data;
   ttl_ms?: number;
+  extend_ttl?: boolean;
+  query?: string;
   content_type?: string;
   append: Data;
   operation: Data;
@@ -233,12 +235,17 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
       };
       return keyspace.update(key, append, options).then(nothing);
     }
-    case "apply":
-      return keyspace.apply(key, decode(command.operation), { requestId }).then(nothing);
+    case "apply": {
+      const given = { requestId, ttlMs: command.ttl_ms, extendTtl: command.extend_ttl, query: command.query };
+      const { answer } = await keyspace.apply(key, decode(command.operation), given);
+      return answer ? { result: encode(answer.result), expires_at_ms: answer.expiresAtMs } : {};
+    }
     case "query":
       return { result: encode((await keyspace.query(key, decode(command.path))).result ?? Buffer.alloc(0)) };
     case "counter_add":
       return keyspace.counter(key).add(command.amount, { requestId }).then(nothing);
+    case "counter_add_and_get":
+      return { value: await keyspace.counter(key).addAndGet(command.amount, { ttlMs: command.ttl_ms }) };
     case "counter_get":
       return { value: await keyspace.counter(key).get() };
     case "set_add":
@@ -269,7 +276,7 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
       watch =
         command.op === "watch"
           ? keyspace.watch(key, { cursor })
-          : keyspace.watchPartition(decode(command.key), { prefix, from, to, cursor });
+          : keyspace.watchPartition(decode(command.key), { prefix, from, to, cursor, query: command.query });
       return {};
     }
     case "idle_watches":
@@ -300,7 +307,14 @@ async function editDocument(keyspace: Keyspace, key: Key, command: Command): Pro
 async function scan(keyspace: Keyspace, command: Command): Promise<object> {
   const bounds = [command.key as Data | undefined, command.prefix, command.from, command.to];
   const [key, prefix, from, to] = bounds.map((data) => data && decode(data));
-  const options = { prefix, from, to, backwards: command.backwards, pageLimit: command.page_limit };
+  const options = {
+    prefix,
+    from,
+    to,
+    backwards: command.backwards,
+    pageLimit: command.page_limit,
+    query: command.query,
+  };
   const items = [];
   for await (const item of keyspace.scan(key, options)) {
     items.push({ key: encode(item.key), sort_key: encode(item.sortKey), ...valuesOf(item) });

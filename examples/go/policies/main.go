@@ -89,6 +89,11 @@ func countView(ctx context.Context, page string) error {
 	return db.Keyspace("views").Counter(page).Add(ctx, 1)
 }
 
+func isAllowed(ctx context.Context, user string, limit int64) (bool, error) {
+	total, err := db.Keyspace("limits").Counter(user).AddAndGet(ctx, 1)
+	return err == nil && total <= limit, err
+}
+
 func cache(ctx context.Context, page, html string) error {
 	_, err := db.Keyspace("pages").Put(ctx, page, []byte(html), merganser.Blind())
 	return err
@@ -124,6 +129,8 @@ func main() {
 	check(countView(ctx, key))
 	check(countView(ctx, key))
 	fmt.Println("counter:", must(db.Keyspace("views").Counter(key).Value(ctx)))
+
+	fmt.Println("limit:", must(isAllowed(ctx, key, 2)), must(isAllowed(ctx, key, 2)), must(isAllowed(ctx, key, 2)))
 
 	check(cache(ctx, key, "<h1>Tea</h1>"))
 	fmt.Printf("cache: %s\n", must(db.Keyspace("pages").Get(ctx, key)).Values()[0])

@@ -7,6 +7,7 @@ mod arguments;
 mod atomic;
 mod documents;
 mod ranges;
+mod replicated_types;
 mod retries;
 mod updates;
 mod versions;
@@ -49,6 +50,13 @@ pub(crate) const TABLE: &[Row] = table! {
     versions::deletes => POLICIES,
     versions::expiry => REGISTERS,
     versions::lattice_refusals => &[Lattice],
+    replicated_types::answers => &[Lattice],
+    replicated_types::bad_query => &[Lattice],
+    replicated_types::expiry => &[Lattice],
+    replicated_types::extension => &[Lattice],
+    replicated_types::expiring_put => &[Lattice],
+    replicated_types::scan_and_watch => &[Lattice],
+    replicated_types::query_without_a_type => &[Lww],
     atomic::context_is_a_condition => &[Atomic],
     atomic::revisions_grow => &[Atomic],
     atomic::forgotten_retry => &[Atomic],

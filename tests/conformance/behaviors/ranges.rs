@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const BACKLOG: usize = 80;
 
 /// Writes the sort keys 0, 1, … to all replicas. Each value is its sort key, and each counter is 1.
-async fn fill(cell: &Cell<'_>, count: usize) -> Result<()> {
+pub(super) async fn fill(cell: &Cell<'_>, count: usize) -> Result<()> {
     let mut writes = Vec::new();
     for number in 0..count {
         let key = merganser_client::key(text(&cell.key.0["key"]), number.to_string())?;
@@ -64,7 +64,7 @@ pub(super) async fn large_siblings(cell: &mut Cell<'_>) -> Result<()> {
 }
 
 /// Starts a watch, and returns its events up to `synced`.
-async fn catch_up(cell: &mut Cell<'_>, fields: Value) -> Result<Vec<Value>> {
+pub(super) async fn catch_up(cell: &mut Cell<'_>, fields: Value) -> Result<Vec<Value>> {
     cell.driver.ok(cell.key.op("watch_partition", fields)).await?;
     Ok(serde_json::from_value(cell.driver.ok(json!({"op": "events"})).await?["events"].take())?)
 }

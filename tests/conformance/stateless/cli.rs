@@ -16,8 +16,8 @@ use tokio::{
 };
 
 /// The fields of a command that are flags of the same name.
-const FLAGS: [&str; 8] =
-    ["content_type", "expires_at_ms", "request_id", "read", "write", "prefix", "from", "to"];
+const FLAGS: [&str; 9] =
+    ["query", "content_type", "expires_at_ms", "request_id", "read", "write", "prefix", "from", "to"];
 
 /// The exit status after a bad argument.
 const USAGE: i32 = 2;
@@ -55,6 +55,9 @@ impl Cli {
         }
         if let Some(sort_key) = command["sort_key"].as_str() {
             program.args(["--sort", sort_key]);
+        }
+        if command["extend_ttl"] == true {
+            program.arg("--extend-ttl");
         }
         if let Some(ms) = command["ttl_ms"].as_u64() {
             program.arg("--ttl").arg(if ms == 0 { "never".into() } else { format!("{ms}ms") });
@@ -100,6 +103,10 @@ impl Cli {
                 json!({"values": values(&printed), "siblings": printed["siblings"], "revision": printed["revision"]})
             }
             "query" => json!({"result": bytes(&printed["result"])}),
+            "apply" => {
+                let answer = &printed["answer"];
+                json!({"result": bytes(&answer["result"]), "expires_at_ms": answer["expires_at_ms"]})
+            }
             "scan" => {
                 let items = list(&printed["items"]).iter().map(|item| json!({"values": values(item)}));
                 json!({"items": Value::from_iter(items)})
@@ -131,7 +138,7 @@ impl Cli {
                 events.push(json!({"type": "synced", "cursor": fs::read_to_string(cursor)?}));
                 return Ok(json!({"ok": {"events": events}}));
             }
-            events.push(json!({"type": event["event"], "sort_key": bytes(&event["sort_key"])}));
+            events.push(json!({"type": event["event"], "sort_key": bytes(&event["sort_key"]), "values": values(&event)}));
         }
         let output = child.wait_with_output().await?;
         ensure!(output.status.code() == Some(USAGE), "the watch ended: {output:?}");

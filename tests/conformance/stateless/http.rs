@@ -9,7 +9,9 @@ use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 12] = [
+const PARAMETERS: [&str; 14] = [
+    "query",
+    "extend_ttl",
     "sort_key",
     "ttl_ms",
     "expires_at_ms",
@@ -163,6 +165,9 @@ impl Http {
             self.merges_at_write = body["merges_at_write"] == true;
         }
         Ok(match body["problem"].as_str() {
+            None if op == "apply" => {
+                json!({"ok": {"result": body["answer"]["result"], "expires_at_ms": body["answer"]["expires_at_ms"]}})
+            }
             None | Some("key_not_found") => {
                 json!({"ok": {"values": values(&body), "siblings": body["siblings"], "revision": body["revision"]}})
             }
@@ -214,7 +219,9 @@ impl Http {
                 }
                 for item in list(&reply["items"]) {
                     let kind = if values(&item["reply"]).is_empty() { "removed" } else { "changed" };
-                    events.push(json!({"type": kind, "sort_key": item["sort_key"]}));
+                    events.push(
+                        json!({"type": kind, "sort_key": item["sort_key"], "values": values(&item["reply"])}),
+                    );
                 }
                 is_listing = (is_listing || reply["reset"] == true) && reply["listing_done"] != true;
                 if !is_listing && reply["more"] != true {

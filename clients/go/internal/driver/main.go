@@ -62,6 +62,8 @@ type command struct {
 	RequestID        *string `json:"request_id"`
 	IfUnchanged      *bool   `json:"if_unchanged"`
 	AbandonMs        int64   `json:"abandon_ms"`
+	ExtendTTL        bool    `json:"extend_ttl"`
+	Query            *string `json:"query"`
 	TTLMs            *int64  `json:"ttl_ms"`
 	TimeoutMs        int64   `json:"timeout_ms"`
 	AttemptTimeoutMs int64   `json:"attempt_timeout_ms"`

@@ -100,7 +100,11 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 			return bytes.Join(append(values, []byte(c.Append)), []byte(",")), nil
 		})
 	case "apply":
-		_, err = keys.Apply(ctx, key, []byte(c.Operation))
+		written, err := keys.Apply(ctx, key, []byte(c.Operation))
+		if answer := written.GetAnswer(); answer != nil {
+			out["result"], out["expires_at_ms"] = blob(answer.GetResult()), answer.GetExpiresAtMs()
+		}
+		return err
 	case "query":
 		result, err := keys.Query(ctx, key, []byte(c.Path))
 		out["result"] = blob(result)
@@ -212,6 +216,9 @@ func performTyped(ctx context.Context, keys *merganser.Keyspace, key string, c *
 	switch c.Op {
 	case "counter_add":
 		return keys.Counter(key).Add(ctx, c.Amount)
+	case "counter_add_and_get":
+		out["value"], err = keys.Counter(key).AddAndGet(ctx, c.Amount)
+		return err
 	case "counter_get":
 		out["value"], err = keys.Counter(key).Value(ctx)
 		return err
@@ -285,7 +292,10 @@ func (d *driver) keyspace(c *command) *merganser.Keyspace {
 	if c.TTLMs != nil {
 		keys = keys.WithTTL(time.Duration(*c.TTLMs) * time.Millisecond)
 	}
-	return keys.WithRead(quorums[c.Read]).WithWrite(quorums[c.Write]).WithContentType(c.ContentType)
+	if c.Query != nil {
+		keys = keys.WithQuery([]byte(*c.Query))
+	}
+	return keys.WithExtendTTL(c.ExtendTTL).WithRead(quorums[c.Read]).WithWrite(quorums[c.Write]).WithContentType(c.ContentType)
 }
 
 func valuesOf(entry *merganser.Entry) []blob {

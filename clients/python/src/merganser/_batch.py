@@ -65,6 +65,9 @@ class Apply:
     op: Data
     _: KW_ONLY
     after: bytes = b""
+    ttl: Duration | None = None
+    extend_ttl: bool | None = None
+    query: Data | None = None
     request_id: bytes | None = None
 
 

@@ -224,12 +224,34 @@ class Keyspace(Handle[Mode]):
 
     @operation
     async def apply(
-        self, key: Key, op: Data, *, after: bytes = b"", request_id: bytes | None = None
+        self,
+        key: Key,
+        op: Data,
+        *,
+        after: bytes = b"",
+        ttl: Duration | None = None,
+        extend_ttl: bool | None = None,
+        query: Data | None = None,
+        request_id: bytes | None = None,
     ) -> WriteReply:
-        """Applies an operation of the keyspace's replicated type. See `get` for `after`."""
-        return await self._scope.write(
-            self._scope.apply_request(key_parts(key), op, after=after, request_id=request_id)
+        """Applies an operation of the keyspace's replicated type. See `get` for `after`.
+
+        If the key has no value, the new one expires after `ttl`. With `extend_ttl`, an existing value, too,
+        lives for at least that time from now.
+
+        `query` is run on the state right after the operation, and the reply's `answer` has its result. If it
+        fails, the operation has no effect.
+        """
+        request = self._scope.apply_request(
+            key_parts(key),
+            op,
+            after=after,
+            ttl=ttl,
+            extend_ttl=extend_ttl,
+            query=query,
+            request_id=request_id,
         )
+        return await self._scope.write(request)
 
     @operation
     async def query(self, key: Key, path: Data = b"", *, after: bytes = b"") -> bytes | None:
@@ -264,11 +286,15 @@ class Keyspace(Handle[Mode]):
         backwards: bool = False,
         segment: tuple[int, int] = (0, 0),
         page_limit: int = 0,
+        query: Data | None = None,
     ) -> Scan[Mode]:
         """Scans a partition in sort key order, or the whole keyspace in an unspecified order.
 
         In a partition, the sort keys have `prefix` and lie from `start` up to, but not including, `stop`.
         In a keyspace, `segment=(i, n)` selects one of `n` disjoint parts, which can be scanned in parallel.
+
+        For a replicated type, `query` makes each entry's value the answer to it: `""` gives a counter's
+        total. Such a scan does not wait for the writes of a session.
         """
         if not 0 <= page_limit <= 4096:
             raise invalid("page_limit", "it must be from 1 to 4,096, or 0 for the default")
@@ -284,14 +310,15 @@ class Keyspace(Handle[Mode]):
             segment=segment[0],
             segments=segment[1],
             limit=page_limit,
+            query=None if query is None else to_bytes("query", query),
             read=self._scope.read_quorum,
         )
         return Scan(self._scope, request)
 
-    def watch(self, key: Key, *, cursor: bytes | None = None) -> Watch[Mode]:
-        """Watches one key. With the `cursor` of a `Synced` event, it continues from there."""
+    def watch(self, key: Key, *, cursor: bytes | None = None, query: Data | None = None) -> Watch[Mode]:
+        """Watches one key, from the `cursor` of a `Synced` event if there is one. See `scan` for `query`."""
         partition, sort = key_parts(key)
-        return self._watch(WatchRequest(key=partition, sort_key=sort), cursor)
+        return self._watch(WatchRequest(key=partition, sort_key=sort), cursor, query)
 
     def watch_partition(
         self,
@@ -301,6 +328,7 @@ class Keyspace(Handle[Mode]):
         start: Data = b"",
         stop: Data = b"",
         cursor: bytes | None = None,
+        query: Data | None = None,
     ) -> Watch[Mode]:
         """Like `watch`, for the keys of a partition that `scan` would return."""
         request = WatchRequest(
@@ -309,7 +337,7 @@ class Keyspace(Handle[Mode]):
             sort_from=to_bytes("start", start),
             sort_to=to_bytes("stop", stop),
         )
-        return self._watch(request, cursor)
+        return self._watch(request, cursor, query)
 
     def counter(self, key: Key) -> Counter[Mode]:
         """Returns a view of a key in a `lattice:pn-counter` keyspace."""
@@ -330,7 +358,9 @@ class Keyspace(Handle[Mode]):
     def __repr__(self) -> str:
         return f"<Keyspace {self.name!r}>"
 
-    def _watch(self, request: WatchRequest, cursor: bytes | None) -> Watch[Mode]:
+    def _watch(self, request: WatchRequest, cursor: bytes | None, query: Data | None) -> Watch[Mode]:
+        if query is not None:
+            request.query = to_bytes("query", query)
         cursor = opaque_bytes("cursor", cursor or b"")
         request.MergeFrom(WatchRequest(keyspace=self.name, cursor=cursor, read=self._scope.read_quorum))
         return Watch(self._scope, request)

@@ -72,8 +72,8 @@ class Scan(Handle[Mode]):
         outdated = self._outdated_in_session(reply)
         items = {(item.key, item.sort_key): self._item(item) for item in reply.items}
         for key, item in items.items():
-            # Siblings that do not fit into a page can still be read with a get.
-            if isinstance(item, errors.TooLarge) and key not in outdated:
+            # Siblings that do not fit into a page can still be read with a get, but an answer cannot.
+            if isinstance(item, errors.TooLarge) and key not in outdated and not request.HasField("query"):
                 outdated.append(key)
         if outdated:
             for key, fresh in zip(outdated, await batch_get(self._scope, outdated), strict=True):
@@ -96,7 +96,7 @@ class Scan(Handle[Mode]):
     def _outdated_in_session(self, page: kv.ScanReply) -> list[KeyParts]:
         """Returns the keys in the page's range of which the session knows something that the page lacks."""
         session = self._scope.session
-        if session is None or not self._request.key:
+        if session is None or not self._request.key or self._request.HasField("query"):
             return []
         shown = {item.sort_key: item.reply.context for item in page.items}
         return [

@@ -51,6 +51,8 @@ class KeyspaceOptions(TypedDict, total=False):
     """Whether only primaries count toward quorums, rather than fallback replicas too."""
     ttl: Duration | None
     """The time after which a value reads as deleted. 0 means never."""
+    extend_ttl: bool
+    """Whether an operation also gives the TTL to a value that exists, rather than only to a new one."""
     content_type: str
     timeout: Duration
     """For a whole request, including its retries. Default: the client's."""
@@ -208,16 +210,25 @@ class Scope:
         )
 
     def apply_request(
-        self, key: KeyParts, op: Data, *, after: bytes = b"", request_id: bytes | None = None
+        self,
+        key: KeyParts,
+        op: Data,
+        *,
+        after: bytes = b"",
+        ttl: Duration | None = None,
+        extend_ttl: bool | None = None,
+        query: Data | None = None,
+        request_id: bytes | None = None,
     ) -> kv.ApplyRequest:
-        if self._ttl_ms:
-            raise invalid("ttl", "the keys of a replicated type cannot expire")
         return kv.ApplyRequest(
             keyspace=self.name,
             key=key[0],
             sort_key=key[1],
             op=value_bytes("operation", op),
             context=opaque_bytes("after", after) if after else None,
+            ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
+            extend_ttl=bool(self.options.get("extend_ttl") if extend_ttl is None else extend_ttl),
+            query=None if query is None else value_bytes("query", query),
             write=self.write_quorum,
             request_id=self._request_id(request_id),
         )

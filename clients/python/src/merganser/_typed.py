@@ -7,14 +7,14 @@ from functools import partial
 from typing import Any, TypeVar
 
 from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
-from merganser._decode import invalid
+from merganser._decode import invalid, protocol_error
 from merganser._entry import Entry
 from merganser._modes import Handle, Mode, operation
 from merganser._numbers import Numbers
 from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser._update import Change, call_change, update
-from merganser.v1.kv_pb2 import WriteMerge, WriteReply
+from merganser.v1.kv_pb2 import STATE_FOUND, WriteMerge, WriteReply
 
 T = TypeVar("T")
 
@@ -30,7 +30,9 @@ class _View(Handle[Mode]):
 
     async def _query(self, path: str, kind: type[T]) -> T:
         """Returns a query's JSON result, or the empty value of `kind` for a missing key."""
-        result = await self._scope.query(self._key, path)
+        return self._parse(await self._scope.query(self._key, path), kind)
+
+    def _parse(self, result: bytes | None, kind: type[T]) -> T:
         value = kind() if result is None else from_json(result)
         if not isinstance(value, kind):
             name = type(self).__name__.lower()
@@ -44,9 +46,17 @@ class Counter(_View[Mode]):
     @operation
     async def add(self, amount: int = 1, *, request_id: bytes | None = None) -> WriteReply:
         """Adds a whole number, which may be negative."""
-        if not isinstance(amount, int) or not -(1 << 63) <= amount < 1 << 63:
-            raise invalid("amount", "it must be a whole number of 64 bits")
-        return await self._apply(f"{amount:+d}", request_id)
+        return await self._apply(_addition(amount), request_id)
+
+    @operation
+    async def add_and_get(self, amount: int = 1, *, request_id: bytes | None = None) -> int:
+        """Like `add`, and returns the total right after it. A retry's total may include later changes."""
+        request = self._scope.apply_request(self._key, _addition(amount), query="", request_id=request_id)
+        reply = await self._scope.write(request)
+        if not reply.HasField("answer"):
+            raise protocol_error("the amount was added, but a node of an earlier release returns no total")
+        # Only a retry can find that the counter has expired since.
+        return self._parse(reply.answer.result if reply.answer.state == STATE_FOUND else None, int)
 
     @operation
     async def reset(self, *, request_id: bytes | None = None) -> WriteReply:
@@ -170,6 +180,12 @@ class Document(_View[Mode]):
         if on_merge is not None and written.merge is not None:
             await call_change(self._scope, on_merge, written.merge)
         return document
+
+
+def _addition(amount: int) -> str:
+    if not isinstance(amount, int) or not -(1 << 63) <= amount < 1 << 63:
+        raise invalid("amount", "it must be a whole number of 64 bits")
+    return f"{amount:+d}"
 
 
 def _text_of(function: str, document: object, numbers: Numbers) -> str:

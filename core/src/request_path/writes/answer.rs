@@ -28,10 +28,6 @@ impl Write {
         answer: PluginAnswer,
         expires_at: Option<Millis>,
     ) -> Result<Box<QueryAnswer>, Problem> {
-        // The plugin has produced this state itself, so whatever the kind of a rejection, it is about the query.
-        if let PluginAnswer::Rejected { message, .. } = answer {
-            return Err(Problem::InvalidArgument { field: "query", reason: message });
-        }
         if let PluginAnswer::Failed(reason) | PluginAnswer::Broke(reason) = &answer {
             plugin_failed(ctx, &self.target.entry, format!("query: {reason}"));
         }

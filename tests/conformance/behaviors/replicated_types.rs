@@ -1,0 +1,96 @@
+//! Expiry of replicated types, and the queries that operations, scans and watches carry.
+
+use super::Cell;
+use super::ranges::{catch_up, fill};
+use crate::{eventually, rust::text};
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Adds 1 with further fields. Returns the new total, and when it expires.
+async fn add(cell: &mut Cell<'_>, fields: Value) -> Result<(String, u64)> {
+    let answer = cell.driver.ok(cell.key.with(json!({"query": ""})).with(fields).apply("+1")).await?;
+    Ok((text(&answer["result"]).into(), answer["expires_at_ms"].as_u64().context("no time of expiry")?))
+}
+
+async fn await_expiry(cell: &mut Cell<'_>) -> Result<()> {
+    eventually(async || {
+        same!(cell.values().await?, json!([]));
+        Ok(())
+    })
+    .await
+}
+
+/// An operation returns the new total, and so does its retry.
+pub(super) async fn answers(cell: &mut Cell<'_>) -> Result<()> {
+    same!(add(cell, json!({})).await?, ("1".into(), 0));
+    let id = json!({"request_id": cell.with_request_id().await?.0["request_id"]});
+    same!(add(cell, id.clone()).await?.0, "2");
+    same!(add(cell, id).await?.0, "2");
+    same!(add(cell, json!({})).await?.0, "3");
+    // Only the libraries have typed counters.
+    if !["http", "cli"].contains(&cell.driver.client) {
+        same!(cell.driver.ok(cell.key.op("counter_add_and_get", json!({"amount": -5}))).await?["value"], -2);
+    }
+    Ok(())
+}
+
+/// An operation whose query is refused has no effect.
+pub(super) async fn bad_query(cell: &mut Cell<'_>) -> Result<()> {
+    let bad = cell.key.with(json!({"query": "no such query"}));
+    same!(cell.driver.code(bad.apply("+1")).await?, "invalid_argument");
+    same!(add(cell, json!({})).await?.0, "1");
+    Ok(())
+}
+
+/// The first operation after the expiry starts from zero.
+pub(super) async fn expiry(cell: &mut Cell<'_>) -> Result<()> {
+    add(cell, json!({"ttl_ms": 1})).await?;
+    await_expiry(cell).await?;
+    same!(add(cell, json!({})).await?, ("1".into(), 0));
+    Ok(())
+}
+
+/// A later operation moves the time of expiry only on request, and never to an earlier time.
+pub(super) async fn extension(cell: &mut Cell<'_>) -> Result<()> {
+    let (_, first) = add(cell, json!({"ttl_ms": HOUR_MS})).await?;
+    ensure!(first > 0, "the value does not expire");
+    same!(add(cell, json!({"ttl_ms": 2 * HOUR_MS})).await?, ("2".into(), first));
+    same!(add(cell, json!({"ttl_ms": 1, "extend_ttl": true})).await?, ("3".into(), first));
+    let (_, extended) = add(cell, json!({"ttl_ms": 3 * HOUR_MS, "extend_ttl": true})).await?;
+    ensure!(extended > first + HOUR_MS, "{first} was extended to {extended}");
+    let without_ttl = cell.key.with(json!({"extend_ttl": true}));
+    same!(cell.driver.code(without_ttl.apply("+1")).await?, "invalid_argument");
+    Ok(())
+}
+
+/// A state that is put with a time to live expires.
+pub(super) async fn expiring_put(cell: &mut Cell<'_>) -> Result<()> {
+    cell.driver.ok(cell.key.apply("+1")).await?;
+    let state = cell.values().await?[0].take();
+    cell.driver.ok(cell.key.delete("context")).await?;
+    cell.driver.ok(cell.key.with(json!({"ttl_ms": 1})).put(state, "blind")).await?;
+    await_expiry(cell).await
+}
+
+/// With a query, scans and watches show totals instead of encoded states.
+pub(super) async fn scan_and_watch(cell: &mut Cell<'_>) -> Result<()> {
+    fill(cell, 2).await?;
+    fill(cell, 1).await?;
+    let scanned = cell.driver.ok(cell.key.op("scan", json!({"query": ""}))).await?;
+    let items = scanned["items"].as_array().context("no items")?;
+    same!(Value::from_iter(items.iter().map(|item| item["values"].clone())), json!([["2"], ["1"]]));
+    let mut events = catch_up(cell, json!({"query": ""})).await?;
+    events.retain(|event| event["type"] == "changed");
+    for (sort_key, total) in [("0", "2"), ("1", "1")] {
+        let last = events.iter().rfind(|event| event["sort_key"] == sort_key).context("a key is missing")?;
+        same!(last["values"], json!([total]));
+    }
+    Ok(())
+}
+
+pub(super) async fn query_without_a_type(cell: &mut Cell<'_>) -> Result<()> {
+    same!(cell.driver.code(cell.key.op("scan", json!({"query": ""}))).await?, "invalid_argument");
+    Ok(())
+}
