@@ -1600,7 +1600,7 @@ func (*ResolveRequest_Delete) isResolveRequest_Choice() {}
 type DryRunRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	// A resolver or a three-way plugin.
+	// A plugin that the keyspace could attach.
 	//
 	// Types that are valid to be assigned to Candidate:
 	//
@@ -1734,7 +1734,11 @@ type DryRunReply struct {
 	// The candidate.
 	PluginHash []byte `protobuf:"bytes,6,opt,name=plugin_hash,json=pluginHash,proto3" json:"plugin_hash,omitempty"`
 	// The number of open conflicts for which a three-way candidate got no common ancestor.
-	WithoutBase   uint32 `protobuf:"varint,7,opt,name=without_base,json=withoutBase,proto3" json:"without_base,omitempty"`
+	WithoutBase uint32 `protobuf:"varint,7,opt,name=without_base,json=withoutBase,proto3" json:"without_base,omitempty"`
+	// In a lattice keyspace, the number of keys whose state the candidate was run on. Such a key is a failure if the
+	// candidate cannot validate, merge or query the state, and a change if a query with the empty path gives another
+	// answer.
+	States        uint32 `protobuf:"varint,8,opt,name=states,proto3" json:"states,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1818,11 +1822,18 @@ func (x *DryRunReply) GetWithoutBase() uint32 {
 	return 0
 }
 
+func (x *DryRunReply) GetStates() uint32 {
+	if x != nil {
+		return x.States
+	}
+	return 0
+}
+
 type DryRunFinding struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Key     []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	SortKey []byte                 `protobuf:"bytes,2,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
-	// The id of the log entry. Empty for an open conflict.
+	// The id of the log entry. Empty for an open conflict or a lattice's state.
 	EntryId string `protobuf:"bytes,3,opt,name=entry_id,json=entryId,proto3" json:"entry_id,omitempty"`
 	// The logged answer, or the current policy's for an open conflict. Values are truncated to 4 KiB.
 	Before *PolicyAnswer `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
@@ -2133,7 +2144,7 @@ const file_merganser_v1_conflicts_proto_rawDesc = "" +
 	"\rplugin_budget\x18\x05 \x01(\rR\fpluginBudget\x12\x12\n" +
 	"\x04page\x18\x06 \x01(\fR\x04pageB\v\n" +
 	"\tcandidateB\x10\n" +
-	"\x0e_plugin_config\"\xf8\x01\n" +
+	"\x0e_plugin_config\"\x90\x02\n" +
 	"\vDryRunReply\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x16\n" +
 	"\x06logged\x18\x02 \x01(\rR\x06logged\x127\n" +
@@ -2142,7 +2153,8 @@ const file_merganser_v1_conflicts_proto_rawDesc = "" +
 	"\x04next\x18\x05 \x01(\fR\x04next\x12\x1f\n" +
 	"\vplugin_hash\x18\x06 \x01(\fR\n" +
 	"pluginHash\x12!\n" +
-	"\fwithout_base\x18\a \x01(\rR\vwithoutBase\"\xd1\x01\n" +
+	"\fwithout_base\x18\a \x01(\rR\vwithoutBase\x12\x16\n" +
+	"\x06states\x18\b \x01(\rR\x06states\"\xd1\x01\n" +
 	"\rDryRunFinding\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\bsort_key\x18\x02 \x01(\fR\asortKey\x12\x19\n" +

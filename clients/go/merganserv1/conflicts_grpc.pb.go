@@ -52,6 +52,7 @@ type ConflictsClient interface {
 	// Replaces the versions that Explain showed. Also requires the `write` right.
 	Resolve(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*WriteReply, error)
 	// Runs a candidate plugin on one page of the open conflicts, or after those on one page of the logged ones.
+	// In a lattice keyspace, it runs the candidate on one page of the stored states.
 	// It changes no key and no setting. Also requires the `attach` right.
 	DryRun(ctx context.Context, in *DryRunRequest, opts ...grpc.CallOption) (*DryRunReply, error)
 }
@@ -154,6 +155,7 @@ type ConflictsServer interface {
 	// Replaces the versions that Explain showed. Also requires the `write` right.
 	Resolve(context.Context, *ResolveRequest) (*WriteReply, error)
 	// Runs a candidate plugin on one page of the open conflicts, or after those on one page of the logged ones.
+	// In a lattice keyspace, it runs the candidate on one page of the stored states.
 	// It changes no key and no setting. Also requires the `attach` right.
 	DryRun(context.Context, *DryRunRequest) (*DryRunReply, error)
 	mustEmbedUnimplementedConflictsServer()

@@ -885,7 +885,8 @@ type UpdateKeyspaceRequest struct {
 	// Applies the change only if the keyspace still has this revision. Empty = the revision known to the node
 	// that receives the request, so a concurrent change still causes a `Conflict`.
 	IfRevision string `protobuf:"bytes,4,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"`
-	// Allows switching to another lattice module, even though it may be unable to read the stored states.
+	// Switches to another lattice module without a check. Otherwise the node tries the module on a sample of the
+	// states, and refuses one that cannot read them or, except in a rollback, gives other answers.
 	ForceLatticeChange bool `protobuf:"varint,5,opt,name=force_lattice_change,json=forceLatticeChange,proto3" json:"force_lattice_change,omitempty"`
 	// Stops retaining the modules that the keyspace used before, so that they can be removed.
 	ForgetFormerPlugins bool `protobuf:"varint,6,opt,name=forget_former_plugins,json=forgetFormerPlugins,proto3" json:"forget_former_plugins,omitempty"`
@@ -893,7 +894,7 @@ type UpdateKeyspaceRequest struct {
 	// `operator` right.
 	AllowUnlawfulPlugin bool `protobuf:"varint,7,opt,name=allow_unlawful_plugin,json=allowUnlawfulPlugin,proto3" json:"allow_unlawful_plugin,omitempty"`
 	// Returns to the previous policy, with the plugin configuration and budget that it had. A second rollback
-	// undoes the first. Requires the `attach` right, and cannot be combined with a `policy`.
+	// is refused. Requires the `attach` right, and cannot be combined with a `policy`.
 	Rollback      bool `protobuf:"varint,8,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -462,7 +462,7 @@ func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutcomeReply_Effect.Descriptor instead.
 func (OutcomeReply_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31, 0}
 }
 
 type Problem_Effect int32
@@ -514,7 +514,7 @@ func (x Problem_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Effect.Descriptor instead.
 func (Problem_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41, 0}
 }
 
 type Problem_Retry int32
@@ -570,7 +570,7 @@ func (x Problem_Retry) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Retry.Descriptor instead.
 func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40, 1}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41, 1}
 }
 
 type InvalidContext_Reason int32
@@ -626,7 +626,7 @@ func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InvalidContext_Reason.Descriptor instead.
 func (InvalidContext_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58, 0}
 }
 
 // A point on the monotonic clock of one boot of a node. The clock is never adjusted, and keeps running while
@@ -1070,7 +1070,8 @@ type Sibling struct {
 	//	*Sibling_Value
 	//	*Sibling_Tombstone
 	Content isSibling_Content `protobuf_oneof:"content"`
-	// The dots (unique write ids) of all writes that stored these bytes, in order. There is at least one.
+	// The dots (unique write ids) of all writes that stored these bytes, in order. Only the answer to a query has
+	// none.
 	Dots        []*Dot `protobuf:"bytes,3,rep,name=dots,proto3" json:"dots,omitempty"`
 	Stamp       *Stamp `protobuf:"bytes,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
@@ -1782,7 +1783,7 @@ type PutRequest struct {
 	ContentType string `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	TimeoutMs   uint32 `protobuf:"varint,9,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// The time after which the value reads as deleted. Absent = the keyspace's default. 0 = never, regardless
-	// of that default. Not supported in lattice keyspaces.
+	// of that default. A lattice's value expires with the last of its puts.
 	TtlMs *uint64 `protobuf:"varint,10,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	// The deadline at which the client abandons this attempt, on the receiving node's clock (see `Now`). If the
 	// request arrives later, or the deadline refers to an earlier boot, it fails with `Late` instead of being
@@ -2329,7 +2330,16 @@ type ApplyRequest struct {
 	// `Stale`.
 	Context []byte `protobuf:"bytes,8,opt,name=context,proto3" json:"context,omitempty"`
 	// See `GetRequest.sort_key`.
-	SortKey       []byte `protobuf:"bytes,9,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
+	SortKey []byte `protobuf:"bytes,9,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
+	// If the key has no value, the time after which the new one reads as deleted. Absent = the keyspace's default.
+	// 0 = never. An existing value keeps its time of expiry, unless `extend_ttl` is set. The first operation after
+	// the expiry starts from an empty state. Nodes of earlier releases ignore this field and the next two.
+	TtlMs *uint64 `protobuf:"varint,11,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
+	// An existing value, too, lives for at least the TTL from now. Its time of expiry never moves earlier.
+	ExtendTtl bool `protobuf:"varint,12,opt,name=extend_ttl,json=extendTtl,proto3" json:"extend_ttl,omitempty"`
+	// A query, as in `QueryRequest.path`, of the state right after this operation. The reply has its answer, of at
+	// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right.
+	Query         []byte `protobuf:"bytes,13,opt,name=query,proto3,oneof" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2423,6 +2433,27 @@ func (x *ApplyRequest) GetContext() []byte {
 func (x *ApplyRequest) GetSortKey() []byte {
 	if x != nil {
 		return x.SortKey
+	}
+	return nil
+}
+
+func (x *ApplyRequest) GetTtlMs() uint64 {
+	if x != nil && x.TtlMs != nil {
+		return *x.TtlMs
+	}
+	return 0
+}
+
+func (x *ApplyRequest) GetExtendTtl() bool {
+	if x != nil {
+		return x.ExtendTtl
+	}
+	return false
+}
+
+func (x *ApplyRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
 	}
 	return nil
 }
@@ -2541,7 +2572,9 @@ type QueryReply struct {
 	// why.
 	Resolution *Resolution `protobuf:"bytes,5,opt,name=resolution,proto3" json:"resolution,omitempty"`
 	// See `GetReply.heeds_at_least`.
-	HeedsAtLeast  bool `protobuf:"varint,6,opt,name=heeds_at_least,json=heedsAtLeast,proto3" json:"heeds_at_least,omitempty"`
+	HeedsAtLeast bool `protobuf:"varint,6,opt,name=heeds_at_least,json=heedsAtLeast,proto3" json:"heeds_at_least,omitempty"`
+	// The Unix time, in milliseconds, at which the queried state expires. 0 = never.
+	ExpiresAtMs   uint64 `protobuf:"varint,7,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2618,6 +2651,13 @@ func (x *QueryReply) GetHeedsAtLeast() bool {
 	return false
 }
 
+func (x *QueryReply) GetExpiresAtMs() uint64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
+}
+
 // Keys that share a partition key are stored together on the same nodes, ordered by sort key.
 type ScanRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2654,7 +2694,11 @@ type ScanRequest struct {
 	Segment uint32 `protobuf:"varint,14,opt,name=segment,proto3" json:"segment,omitempty"`
 	// With SHOW_VALUES, for clients that only read: a key with a single value may be returned as
 	// `ScanItem.value`, without context, dot, timestamp or content type.
-	Bare          bool `protobuf:"varint,15,opt,name=bare,proto3" json:"bare,omitempty"`
+	Bare bool `protobuf:"varint,15,opt,name=bare,proto3" json:"bare,omitempty"`
+	// With SHOW_VALUES, for a replicated type: a query, as in `QueryRequest.path`. Each item then has the answer as
+	// its only value, without dots or a timestamp, and a page has at most 64 items. Nodes of earlier releases ignore
+	// this field.
+	Query         []byte `protobuf:"bytes,16,opt,name=query,proto3,oneof" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2792,6 +2836,13 @@ func (x *ScanRequest) GetBare() bool {
 		return x.Bare
 	}
 	return false
+}
+
+func (x *ScanRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
 }
 
 type ScanReply struct {
@@ -3122,7 +3173,9 @@ type WatchRequest struct {
 	// and an empty reply may come earlier.
 	WaitMs *uint32 `protobuf:"varint,9,opt,name=wait_ms,json=waitMs,proto3,oneof" json:"wait_ms,omitempty"`
 	// How long the node waits for replicas. 0 = the server's default.
-	TimeoutMs     uint32 `protobuf:"varint,10,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	TimeoutMs uint32 `protobuf:"varint,10,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// See `ScanRequest.query`. The call fails if the query fails for any key, or has an answer above 3 MiB.
+	Query         []byte `protobuf:"bytes,11,opt,name=query,proto3,oneof" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3225,6 +3278,13 @@ func (x *WatchRequest) GetTimeoutMs() uint32 {
 		return x.TimeoutMs
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
 }
 
 type WatchReply struct {
@@ -3332,7 +3392,10 @@ type WriteReply struct {
 	AcceptsBase bool `protobuf:"varint,8,opt,name=accepts_base,json=acceptsBase,proto3" json:"accepts_base,omitempty"`
 	// In an atomic keyspace, a fencing token of 16 bytes. Compared bytewise, it is higher than that of every earlier
 	// write of the key, even across deletes. A retry gets the revision of its first attempt. Empty in other keyspaces.
-	Revision      []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The answer to `ApplyRequest.query`. Absent if the node runs an earlier release, or if the reply to a batch
+	// would otherwise be too large.
+	Answer        *QueryAnswer `protobuf:"bytes,11,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3430,6 +3493,76 @@ func (x *WriteReply) GetRevision() []byte {
 	return nil
 }
 
+func (x *WriteReply) GetAnswer() *QueryAnswer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+// The answer to the query of an operation. For a retry, it includes the operation once, and may include later ones.
+type QueryAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// STATE_DELETED only for a retry, if the value has been deleted or has expired since the first attempt.
+	State  State  `protobuf:"varint,1,opt,name=state,proto3,enum=merganser.v1.State" json:"state,omitempty"`
+	Result []byte `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	// See `QueryReply.expires_at_ms`.
+	ExpiresAtMs   uint64 `protobuf:"varint,3,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryAnswer) Reset() {
+	*x = QueryAnswer{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryAnswer) ProtoMessage() {}
+
+func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
+func (*QueryAnswer) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *QueryAnswer) GetState() State {
+	if x != nil {
+		return x.State
+	}
+	return State_STATE_NOT_FOUND
+}
+
+func (x *QueryAnswer) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *QueryAnswer) GetExpiresAtMs() uint64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
+}
+
 // How a write was merged, in a keyspace that merges at write.
 type WriteMerge struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3446,7 +3579,7 @@ type WriteMerge struct {
 
 func (x *WriteMerge) Reset() {
 	*x = WriteMerge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3458,7 +3591,7 @@ func (x *WriteMerge) String() string {
 func (*WriteMerge) ProtoMessage() {}
 
 func (x *WriteMerge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3471,7 +3604,7 @@ func (x *WriteMerge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteMerge.ProtoReflect.Descriptor instead.
 func (*WriteMerge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WriteMerge) GetReport() *MergeReport {
@@ -3525,7 +3658,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3537,7 +3670,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3550,7 +3683,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OutcomeRequest) GetKeyspace() string {
@@ -3646,7 +3779,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3658,7 +3791,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3671,7 +3804,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OutcomeReply) GetEffect() OutcomeReply_Effect {
@@ -3704,7 +3837,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3849,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3862,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BatchGetRequest) GetItems() []*GetRequest {
@@ -3748,7 +3881,7 @@ type BatchGetReply struct {
 
 func (x *BatchGetReply) Reset() {
 	*x = BatchGetReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3893,7 @@ func (x *BatchGetReply) String() string {
 func (*BatchGetReply) ProtoMessage() {}
 
 func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3906,7 @@ func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetReply.ProtoReflect.Descriptor instead.
 func (*BatchGetReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BatchGetReply) GetItems() []*GetOutcome {
@@ -3796,7 +3929,7 @@ type GetOutcome struct {
 
 func (x *GetOutcome) Reset() {
 	*x = GetOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +3941,7 @@ func (x *GetOutcome) String() string {
 func (*GetOutcome) ProtoMessage() {}
 
 func (x *GetOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +3954,7 @@ func (x *GetOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcome.ProtoReflect.Descriptor instead.
 func (*GetOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetOutcome) GetOutcome() isGetOutcome_Outcome {
@@ -3874,7 +4007,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3886,7 +4019,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3899,7 +4032,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BatchWriteRequest) GetItems() []*WriteItem {
@@ -3923,7 +4056,7 @@ type WriteItem struct {
 
 func (x *WriteItem) Reset() {
 	*x = WriteItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4068,7 @@ func (x *WriteItem) String() string {
 func (*WriteItem) ProtoMessage() {}
 
 func (x *WriteItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4081,7 @@ func (x *WriteItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItem.ProtoReflect.Descriptor instead.
 func (*WriteItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WriteItem) GetWrite() isWriteItem_Write {
@@ -4016,7 +4149,7 @@ type BatchWriteReply struct {
 
 func (x *BatchWriteReply) Reset() {
 	*x = BatchWriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4161,7 @@ func (x *BatchWriteReply) String() string {
 func (*BatchWriteReply) ProtoMessage() {}
 
 func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4174,7 @@ func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteReply.ProtoReflect.Descriptor instead.
 func (*BatchWriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BatchWriteReply) GetItems() []*WriteOutcome {
@@ -4064,7 +4197,7 @@ type WriteOutcome struct {
 
 func (x *WriteOutcome) Reset() {
 	*x = WriteOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4209,7 @@ func (x *WriteOutcome) String() string {
 func (*WriteOutcome) ProtoMessage() {}
 
 func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4222,7 @@ func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutcome.ProtoReflect.Descriptor instead.
 func (*WriteOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WriteOutcome) GetOutcome() isWriteOutcome_Outcome {
@@ -4155,7 +4288,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4300,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4313,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -4331,7 +4464,7 @@ type PipelineReply struct {
 
 func (x *PipelineReply) Reset() {
 	*x = PipelineReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4343,7 +4476,7 @@ func (x *PipelineReply) String() string {
 func (*PipelineReply) ProtoMessage() {}
 
 func (x *PipelineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4356,7 +4489,7 @@ func (x *PipelineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineReply.ProtoReflect.Descriptor instead.
 func (*PipelineReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PipelineReply) GetId() uint64 {
@@ -4516,7 +4649,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4528,7 +4661,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4541,7 +4674,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Problem) GetCode() uint32 {
@@ -4966,7 +5099,7 @@ type NotEnoughReplicas struct {
 
 func (x *NotEnoughReplicas) Reset() {
 	*x = NotEnoughReplicas{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4978,7 +5111,7 @@ func (x *NotEnoughReplicas) String() string {
 func (*NotEnoughReplicas) ProtoMessage() {}
 
 func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4991,7 +5124,7 @@ func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotEnoughReplicas.ProtoReflect.Descriptor instead.
 func (*NotEnoughReplicas) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NotEnoughReplicas) GetNeeded() uint32 {
@@ -5039,7 +5172,7 @@ type Uncertain struct {
 
 func (x *Uncertain) Reset() {
 	*x = Uncertain{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5184,7 @@ func (x *Uncertain) String() string {
 func (*Uncertain) ProtoMessage() {}
 
 func (x *Uncertain) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5197,7 @@ func (x *Uncertain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uncertain.ProtoReflect.Descriptor instead.
 func (*Uncertain) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Uncertain) GetDot() *Dot {
@@ -5104,7 +5237,7 @@ type RequestIdReused struct {
 
 func (x *RequestIdReused) Reset() {
 	*x = RequestIdReused{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5249,7 @@ func (x *RequestIdReused) String() string {
 func (*RequestIdReused) ProtoMessage() {}
 
 func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5262,7 @@ func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestIdReused.ProtoReflect.Descriptor instead.
 func (*RequestIdReused) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 // The caller lacks a right (PERMISSION_DENIED) or is not authenticated (UNAUTHENTICATED). Nothing was
@@ -5149,7 +5282,7 @@ type MissingRight struct {
 
 func (x *MissingRight) Reset() {
 	*x = MissingRight{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5294,7 @@ func (x *MissingRight) String() string {
 func (*MissingRight) ProtoMessage() {}
 
 func (x *MissingRight) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5307,7 @@ func (x *MissingRight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingRight.ProtoReflect.Descriptor instead.
 func (*MissingRight) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MissingRight) GetPrincipal() string {
@@ -5209,7 +5342,7 @@ type Conflict struct {
 
 func (x *Conflict) Reset() {
 	*x = Conflict{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5221,7 +5354,7 @@ func (x *Conflict) String() string {
 func (*Conflict) ProtoMessage() {}
 
 func (x *Conflict) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5234,7 +5367,7 @@ func (x *Conflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conflict.ProtoReflect.Descriptor instead.
 func (*Conflict) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Conflict) GetRevision() string {
@@ -5257,7 +5390,7 @@ type LimitReached struct {
 
 func (x *LimitReached) Reset() {
 	*x = LimitReached{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +5402,7 @@ func (x *LimitReached) String() string {
 func (*LimitReached) ProtoMessage() {}
 
 func (x *LimitReached) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +5415,7 @@ func (x *LimitReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReached.ProtoReflect.Descriptor instead.
 func (*LimitReached) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LimitReached) GetWhat() string {
@@ -5326,7 +5459,7 @@ type SiblingLimit struct {
 
 func (x *SiblingLimit) Reset() {
 	*x = SiblingLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5338,7 +5471,7 @@ func (x *SiblingLimit) String() string {
 func (*SiblingLimit) ProtoMessage() {}
 
 func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5351,7 +5484,7 @@ func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiblingLimit.ProtoReflect.Descriptor instead.
 func (*SiblingLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SiblingLimit) GetSiblings() uint32 {
@@ -5404,7 +5537,7 @@ type OperandLimit struct {
 
 func (x *OperandLimit) Reset() {
 	*x = OperandLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5416,7 +5549,7 @@ func (x *OperandLimit) String() string {
 func (*OperandLimit) ProtoMessage() {}
 
 func (x *OperandLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5429,7 +5562,7 @@ func (x *OperandLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperandLimit.ProtoReflect.Descriptor instead.
 func (*OperandLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OperandLimit) GetOperands() uint32 {
@@ -5479,7 +5612,7 @@ type Stale struct {
 
 func (x *Stale) Reset() {
 	*x = Stale{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5624,7 @@ func (x *Stale) String() string {
 func (*Stale) ProtoMessage() {}
 
 func (x *Stale) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5637,7 @@ func (x *Stale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stale.ProtoReflect.Descriptor instead.
 func (*Stale) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Stale) GetMissing() []*Dot {
@@ -5530,7 +5663,7 @@ type Changed struct {
 
 func (x *Changed) Reset() {
 	*x = Changed{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5542,7 +5675,7 @@ func (x *Changed) String() string {
 func (*Changed) ProtoMessage() {}
 
 func (x *Changed) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5555,7 +5688,7 @@ func (x *Changed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Changed.ProtoReflect.Descriptor instead.
 func (*Changed) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Changed) GetContext() []byte {
@@ -5582,7 +5715,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5594,7 +5727,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5607,7 +5740,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DiskFull) GetNode() string {
@@ -5628,7 +5761,7 @@ type NotServing struct {
 
 func (x *NotServing) Reset() {
 	*x = NotServing{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5640,7 +5773,7 @@ func (x *NotServing) String() string {
 func (*NotServing) ProtoMessage() {}
 
 func (x *NotServing) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5653,7 +5786,7 @@ func (x *NotServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotServing.ProtoReflect.Descriptor instead.
 func (*NotServing) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NotServing) GetNode() string {
@@ -5674,7 +5807,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5819,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5832,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -5734,7 +5867,7 @@ type InvalidValue struct {
 
 func (x *InvalidValue) Reset() {
 	*x = InvalidValue{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5746,7 +5879,7 @@ func (x *InvalidValue) String() string {
 func (*InvalidValue) ProtoMessage() {}
 
 func (x *InvalidValue) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5759,7 +5892,7 @@ func (x *InvalidValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidValue.ProtoReflect.Descriptor instead.
 func (*InvalidValue) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *InvalidValue) GetKind() string {
@@ -5784,7 +5917,7 @@ type ContextRequired struct {
 
 func (x *ContextRequired) Reset() {
 	*x = ContextRequired{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5796,7 +5929,7 @@ func (x *ContextRequired) String() string {
 func (*ContextRequired) ProtoMessage() {}
 
 func (x *ContextRequired) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5809,7 +5942,7 @@ func (x *ContextRequired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRequired.ProtoReflect.Descriptor instead.
 func (*ContextRequired) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 // The node no longer has the value that the write is based on. Nothing was changed. Repeat the write with `base`.
@@ -5821,7 +5954,7 @@ type BaseNeeded struct {
 
 func (x *BaseNeeded) Reset() {
 	*x = BaseNeeded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +5966,7 @@ func (x *BaseNeeded) String() string {
 func (*BaseNeeded) ProtoMessage() {}
 
 func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +5979,7 @@ func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BaseNeeded.ProtoReflect.Descriptor instead.
 func (*BaseNeeded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 type InvalidContext struct {
@@ -5858,7 +5991,7 @@ type InvalidContext struct {
 
 func (x *InvalidContext) Reset() {
 	*x = InvalidContext{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5870,7 +6003,7 @@ func (x *InvalidContext) String() string {
 func (*InvalidContext) ProtoMessage() {}
 
 func (x *InvalidContext) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5883,7 +6016,7 @@ func (x *InvalidContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidContext.ProtoReflect.Descriptor instead.
 func (*InvalidContext) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *InvalidContext) GetReason() InvalidContext_Reason {
@@ -5902,7 +6035,7 @@ type UnknownKeyspace struct {
 
 func (x *UnknownKeyspace) Reset() {
 	*x = UnknownKeyspace{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6047,7 @@ func (x *UnknownKeyspace) String() string {
 func (*UnknownKeyspace) ProtoMessage() {}
 
 func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6060,7 @@ func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownKeyspace.ProtoReflect.Descriptor instead.
 func (*UnknownKeyspace) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *UnknownKeyspace) GetKeyspace() string {
@@ -5946,7 +6079,7 @@ type Overloaded struct {
 
 func (x *Overloaded) Reset() {
 	*x = Overloaded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5958,7 +6091,7 @@ func (x *Overloaded) String() string {
 func (*Overloaded) ProtoMessage() {}
 
 func (x *Overloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5971,7 +6104,7 @@ func (x *Overloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overloaded.ProtoReflect.Descriptor instead.
 func (*Overloaded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Overloaded) GetRetryAfterMs() uint32 {
@@ -5991,7 +6124,7 @@ type KeyTooHot struct {
 
 func (x *KeyTooHot) Reset() {
 	*x = KeyTooHot{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6136,7 @@ func (x *KeyTooHot) String() string {
 func (*KeyTooHot) ProtoMessage() {}
 
 func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6149,7 @@ func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTooHot.ProtoReflect.Descriptor instead.
 func (*KeyTooHot) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *KeyTooHot) GetRetryAfterMs() uint32 {
@@ -6036,7 +6169,7 @@ type Late struct {
 
 func (x *Late) Reset() {
 	*x = Late{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6181,7 @@ func (x *Late) String() string {
 func (*Late) ProtoMessage() {}
 
 func (x *Late) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6194,7 @@ func (x *Late) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Late.ProtoReflect.Descriptor instead.
 func (*Late) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 type InvalidArgument struct {
@@ -6074,7 +6207,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6086,7 +6219,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6099,7 +6232,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -6126,7 +6259,7 @@ type Unresolved struct {
 
 func (x *Unresolved) Reset() {
 	*x = Unresolved{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6138,7 +6271,7 @@ func (x *Unresolved) String() string {
 func (*Unresolved) ProtoMessage() {}
 
 func (x *Unresolved) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6151,7 +6284,7 @@ func (x *Unresolved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unresolved.ProtoReflect.Descriptor instead.
 func (*Unresolved) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Unresolved) GetReason() string {
@@ -6162,7 +6295,7 @@ func (x *Unresolved) GetReason() string {
 }
 
 // The node's clock differs from the majority's by more than 500 ms, so it rejects `lww` writes and writes
-// with a `ttl_ms`. Nothing was changed.
+// with a `ttl_ms` or to an expiring lattice. Nothing was changed.
 type ClockSkew struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How far the node's clock is ahead. Negative if it is behind.
@@ -6174,7 +6307,7 @@ type ClockSkew struct {
 
 func (x *ClockSkew) Reset() {
 	*x = ClockSkew{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6319,7 @@ func (x *ClockSkew) String() string {
 func (*ClockSkew) ProtoMessage() {}
 
 func (x *ClockSkew) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6332,7 @@ func (x *ClockSkew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockSkew.ProtoReflect.Descriptor instead.
 func (*ClockSkew) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClockSkew) GetAheadMs() int64 {
@@ -6227,7 +6360,7 @@ type GetFrame_Chunk struct {
 
 func (x *GetFrame_Chunk) Reset() {
 	*x = GetFrame_Chunk{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6239,7 +6372,7 @@ func (x *GetFrame_Chunk) String() string {
 func (*GetFrame_Chunk) ProtoMessage() {}
 
 func (x *GetFrame_Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6458,7 +6591,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	" \x01(\fR\x10ifUnchangedSince\x12\x19\n" +
 	"\bsort_key\x18\v \x01(\fR\asortKey\x12 \n" +
 	"\fmay_be_retry\x18\f \x01(\bR\n" +
-	"mayBeRetry\"\x97\x02\n" +
+	"mayBeRetry\"\x82\x03\n" +
 	"\fApplyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -6470,7 +6603,13 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\x12*\n" +
 	"\x05until\x18\a \x01(\v2\x14.merganser.v1.MomentR\x05until\x12\x18\n" +
 	"\acontext\x18\b \x01(\fR\acontext\x12\x19\n" +
-	"\bsort_key\x18\t \x01(\fR\asortKey\"\xe9\x01\n" +
+	"\bsort_key\x18\t \x01(\fR\asortKey\x12\x1a\n" +
+	"\x06ttl_ms\x18\v \x01(\x04H\x00R\x05ttlMs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"extend_ttl\x18\f \x01(\bR\textendTtl\x12\x19\n" +
+	"\x05query\x18\r \x01(\fH\x01R\x05query\x88\x01\x01B\t\n" +
+	"\a_ttl_msB\b\n" +
+	"\x06_query\"\xe9\x01\n" +
 	"\fQueryRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -6480,7 +6619,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"timeout_ms\x18\x05 \x01(\rR\ttimeoutMs\x12\x18\n" +
 	"\acontext\x18\x06 \x01(\fR\acontext\x12\x19\n" +
 	"\bat_least\x18\a \x03(\fR\aatLeast\x12\x19\n" +
-	"\bsort_key\x18\b \x01(\fR\asortKey\"\xf1\x01\n" +
+	"\bsort_key\x18\b \x01(\fR\asortKey\"\x95\x02\n" +
 	"\n" +
 	"QueryReply\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x12\x16\n" +
@@ -6490,7 +6629,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"resolution\x18\x05 \x01(\v2\x18.merganser.v1.ResolutionR\n" +
 	"resolution\x12$\n" +
-	"\x0eheeds_at_least\x18\x06 \x01(\bR\fheedsAtLeast\"\x93\x04\n" +
+	"\x0eheeds_at_least\x18\x06 \x01(\bR\fheedsAtLeast\x12\"\n" +
+	"\rexpires_at_ms\x18\a \x01(\x04R\vexpiresAtMs\"\xb8\x04\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
@@ -6509,12 +6649,14 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"timeout_ms\x18\f \x01(\rR\ttimeoutMs\x12\x1a\n" +
 	"\bsegments\x18\r \x01(\rR\bsegments\x12\x18\n" +
 	"\asegment\x18\x0e \x01(\rR\asegment\x12\x12\n" +
-	"\x04bare\x18\x0f \x01(\bR\x04bare\"M\n" +
+	"\x04bare\x18\x0f \x01(\bR\x04bare\x12\x19\n" +
+	"\x05query\x18\x10 \x01(\fH\x00R\x05query\x88\x01\x01\"M\n" +
 	"\x04Show\x12\x0f\n" +
 	"\vSHOW_VALUES\x10\x00\x12\r\n" +
 	"\tSHOW_KEYS\x10\x01\x12\x0f\n" +
 	"\vSHOW_COUNTS\x10\x02\x12\x14\n" +
-	"\x10SHOW_KEPT_COUNTS\x10\x03\"\xb1\x01\n" +
+	"\x10SHOW_KEPT_COUNTS\x10\x03B\b\n" +
+	"\x06_query\"\xb1\x01\n" +
 	"\tScanReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.merganser.v1.ScanItemR\x05items\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12,\n" +
@@ -6537,7 +6679,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\aproblem\x18\x04 \x01(\v2\x15.merganser.v1.ProblemH\x00R\aproblem\x12\x16\n" +
 	"\x05value\x18\x05 \x01(\fH\x00R\x05value\x12\x18\n" +
 	"\acontext\x18\x06 \x01(\fR\acontextB\t\n" +
-	"\aoutcome\"\xcb\x02\n" +
+	"\aoutcome\"\xf0\x02\n" +
 	"\fWatchRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1e\n" +
@@ -6551,17 +6693,19 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\await_ms\x18\t \x01(\rH\x01R\x06waitMs\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\n" +
-	" \x01(\rR\ttimeoutMsB\v\n" +
+	" \x01(\rR\ttimeoutMs\x12\x19\n" +
+	"\x05query\x18\v \x01(\fH\x02R\x05query\x88\x01\x01B\v\n" +
 	"\t_sort_keyB\n" +
 	"\n" +
-	"\b_wait_ms\"\x9f\x01\n" +
+	"\b_wait_msB\b\n" +
+	"\x06_query\"\x9f\x01\n" +
 	"\n" +
 	"WatchReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.merganser.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x14\n" +
 	"\x05reset\x18\x03 \x01(\bR\x05reset\x12!\n" +
 	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
-	"\x04more\x18\x05 \x01(\bR\x04more\"\xee\x02\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\xa1\x03\n" +
 	"\n" +
 	"WriteReply\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12\x18\n" +
@@ -6574,8 +6718,13 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"durability\x88\x01\x01\x12.\n" +
 	"\x05merge\x18\a \x01(\v2\x18.merganser.v1.WriteMergeR\x05merge\x12!\n" +
 	"\faccepts_base\x18\b \x01(\bR\vacceptsBase\x12\x1a\n" +
-	"\brevision\x18\t \x01(\fR\brevisionB\r\n" +
-	"\v_durability\"\x96\x01\n" +
+	"\brevision\x18\t \x01(\fR\brevision\x121\n" +
+	"\x06answer\x18\v \x01(\v2\x19.merganser.v1.QueryAnswerR\x06answerB\r\n" +
+	"\v_durability\"t\n" +
+	"\vQueryAnswer\x12)\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x12\x16\n" +
+	"\x06result\x18\x02 \x01(\fR\x06result\x12\"\n" +
+	"\rexpires_at_ms\x18\x03 \x01(\x04R\vexpiresAtMs\"\x96\x01\n" +
 	"\n" +
 	"WriteMerge\x121\n" +
 	"\x06report\x18\x01 \x01(\v2\x19.merganser.v1.MergeReportR\x06report\x12\x1b\n" +
@@ -6816,7 +6965,7 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_merganser_v1_kv_proto_goTypes = []any{
 	(Want)(0),                  // 0: merganser.v1.Want
 	(State)(0),                 // 1: merganser.v1.State
@@ -6857,45 +7006,46 @@ var file_merganser_v1_kv_proto_goTypes = []any{
 	(*WatchRequest)(nil),       // 36: merganser.v1.WatchRequest
 	(*WatchReply)(nil),         // 37: merganser.v1.WatchReply
 	(*WriteReply)(nil),         // 38: merganser.v1.WriteReply
-	(*WriteMerge)(nil),         // 39: merganser.v1.WriteMerge
-	(*OutcomeRequest)(nil),     // 40: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 41: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 42: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 43: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 44: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 45: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 46: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 47: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 48: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 49: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 50: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 51: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 52: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 53: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 54: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 55: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 56: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 57: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 58: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 59: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 60: merganser.v1.Stale
-	(*Changed)(nil),            // 61: merganser.v1.Changed
-	(*DiskFull)(nil),           // 62: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 63: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 64: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 65: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 66: merganser.v1.ContextRequired
-	(*BaseNeeded)(nil),         // 67: merganser.v1.BaseNeeded
-	(*InvalidContext)(nil),     // 68: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 69: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 70: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 71: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 72: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 73: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 74: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 75: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 76: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 77: merganser.v1.Durability
+	(*QueryAnswer)(nil),        // 39: merganser.v1.QueryAnswer
+	(*WriteMerge)(nil),         // 40: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),     // 41: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),       // 42: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),    // 43: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),      // 44: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),         // 45: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),  // 46: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),          // 47: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),    // 48: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),       // 49: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),    // 50: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),      // 51: merganser.v1.PipelineReply
+	(*Problem)(nil),            // 52: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),  // 53: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),          // 54: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),    // 55: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),       // 56: merganser.v1.MissingRight
+	(*Conflict)(nil),           // 57: merganser.v1.Conflict
+	(*LimitReached)(nil),       // 58: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),       // 59: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),       // 60: merganser.v1.OperandLimit
+	(*Stale)(nil),              // 61: merganser.v1.Stale
+	(*Changed)(nil),            // 62: merganser.v1.Changed
+	(*DiskFull)(nil),           // 63: merganser.v1.DiskFull
+	(*NotServing)(nil),         // 64: merganser.v1.NotServing
+	(*TooLarge)(nil),           // 65: merganser.v1.TooLarge
+	(*InvalidValue)(nil),       // 66: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),    // 67: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),         // 68: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),     // 69: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),    // 70: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),         // 71: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),          // 72: merganser.v1.KeyTooHot
+	(*Late)(nil),               // 73: merganser.v1.Late
+	(*InvalidArgument)(nil),    // 74: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),         // 75: merganser.v1.Unresolved
+	(*ClockSkew)(nil),          // 76: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),     // 77: merganser.v1.GetFrame.Chunk
+	(Durability)(0),            // 78: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
 	11,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
@@ -6915,7 +7065,7 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	20,  // 14: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
 	22,  // 15: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
 	24,  // 16: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	76,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	77,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
 	14,  // 18: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
 	11,  // 19: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
 	5,   // 20: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
@@ -6934,106 +7084,108 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	35,  // 33: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
 	34,  // 34: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
 	24,  // 35: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	51,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	52,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
 	14,  // 37: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
 	35,  // 38: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
 	16,  // 39: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
 	22,  // 40: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	77,  // 41: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	39,  // 42: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
-	21,  // 43: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
-	16,  // 44: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	14,  // 45: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	7,   // 46: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	16,  // 47: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	22,  // 48: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	15,  // 49: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	44,  // 50: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	24,  // 51: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	51,  // 52: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	46,  // 53: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	26,  // 54: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	28,  // 55: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 56: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	48,  // 57: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	38,  // 58: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	51,  // 59: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	15,  // 60: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	26,  // 61: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	28,  // 62: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 63: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	30,  // 64: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	32,  // 65: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	40,  // 66: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	24,  // 67: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	38,  // 68: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	31,  // 69: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	51,  // 70: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	33,  // 71: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	41,  // 72: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	52,  // 73: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	53,  // 74: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	58,  // 75: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	64,  // 76: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	65,  // 77: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	66,  // 78: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	68,  // 79: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	69,  // 80: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	70,  // 81: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	73,  // 82: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	74,  // 83: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	75,  // 84: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	71,  // 85: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	72,  // 86: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	54,  // 87: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	59,  // 88: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	60,  // 89: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	62,  // 90: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	63,  // 91: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	61,  // 92: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	67,  // 93: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
-	56,  // 94: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	57,  // 95: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	55,  // 96: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	8,   // 97: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	9,   // 98: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	16,  // 99: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	22,  // 100: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	16,  // 101: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	10,  // 102: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	12,  // 103: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	15,  // 104: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	15,  // 105: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	26,  // 106: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	27,  // 107: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
-	28,  // 108: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	29,  // 109: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	30,  // 110: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	32,  // 111: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	36,  // 112: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	40,  // 113: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	42,  // 114: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	45,  // 115: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	49,  // 116: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	13,  // 117: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	24,  // 118: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	25,  // 119: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	38,  // 120: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	38,  // 121: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
-	38,  // 122: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	38,  // 123: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	31,  // 124: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	33,  // 125: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	37,  // 126: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	41,  // 127: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	43,  // 128: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	47,  // 129: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	50,  // 130: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	117, // [117:131] is the sub-list for method output_type
-	103, // [103:117] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	78,  // 41: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	40,  // 42: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	39,  // 43: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
+	1,   // 44: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
+	21,  // 45: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	16,  // 46: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	14,  // 47: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	7,   // 48: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	16,  // 49: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	22,  // 50: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	15,  // 51: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	45,  // 52: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	24,  // 53: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	52,  // 54: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	47,  // 55: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	26,  // 56: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	28,  // 57: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 58: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	49,  // 59: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	38,  // 60: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	52,  // 61: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	15,  // 62: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	26,  // 63: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	28,  // 64: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 65: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	30,  // 66: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	32,  // 67: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	41,  // 68: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	24,  // 69: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	38,  // 70: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	31,  // 71: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	52,  // 72: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	33,  // 73: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	42,  // 74: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	53,  // 75: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	54,  // 76: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	59,  // 77: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	65,  // 78: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	66,  // 79: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	67,  // 80: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	69,  // 81: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	70,  // 82: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	71,  // 83: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	74,  // 84: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	75,  // 85: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	76,  // 86: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	72,  // 87: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	73,  // 88: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	55,  // 89: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	60,  // 90: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	61,  // 91: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	63,  // 92: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	64,  // 93: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	62,  // 94: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	68,  // 95: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	57,  // 96: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	58,  // 97: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	56,  // 98: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	8,   // 99: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	9,   // 100: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	16,  // 101: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	22,  // 102: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	16,  // 103: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	10,  // 104: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	12,  // 105: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	15,  // 106: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	15,  // 107: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	26,  // 108: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	27,  // 109: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	28,  // 110: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	29,  // 111: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	30,  // 112: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	32,  // 113: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	36,  // 114: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	41,  // 115: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	43,  // 116: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	46,  // 117: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	50,  // 118: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	13,  // 119: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	24,  // 120: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	25,  // 121: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	38,  // 122: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	38,  // 123: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	38,  // 124: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	38,  // 125: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	31,  // 126: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	33,  // 127: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	37,  // 128: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	42,  // 129: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	44,  // 130: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	48,  // 131: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	51,  // 132: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	119, // [119:133] is the sub-list for method output_type
+	105, // [105:119] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -7056,6 +7208,8 @@ func file_merganser_v1_kv_proto_init() {
 	}
 	file_merganser_v1_kv_proto_msgTypes[15].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[16].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[18].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[21].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[24].OneofWrappers = []any{
 		(*ScanItem_Reply)(nil),
 		(*ScanItem_Problem)(nil),
@@ -7063,24 +7217,24 @@ func file_merganser_v1_kv_proto_init() {
 	}
 	file_merganser_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[27].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[30].OneofWrappers = []any{
 		(*OutcomeRequest_RequestId)(nil),
 		(*OutcomeRequest_Dot)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[33].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[34].OneofWrappers = []any{
 		(*GetOutcome_Reply)(nil),
 		(*GetOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[35].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[36].OneofWrappers = []any{
 		(*WriteItem_Put)(nil),
 		(*WriteItem_Delete)(nil),
 		(*WriteItem_Apply)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[37].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
 		(*WriteOutcome_Reply)(nil),
 		(*WriteOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[39].OneofWrappers = []any{
 		(*PipelineRequest_Get)(nil),
 		(*PipelineRequest_Put)(nil),
 		(*PipelineRequest_Delete)(nil),
@@ -7089,7 +7243,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineRequest_Scan)(nil),
 		(*PipelineRequest_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[39].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
 		(*PipelineReply_Get)(nil),
 		(*PipelineReply_Write)(nil),
 		(*PipelineReply_Query)(nil),
@@ -7097,7 +7251,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineReply_Scan)(nil),
 		(*PipelineReply_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[41].OneofWrappers = []any{
 		(*Problem_NotEnoughReplicas)(nil),
 		(*Problem_Uncertain)(nil),
 		(*Problem_SiblingLimit)(nil),
@@ -7129,7 +7283,7 @@ func file_merganser_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   66,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

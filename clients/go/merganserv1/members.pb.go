@@ -28,7 +28,7 @@ const (
 type ChangeEffect int32
 
 const (
-	// No change is running, or it goes on.
+	// No change is running.
 	ChangeEffect_CHANGE_EFFECT_UNSPECIFIED ChangeEffect = 0
 	// It is aborted, because the old replicas serve more keys.
 	ChangeEffect_CHANGE_EFFECT_ABORTED ChangeEffect = 1
@@ -36,6 +36,8 @@ const (
 	ChangeEffect_CHANGE_EFFECT_RESUMED ChangeEffect = 2
 	// It ends, and the new change does what is left of it.
 	ChangeEffect_CHANGE_EFFECT_REPLACED ChangeEffect = 3
+	// It goes on without the lost members.
+	ChangeEffect_CHANGE_EFFECT_CONTINUED ChangeEffect = 4
 )
 
 // Enum value maps for ChangeEffect.
@@ -45,12 +47,14 @@ var (
 		1: "CHANGE_EFFECT_ABORTED",
 		2: "CHANGE_EFFECT_RESUMED",
 		3: "CHANGE_EFFECT_REPLACED",
+		4: "CHANGE_EFFECT_CONTINUED",
 	}
 	ChangeEffect_value = map[string]int32{
 		"CHANGE_EFFECT_UNSPECIFIED": 0,
 		"CHANGE_EFFECT_ABORTED":     1,
 		"CHANGE_EFFECT_RESUMED":     2,
 		"CHANGE_EFFECT_REPLACED":    3,
+		"CHANGE_EFFECT_CONTINUED":   4,
 	}
 )
 
@@ -923,7 +927,10 @@ type PreviewRequest struct {
 	Edits []*Edit `protobuf:"bytes,1,rep,name=edits,proto3" json:"edits,omitempty"`
 	// Previews the edits as of the end of all running and queued changes. Without this flag, the preview is
 	// rejected if there are any.
-	Queue         bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Queue bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Previews `Cluster.Recover` instead, with the members that the edits declare lost. All edits must be `lose`,
+	// `queue` must not be set, and the plan cannot be committed.
+	Recovery      bool `protobuf:"varint,3,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,6 +979,13 @@ func (x *PreviewRequest) GetQueue() bool {
 	return false
 }
 
+func (x *PreviewRequest) GetRecovery() bool {
+	if x != nil {
+		return x.Recovery
+	}
+	return false
+}
+
 type PreviewReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id to pass as `CommitRequest.plan`.
@@ -1005,6 +1019,8 @@ type PreviewReply struct {
 	Risks []*KeyspaceRisk `protobuf:"bytes,15,rep,name=risks,proto3" json:"risks,omitempty"`
 	// What the edits do to the running change.
 	RunningChange ChangeEffect `protobuf:"varint,16,opt,name=running_change,json=runningChange,proto3,enum=merganser.v1.ChangeEffect" json:"running_change,omitempty"`
+	// The queued changes that would never start, in readable form. This includes the second step of a change.
+	Dropped       []string `protobuf:"bytes,17,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1151,11 +1167,19 @@ func (x *PreviewReply) GetRunningChange() ChangeEffect {
 	return ChangeEffect_CHANGE_EFFECT_UNSPECIFIED
 }
 
+func (x *PreviewReply) GetDropped() []string {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
 // How lost disks affect one keyspace.
 type KeyspaceRisk struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	// The share of its keys whose replicas are all on lost disks.
+	// The share of the ring in which its replicas are all on lost disks. Keys that a running change has already copied
+	// to other members, or has not yet removed from them, survive there.
 	LostShare float64 `protobuf:"fixed64,2,opt,name=lost_share,json=lostShare,proto3" json:"lost_share,omitempty"`
 	// The share of its keys that are served now, but that the running change moves to replicas that are all lost.
 	// Their present replicas keep them, and they are served again once the lost members are removed.
@@ -1302,7 +1326,7 @@ func (x *CopiesChange) GetW() uint32 {
 	return 0
 }
 
-// The share of the keys that a member holds before and after a change.
+// The share of the keys that a member holds before and after a change. A lost member holds none afterwards.
 type Share struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -2105,10 +2129,11 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\x06copies\x18\b \x01(\v2\x1c.merganser.v1.KeyspaceCopiesH\x00R\x06copies\x12)\n" +
 	"\x0flose_datacenter\x18\t \x01(\tH\x00R\x0eloseDatacenter\x1a\a\n" +
 	"\x05PlainB\b\n" +
-	"\x06change\"P\n" +
+	"\x06change\"l\n" +
 	"\x0ePreviewRequest\x12(\n" +
 	"\x05edits\x18\x01 \x03(\v2\x12.merganser.v1.EditR\x05edits\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\bR\x05queue\"\xa3\x05\n" +
+	"\x05queue\x18\x02 \x01(\bR\x05queue\x12\x1a\n" +
+	"\brecovery\x18\x03 \x01(\bR\brecovery\"\xbd\x05\n" +
 	"\fPreviewReply\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x14\n" +
 	"\x05edits\x18\x02 \x03(\tR\x05edits\x12\x16\n" +
@@ -2127,7 +2152,8 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\tkeyspaces\x18\r \x03(\v2\x1a.merganser.v1.CopiesChangeR\tkeyspaces\x12\x12\n" +
 	"\x04lost\x18\x0e \x03(\tR\x04lost\x120\n" +
 	"\x05risks\x18\x0f \x03(\v2\x1a.merganser.v1.KeyspaceRiskR\x05risks\x12A\n" +
-	"\x0erunning_change\x18\x10 \x01(\x0e2\x1a.merganser.v1.ChangeEffectR\rrunningChange\x1a7\n" +
+	"\x0erunning_change\x18\x10 \x01(\x0e2\x1a.merganser.v1.ChangeEffectR\rrunningChange\x12\x18\n" +
+	"\adropped\x18\x11 \x03(\tR\adropped\x1a7\n" +
 	"\tThinEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01B\x15\n" +
@@ -2212,12 +2238,13 @@ const file_merganser_v1_members_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\f \x01(\tR\tlastErrorB\n" +
 	"\n" +
-	"\b_left_ms*\x7f\n" +
+	"\b_left_ms*\x9c\x01\n" +
 	"\fChangeEffect\x12\x1d\n" +
 	"\x19CHANGE_EFFECT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CHANGE_EFFECT_ABORTED\x10\x01\x12\x19\n" +
 	"\x15CHANGE_EFFECT_RESUMED\x10\x02\x12\x1a\n" +
-	"\x16CHANGE_EFFECT_REPLACED\x10\x03*\x96\x01\n" +
+	"\x16CHANGE_EFFECT_REPLACED\x10\x03\x12\x1b\n" +
+	"\x17CHANGE_EFFECT_CONTINUED\x10\x04*\x96\x01\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

@@ -300,7 +300,7 @@ class DryRunRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., plugin: _Optional[str] = ..., module: _Optional[bytes] = ..., plugin_config: _Optional[bytes] = ..., plugin_budget: _Optional[int] = ..., page: _Optional[bytes] = ...) -> None: ...
 
 class DryRunReply(_message.Message):
-    __slots__ = ("open", "logged", "findings", "cost", "next", "plugin_hash", "without_base")
+    __slots__ = ("open", "logged", "findings", "cost", "next", "plugin_hash", "without_base", "states")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     LOGGED_FIELD_NUMBER: _ClassVar[int]
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
@@ -308,6 +308,7 @@ class DryRunReply(_message.Message):
     NEXT_FIELD_NUMBER: _ClassVar[int]
     PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_BASE_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
     open: int
     logged: int
     findings: _containers.RepeatedCompositeFieldContainer[DryRunFinding]
@@ -315,7 +316,8 @@ class DryRunReply(_message.Message):
     next: bytes
     plugin_hash: bytes
     without_base: int
-    def __init__(self, open: _Optional[int] = ..., logged: _Optional[int] = ..., findings: _Optional[_Iterable[_Union[DryRunFinding, _Mapping]]] = ..., cost: _Optional[_Union[PluginCost, _Mapping]] = ..., next: _Optional[bytes] = ..., plugin_hash: _Optional[bytes] = ..., without_base: _Optional[int] = ...) -> None: ...
+    states: int
+    def __init__(self, open: _Optional[int] = ..., logged: _Optional[int] = ..., findings: _Optional[_Iterable[_Union[DryRunFinding, _Mapping]]] = ..., cost: _Optional[_Union[PluginCost, _Mapping]] = ..., next: _Optional[bytes] = ..., plugin_hash: _Optional[bytes] = ..., without_base: _Optional[int] = ..., states: _Optional[int] = ...) -> None: ...
 
 class DryRunFinding(_message.Message):
     __slots__ = ("key", "sort_key", "entry_id", "before", "after", "diff")

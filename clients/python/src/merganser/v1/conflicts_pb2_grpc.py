@@ -102,6 +102,7 @@ class ConflictsServicer(object):
 
     def DryRun(self, request, context):
         """Runs a candidate plugin on one page of the open conflicts, or after those on one page of the logged ones.
+        In a lattice keyspace, it runs the candidate on one page of the stored states.
         It changes no key and no setting. Also requires the `attach` right.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

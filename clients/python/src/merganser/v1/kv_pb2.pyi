@@ -349,7 +349,7 @@ class DeleteRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: bool = ...) -> None: ...
 
 class ApplyRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key")
+    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
@@ -359,6 +359,9 @@ class ApplyRequest(_message.Message):
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    EXTEND_TTL_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     op: bytes
@@ -368,7 +371,10 @@ class ApplyRequest(_message.Message):
     until: Moment
     context: bytes
     sort_key: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ...) -> None: ...
+    ttl_ms: int
+    extend_ttl: bool
+    query: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ...) -> None: ...
 
 class QueryRequest(_message.Message):
     __slots__ = ("keyspace", "key", "path", "read", "timeout_ms", "context", "at_least", "sort_key")
@@ -391,23 +397,25 @@ class QueryRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., path: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., context: _Optional[bytes] = ..., at_least: _Optional[_Iterable[bytes]] = ..., sort_key: _Optional[bytes] = ...) -> None: ...
 
 class QueryReply(_message.Message):
-    __slots__ = ("state", "result", "context", "acks", "resolution", "heeds_at_least")
+    __slots__ = ("state", "result", "context", "acks", "resolution", "heeds_at_least", "expires_at_ms")
     STATE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
     RESOLUTION_FIELD_NUMBER: _ClassVar[int]
     HEEDS_AT_LEAST_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     state: State
     result: bytes
     context: bytes
     acks: Acks
     resolution: Resolution
     heeds_at_least: bool
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., result: _Optional[bytes] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., heeds_at_least: bool = ...) -> None: ...
+    expires_at_ms: int
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., result: _Optional[bytes] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., heeds_at_least: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "sort_from", "sort_to", "sort_prefix", "backwards", "show", "limit", "values_bytes", "page", "read", "timeout_ms", "segments", "segment", "bare")
+    __slots__ = ("keyspace", "key", "sort_from", "sort_to", "sort_prefix", "backwards", "show", "limit", "values_bytes", "page", "read", "timeout_ms", "segments", "segment", "bare", "query")
     class Show(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         SHOW_VALUES: _ClassVar[ScanRequest.Show]
@@ -433,6 +441,7 @@ class ScanRequest(_message.Message):
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
     SEGMENT_FIELD_NUMBER: _ClassVar[int]
     BARE_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     sort_from: bytes
@@ -448,7 +457,8 @@ class ScanRequest(_message.Message):
     segments: int
     segment: int
     bare: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., backwards: bool = ..., show: _Optional[_Union[ScanRequest.Show, str]] = ..., limit: _Optional[int] = ..., values_bytes: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., bare: bool = ...) -> None: ...
+    query: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., backwards: bool = ..., show: _Optional[_Union[ScanRequest.Show, str]] = ..., limit: _Optional[int] = ..., values_bytes: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., bare: bool = ..., query: _Optional[bytes] = ...) -> None: ...
 
 class ScanReply(_message.Message):
     __slots__ = ("items", "next", "counts", "sort_from", "sort_to")
@@ -497,7 +507,7 @@ class ScanItem(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., reply: _Optional[_Union[GetReply, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "sort_key", "sort_from", "sort_to", "sort_prefix", "cursor", "read", "wait_ms", "timeout_ms")
+    __slots__ = ("keyspace", "key", "sort_key", "sort_from", "sort_to", "sort_prefix", "cursor", "read", "wait_ms", "timeout_ms", "query")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -508,6 +518,7 @@ class WatchRequest(_message.Message):
     READ_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     sort_key: bytes
@@ -518,7 +529,8 @@ class WatchRequest(_message.Message):
     read: Quorum
     wait_ms: int
     timeout_ms: int
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    query: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ...) -> None: ...
 
 class WatchReply(_message.Message):
     __slots__ = ("items", "cursor", "reset", "listing_done", "more")
@@ -535,7 +547,7 @@ class WatchReply(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ...) -> None: ...
 
 class WriteReply(_message.Message):
-    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision")
+    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer")
     DOT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -545,6 +557,7 @@ class WriteReply(_message.Message):
     MERGE_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     context: bytes
     acks: Acks
@@ -554,7 +567,18 @@ class WriteReply(_message.Message):
     merge: WriteMerge
     accepts_base: bool
     revision: bytes
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ...) -> None: ...
+    answer: QueryAnswer
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ..., answer: _Optional[_Union[QueryAnswer, _Mapping]] = ...) -> None: ...
+
+class QueryAnswer(_message.Message):
+    __slots__ = ("state", "result", "expires_at_ms")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    state: State
+    result: bytes
+    expires_at_ms: int
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., result: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class WriteMerge(_message.Message):
     __slots__ = ("report", "log_entry", "unlogged", "duplicate")

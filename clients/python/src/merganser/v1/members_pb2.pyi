@@ -12,6 +12,7 @@ class ChangeEffect(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CHANGE_EFFECT_ABORTED: _ClassVar[ChangeEffect]
     CHANGE_EFFECT_RESUMED: _ClassVar[ChangeEffect]
     CHANGE_EFFECT_REPLACED: _ClassVar[ChangeEffect]
+    CHANGE_EFFECT_CONTINUED: _ClassVar[ChangeEffect]
 
 class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -27,6 +28,7 @@ CHANGE_EFFECT_UNSPECIFIED: ChangeEffect
 CHANGE_EFFECT_ABORTED: ChangeEffect
 CHANGE_EFFECT_RESUMED: ChangeEffect
 CHANGE_EFFECT_REPLACED: ChangeEffect
+CHANGE_EFFECT_CONTINUED: ChangeEffect
 PHASE_UNSPECIFIED: Phase
 PHASE_COPY: Phase
 PHASE_JOIN: Phase
@@ -148,15 +150,17 @@ class Edit(_message.Message):
     def __init__(self, node: _Optional[str] = ..., add: _Optional[_Union[Edit.Plain, _Mapping]] = ..., leave: _Optional[_Union[Edit.Plain, _Mapping]] = ..., lose: _Optional[_Union[Edit.Plain, _Mapping]] = ..., weight: _Optional[float] = ..., zone: _Optional[str] = ..., replace_by: _Optional[str] = ..., copies: _Optional[_Union[KeyspaceCopies, _Mapping]] = ..., lose_datacenter: _Optional[str] = ...) -> None: ...
 
 class PreviewRequest(_message.Message):
-    __slots__ = ("edits", "queue")
+    __slots__ = ("edits", "queue", "recovery")
     EDITS_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_FIELD_NUMBER: _ClassVar[int]
     edits: _containers.RepeatedCompositeFieldContainer[Edit]
     queue: bool
-    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: bool = ...) -> None: ...
+    recovery: bool
+    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: bool = ..., recovery: bool = ...) -> None: ...
 
 class PreviewReply(_message.Message):
-    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces", "lost", "risks", "running_change")
+    __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces", "lost", "risks", "running_change", "dropped")
     class ThinEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -180,6 +184,7 @@ class PreviewReply(_message.Message):
     LOST_FIELD_NUMBER: _ClassVar[int]
     RISKS_FIELD_NUMBER: _ClassVar[int]
     RUNNING_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
     plan: str
     edits: _containers.RepeatedScalarFieldContainer[str]
     copies: int
@@ -196,7 +201,8 @@ class PreviewReply(_message.Message):
     lost: _containers.RepeatedScalarFieldContainer[str]
     risks: _containers.RepeatedCompositeFieldContainer[KeyspaceRisk]
     running_change: ChangeEffect
-    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ..., keyspaces: _Optional[_Iterable[_Union[CopiesChange, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., risks: _Optional[_Iterable[_Union[KeyspaceRisk, _Mapping]]] = ..., running_change: _Optional[_Union[ChangeEffect, str]] = ...) -> None: ...
+    dropped: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, plan: _Optional[str] = ..., edits: _Optional[_Iterable[str]] = ..., copies: _Optional[int] = ..., shares: _Optional[_Iterable[_Union[Share, _Mapping]]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., voters: _Optional[_Iterable[str]] = ..., awaited: _Optional[_Iterable[str]] = ..., away: _Optional[_Iterable[str]] = ..., thin: _Optional[_Mapping[str, int]] = ..., copies_in_one_zone: _Optional[int] = ..., lost_share: _Optional[float] = ..., behind: _Optional[_Iterable[str]] = ..., keyspaces: _Optional[_Iterable[_Union[CopiesChange, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., risks: _Optional[_Iterable[_Union[KeyspaceRisk, _Mapping]]] = ..., running_change: _Optional[_Union[ChangeEffect, str]] = ..., dropped: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class KeyspaceRisk(_message.Message):
     __slots__ = ("keyspace", "lost_share", "stranded_share", "unsent_writes")

@@ -195,6 +195,7 @@ export interface DryRunReply {
   next: Buffer;
   pluginHash: Buffer;
   withoutBase: number;
+  states: number;
 }
 
 export interface DryRunFinding {
@@ -2297,6 +2298,7 @@ function createBaseDryRunReply(): DryRunReply {
     next: Buffer.alloc(0),
     pluginHash: Buffer.alloc(0),
     withoutBase: 0,
+    states: 0,
   };
 }
 
@@ -2322,6 +2324,9 @@ export const DryRunReply: MessageFns<DryRunReply> = {
     }
     if (message.withoutBase !== 0) {
       writer.uint32(56).uint32(message.withoutBase);
+    }
+    if (message.states !== 0) {
+      writer.uint32(64).uint32(message.states);
     }
     return writer;
   },
@@ -2395,6 +2400,14 @@ export const DryRunReply: MessageFns<DryRunReply> = {
             message.withoutBase = reader.uint32();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.states = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2421,6 +2434,7 @@ export const DryRunReply: MessageFns<DryRunReply> = {
     message.next = object.next ?? Buffer.alloc(0);
     message.pluginHash = object.pluginHash ?? Buffer.alloc(0);
     message.withoutBase = object.withoutBase ?? 0;
+    message.states = object.states ?? 0;
     return message;
   },
 };

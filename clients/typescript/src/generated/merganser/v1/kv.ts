@@ -238,6 +238,9 @@ export interface ApplyRequest {
   until: Moment | undefined;
   context: Buffer;
   sortKey: Buffer;
+  ttlMs?: bigint | undefined;
+  extendTtl: boolean;
+  query?: Buffer | undefined;
 }
 
 export interface QueryRequest {
@@ -258,6 +261,7 @@ export interface QueryReply {
   acks: Acks | undefined;
   resolution: Resolution | undefined;
   heedsAtLeast: boolean;
+  expiresAtMs: bigint;
 }
 
 export interface ScanRequest {
@@ -276,6 +280,7 @@ export interface ScanRequest {
   segments: number;
   segment: number;
   bare: boolean;
+  query?: Buffer | undefined;
 }
 
 export enum ScanRequest_Show {
@@ -323,6 +328,7 @@ export interface WatchRequest {
   read: Quorum | undefined;
   waitMs?: number | undefined;
   timeoutMs: number;
+  query?: Buffer | undefined;
 }
 
 export interface WatchReply {
@@ -343,6 +349,13 @@ export interface WriteReply {
   merge: WriteMerge | undefined;
   acceptsBase: boolean;
   revision: Buffer;
+  answer: QueryAnswer | undefined;
+}
+
+export interface QueryAnswer {
+  state: State;
+  result: Buffer;
+  expiresAtMs: bigint;
 }
 
 export interface WriteMerge {
@@ -2833,6 +2846,9 @@ function createBaseApplyRequest(): ApplyRequest {
     until: undefined,
     context: Buffer.alloc(0),
     sortKey: Buffer.alloc(0),
+    ttlMs: undefined,
+    extendTtl: false,
+    query: undefined,
   };
 }
 
@@ -2864,6 +2880,18 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
     }
     if (message.sortKey.length !== 0) {
       writer.uint32(74).bytes(message.sortKey);
+    }
+    if (message.ttlMs !== undefined) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.ttlMs);
+    }
+    if (message.extendTtl !== false) {
+      writer.uint32(96).bool(message.extendTtl);
+    }
+    if (message.query !== undefined) {
+      writer.uint32(106).bytes(message.query);
     }
     return writer;
   },
@@ -2953,6 +2981,30 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
             message.sortKey = Buffer.from(reader.bytes());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.extendTtl = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.query = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2983,6 +3035,9 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
       : undefined;
     message.context = object.context ?? Buffer.alloc(0);
     message.sortKey = object.sortKey ?? Buffer.alloc(0);
+    message.ttlMs = (object.ttlMs !== undefined && object.ttlMs !== null) ? BigInt(object.ttlMs) : undefined;
+    message.extendTtl = object.extendTtl ?? false;
+    message.query = object.query ?? undefined;
     return message;
   },
 };
@@ -3143,6 +3198,7 @@ function createBaseQueryReply(): QueryReply {
     acks: undefined,
     resolution: undefined,
     heedsAtLeast: false,
+    expiresAtMs: 0n,
   };
 }
 
@@ -3165,6 +3221,12 @@ export const QueryReply: MessageFns<QueryReply> = {
     }
     if (message.heedsAtLeast !== false) {
       writer.uint32(48).bool(message.heedsAtLeast);
+    }
+    if (message.expiresAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.expiresAtMs);
     }
     return writer;
   },
@@ -3230,6 +3292,14 @@ export const QueryReply: MessageFns<QueryReply> = {
             message.heedsAtLeast = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.expiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3255,6 +3325,9 @@ export const QueryReply: MessageFns<QueryReply> = {
       ? Resolution.fromPartial(object.resolution)
       : undefined;
     message.heedsAtLeast = object.heedsAtLeast ?? false;
+    message.expiresAtMs = (object.expiresAtMs !== undefined && object.expiresAtMs !== null)
+      ? BigInt(object.expiresAtMs)
+      : 0n;
     return message;
   },
 };
@@ -3276,6 +3349,7 @@ function createBaseScanRequest(): ScanRequest {
     segments: 0,
     segment: 0,
     bare: false,
+    query: undefined,
   };
 }
 
@@ -3325,6 +3399,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.bare !== false) {
       writer.uint32(120).bool(message.bare);
+    }
+    if (message.query !== undefined) {
+      writer.uint32(130).bytes(message.query);
     }
     return writer;
   },
@@ -3462,6 +3539,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.bare = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.query = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3494,6 +3579,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.segments = object.segments ?? 0;
     message.segment = object.segment ?? 0;
     message.bare = object.bare ?? false;
+    message.query = object.query ?? undefined;
     return message;
   },
 };
@@ -3875,6 +3961,7 @@ function createBaseWatchRequest(): WatchRequest {
     read: undefined,
     waitMs: undefined,
     timeoutMs: 0,
+    query: undefined,
   };
 }
 
@@ -3909,6 +3996,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.timeoutMs !== 0) {
       writer.uint32(80).uint32(message.timeoutMs);
+    }
+    if (message.query !== undefined) {
+      writer.uint32(90).bytes(message.query);
     }
     return writer;
   },
@@ -4006,6 +4096,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.timeoutMs = reader.uint32();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.query = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4033,6 +4131,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     message.read = (object.read !== undefined && object.read !== null) ? Quorum.fromPartial(object.read) : undefined;
     message.waitMs = object.waitMs ?? undefined;
     message.timeoutMs = object.timeoutMs ?? 0;
+    message.query = object.query ?? undefined;
     return message;
   },
 };
@@ -4151,6 +4250,7 @@ function createBaseWriteReply(): WriteReply {
     merge: undefined,
     acceptsBase: false,
     revision: Buffer.alloc(0),
+    answer: undefined,
   };
 }
 
@@ -4182,6 +4282,9 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     if (message.revision.length !== 0) {
       writer.uint32(74).bytes(message.revision);
+    }
+    if (message.answer !== undefined) {
+      QueryAnswer.encode(message.answer, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -4271,6 +4374,14 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.revision = Buffer.from(reader.bytes());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.answer = QueryAnswer.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4299,6 +4410,93 @@ export const WriteReply: MessageFns<WriteReply> = {
       : undefined;
     message.acceptsBase = object.acceptsBase ?? false;
     message.revision = object.revision ?? Buffer.alloc(0);
+    message.answer = (object.answer !== undefined && object.answer !== null)
+      ? QueryAnswer.fromPartial(object.answer)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseQueryAnswer(): QueryAnswer {
+  return { state: 0, result: Buffer.alloc(0), expiresAtMs: 0n };
+}
+
+export const QueryAnswer: MessageFns<QueryAnswer> = {
+  encode(message: QueryAnswer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.state !== 0) {
+      writer.uint32(8).int32(message.state);
+    }
+    if (message.result.length !== 0) {
+      writer.uint32(18).bytes(message.result);
+    }
+    if (message.expiresAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.expiresAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QueryAnswer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQueryAnswer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.result = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.expiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<QueryAnswer>): QueryAnswer {
+    return QueryAnswer.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<QueryAnswer>): QueryAnswer {
+    const message = createBaseQueryAnswer();
+    message.state = object.state ?? 0;
+    message.result = object.result ?? Buffer.alloc(0);
+    message.expiresAtMs = (object.expiresAtMs !== undefined && object.expiresAtMs !== null)
+      ? BigInt(object.expiresAtMs)
+      : 0n;
     return message;
   },
 };
