@@ -38,6 +38,7 @@ macro_rules! artifact {
 static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
     let artifacts = [
         artifact!("automerge", ReplicatedType),
+        artifact!("automerge", ReplicatedType, "0.1.2"),
         artifact!("json-merge", ThreeWay),
         artifact!("json-merge", ThreeWay, "0.1.2"),
         artifact!("lww", Resolver),

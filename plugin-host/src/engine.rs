@@ -9,15 +9,16 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use wasmtime::{
-    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Strategy, WasmFeatures,
+    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Store, Strategy, Trap,
+    UpdateDeadline, WasmFeatures,
 };
 
 use crate::admission::{CORE_INSTANCES_MAX, MEMORIES_MAX, TABLES_MAX, for_engine};
 use crate::error::Error;
 use crate::limits::Limits;
 
-/// The number of watchdog ticks per wall time limit, which determines how precisely the limit is enforced.
-const TICKS_PER_WALL: u32 = 20;
+/// The number of watchdog ticks per CPU time limit, which determines how precisely the limit is enforced.
+const TICKS_PER_LIMIT: u32 = 20;
 
 /// How much of an instance's memory stays mapped between calls. With a 64 KiB guest stack (the linker flag in
 /// `plugins/.cargo/config.toml`), a small guest then causes no page faults, which cuts a call from 74 µs to
@@ -95,19 +96,16 @@ pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
-/// A thread that advances the engines' epochs, which enforces the wall time limit of calls. It stops when
+/// A thread that advances the engines' epochs, at which running calls check their time limits. It stops when
 /// dropped.
 pub(crate) struct Watchdog {
     stopped: Arc<(Mutex<bool>, Condvar)>,
     thread: Option<JoinHandle<()>>,
-    /// The number of epochs after which a call is interrupted.
-    deadline_ticks: u64,
-    tick: Duration,
 }
 
 impl Watchdog {
-    pub(crate) fn start(engines: [&Engine; 2], wall: Duration) -> Result<Watchdog, Error> {
-        let tick = (wall / TICKS_PER_WALL).clamp(Duration::from_millis(1), Duration::from_millis(500));
+    pub(crate) fn start(engines: [&Engine; 2], cpu_time: Duration) -> Result<Watchdog, Error> {
+        let tick = (cpu_time / TICKS_PER_LIMIT).clamp(Duration::from_millis(1), Duration::from_millis(500));
         let stopped = Arc::new((Mutex::new(false), Condvar::new()));
         let thread = std::thread::Builder::new()
             .name("plugin-watchdog".into())
@@ -124,19 +122,32 @@ impl Watchdog {
                 }
             })
             .map_err(|e| Error::Engine(format!("watchdog thread: {e}")))?;
-        // Add one tick, because the first may come immediately.
-        let deadline_ticks = wall.as_nanos().div_ceil(tick.as_nanos()) as u64 + 1;
-        Ok(Watchdog { stopped, thread: Some(thread), deadline_ticks, tick })
+        Ok(Watchdog { stopped, thread: Some(thread) })
     }
+}
 
-    /// Returns the number of epochs after which a call that starts now is interrupted: at the wall time
-    /// limit, or soon after `deadline`.
-    pub(crate) fn ticks(&self, deadline: Option<Instant>) -> u64 {
-        deadline.map_or(self.deadline_ticks, |deadline| {
-            let left = deadline.saturating_duration_since(Instant::now());
-            (left.as_nanos() / self.tick.as_nanos() + 2).min(self.deadline_ticks.into()) as u64
-        })
+/// Interrupts the call that this thread makes in `store` soon after it has used `cpu_time`, or after `deadline`.
+pub(crate) fn limit_time<T>(store: &mut Store<T>, cpu_time: Duration, deadline: Option<Instant>) {
+    // Reading the thread's clock is a system call. Counting from the first tick spares it to most calls.
+    let mut at_first_tick = None;
+    store.set_epoch_deadline(1);
+    store.epoch_deadline_callback(move |_| {
+        let now = thread_cpu_time()?;
+        let used = now.saturating_sub(*at_first_tick.get_or_insert(now));
+        if used >= cpu_time || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return Err(Trap::Interrupt.into());
+        }
+        Ok(UpdateDeadline::Continue(1))
+    });
+}
+
+fn thread_cpu_time() -> std::io::Result<Duration> {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is valid for writing one `timespec`.
+    if unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) } != 0 {
+        return Err(std::io::Error::last_os_error());
     }
+    Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
 }
 
 impl Drop for Watchdog {
@@ -177,5 +188,28 @@ impl Drop for Slot<'_> {
     fn drop(&mut self) {
         *self.0.free.lock().unwrap_or_else(|e| e.into_inner()) += 1;
         self.0.freed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_does_not_count_as_cpu_time() {
+        let engine = for_compiling().unwrap();
+        let guest = r#"(module (import "" "" (func $wait)) (func (export "run") (local $n i32)
+            (loop $again (call $wait)
+              (br_if $again (i32.lt_u (local.tee $n (i32.add (local.get $n) (i32.const 1))) (i32.const 4))))))"#;
+        let module = wasmtime::Module::new(&engine, wat::parse_str(guest).unwrap()).unwrap();
+        let (limit, mut store) = (Duration::from_millis(100), Store::new(&engine, ()));
+        store.set_fuel(u64::MAX).unwrap();
+        limit_time(&mut store, limit, None);
+        let wait = wasmtime::Func::wrap(&mut store, move || {
+            std::thread::sleep(limit);
+            engine.increment_epoch();
+        });
+        let instance = wasmtime::Instance::new(&mut store, &module, &[wait.into()]).unwrap();
+        instance.get_typed_func::<(), ()>(&mut store, "run").unwrap().call(&mut store, ()).unwrap();
     }
 }

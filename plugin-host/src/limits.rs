@@ -2,7 +2,7 @@
 //!
 //! The fuel and memory limits are deterministic, so that a call ends the same way on every node. They depend
 //! only on the input size and on the plugin's *budget*, a multiplier that the plugin declares or the keyspace
-//! sets. The wall time limit is a local safeguard and may differ between nodes. Exceeding it is a failure
+//! sets. The CPU time limit is a local safeguard and may differ between nodes. Exceeding it is a failure
 //! like any other (R7), never a different answer.
 
 use std::time::Duration;
@@ -11,6 +11,9 @@ use crate::call::Stats;
 
 /// The largest budget. With it, even the smallest input gets the maximum fuel and memory.
 pub const BUDGET_MAX: u32 = 200;
+/// The largest budget of a built-in plugin. Each further [`BUDGET_MAX`] adds the maximum fuel and CPU time once
+/// more. Uploads cannot have it, because nodes of earlier releases would give them less.
+pub(crate) const BUILT_IN_BUDGET_MAX: u32 = 1_000;
 
 /// A sample call should use at most this fraction (1/n) of its fuel, because real data is larger than
 /// samples.
@@ -31,7 +34,7 @@ pub struct Limits {
     pub fuel_base: u64,
     /// Additional fuel per byte of input and unit of budget.
     pub fuel_per_byte: u64,
-    /// The maximum fuel of any call. The default is about ten seconds of CPU.
+    /// The maximum fuel of a call, up to [`BUDGET_MAX`]. The default is about ten seconds of CPU.
     pub fuel_max: u64,
     /// The linear memory that a call may use per unit of budget, regardless of its input.
     pub memory_base_bytes: u64,
@@ -39,9 +42,9 @@ pub struct Limits {
     pub memory_per_byte: u64,
     /// The maximum linear memory of any call.
     pub memory_max_bytes: u64,
-    /// The wall time limit, which guards against calls that run slowly for their fuel. Fuel should normally
-    /// run out first.
-    pub wall: Duration,
+    /// The CPU time limit, which guards against calls that run slowly for their fuel. Fuel should normally
+    /// run out first. Time spent waiting for a core does not count, so a busy node only finishes later.
+    pub cpu_time: Duration,
     /// The maximum size of a returned value, state, fingerprint or query result.
     pub answer_bytes_max: usize,
     /// The maximum length of an `unresolved` reason or a rejection message. Longer ones are truncated.
@@ -63,7 +66,7 @@ impl Default for Limits {
             memory_base_bytes: 64 << 20,
             memory_per_byte: 64,
             memory_max_bytes: 512 << 20,
-            wall: Duration::from_secs(10),
+            cpu_time: Duration::from_secs(10),
             answer_bytes_max: 4 << 20,
             message_bytes_max: 4 << 10,
             log_lines_max: 64,
@@ -76,7 +79,12 @@ impl Limits {
     /// Returns the fuel limit of a call with this budget and input size.
     pub fn fuel(&self, budget: u32, input_bytes: u64) -> u64 {
         let standard = self.fuel_base.saturating_add(self.fuel_per_byte.saturating_mul(input_bytes));
-        standard.saturating_mul(budget.into()).min(self.fuel_max)
+        standard.saturating_mul(budget.into()).min(self.fuel_max.saturating_mul(maxima(budget).into()))
+    }
+
+    /// Returns the CPU time limit of a call with this budget.
+    pub(crate) fn cpu_time(&self, budget: u32) -> Duration {
+        self.cpu_time.saturating_mul(maxima(budget))
     }
 
     /// Returns the smallest budget that allows [`HEADROOM`] times the fuel and twice the memory that a call
@@ -106,6 +114,11 @@ impl Limits {
     }
 }
 
+/// Returns how many times the maximum fuel and CPU time a budget allows.
+fn maxima(budget: u32) -> u32 {
+    budget.clamp(1, BUILT_IN_BUDGET_MAX).div_ceil(BUDGET_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,9 +129,14 @@ mod tests {
         assert_eq!((limits.fuel(1, 0), limits.fuel(3, 0)), (limits.fuel_base, 3 * limits.fuel_base));
         assert!(limits.fuel(1, 1000) > limits.fuel(1, 10));
         assert_eq!(limits.memory_bytes(1, 0), limits.memory_base_bytes);
-        for most in [(1, u64::MAX), (BUDGET_MAX, 0), (u32::MAX, u64::MAX)] {
+        for most in [(1, u64::MAX), (BUDGET_MAX, 0), (BUDGET_MAX, u64::MAX)] {
             assert_eq!(limits.fuel(most.0, most.1), limits.fuel_max);
             assert_eq!(limits.memory_bytes(most.0, most.1), limits.memory_max_bytes);
+        }
+        for budget in [BUILT_IN_BUDGET_MAX, u32::MAX] {
+            assert_eq!(limits.fuel(budget, u64::MAX), 5 * limits.fuel_max);
+            assert_eq!(limits.cpu_time(budget), 5 * limits.cpu_time);
+            assert_eq!(limits.memory_bytes(budget, u64::MAX), limits.memory_max_bytes);
         }
     }
 

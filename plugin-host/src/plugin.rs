@@ -89,6 +89,7 @@ pub struct Description {
     /// One or two sentences, at most 1 KiB.
     pub summary: String,
     /// The multiplier for the standard fuel and memory limits of its calls, from 1 to [`crate::BUDGET_MAX`].
+    /// A built-in plugin may have more.
     /// A keyspace can override it.
     pub budget: u32,
 }

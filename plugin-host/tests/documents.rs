@@ -2,23 +2,10 @@
 //! to a few hundred bytes, so its size says nothing about its cost. `plugins/automerge/tests/data/README.md`
 //! describes the files.
 
-use std::sync::LazyLock;
-use std::time::Duration;
-
 use bytes::Bytes;
-use merganser_plugin_host::{
-    Answer, Call, Failure, Host, KeyInfo, Limits, PluginHash, RejectionKind, Stats, built_in,
-};
+use merganser_plugin_host::{Answer, Call, Failure, KeyInfo, RejectionKind, Stats, built_in_of_7e2c27e};
 
-use crate::built_ins::operation;
-
-/// A host with the production fuel and memory limits, and a long timeout for busy machines.
-static HOST: LazyLock<(Host, PluginHash)> = LazyLock::new(|| {
-    let host = Host::new(Limits { wall: Duration::from_secs(300), ..Limits::default() }).expect("an engine");
-    let automerge = built_in().iter().find(|plugin| plugin.name == "automerge").expect("it ships");
-    let hash = host.load(automerge.wasm).expect("it loads").hash;
-    (host, hash)
-});
+use crate::built_ins::{HOST, operation, plugin};
 
 fn file(name: &str) -> Bytes {
     let path = format!("{}/../plugins/automerge/tests/data/{name}.automerge", env!("CARGO_MANIFEST_DIR"));
@@ -26,7 +13,7 @@ fn file(name: &str) -> Bytes {
 }
 
 fn invoke(call: Call) -> (Result<Answer, Failure>, Stats) {
-    HOST.0.call(&HOST.1, call)
+    HOST.call(&plugin("automerge"), call)
 }
 
 fn put(value: Bytes) -> Result<Answer, Failure> {
@@ -110,29 +97,118 @@ fn what_nobody_could_read_is_refused_by_puts_and_operations_for_little_fuel() {
     }
 }
 
-/// Each side is within the size limit for operations, but their merge exceeds it. It stays readable, and
-/// rejects further operations.
+/// The document is just below the limit for a put.
+const LARGEST: &str = "text-2550000";
+
 #[test]
-fn what_joins_made_larger_than_operations_may_is_read_and_grows_no_more() {
-    let [left, right] = ["aa", "bb"].map(|actor| file(&format!("nulls-300000-{actor}")));
-    let joined = merge(&[&left, &right]);
-    let put = put(joined.clone());
-    assert_eq!(put, Ok(Answer::Valid));
-    assert!(query(&joined, "aa").len() > 300_000 && query(&joined, "bb/299999") == "null");
-    let refused = apply(Some(joined), file("maps-64"));
-    assert!(matches!(refused, Ok(Answer::Rejected { kind: RejectionKind::TooLarge, .. })), "{refused:?}");
+fn the_largest_document_is_edited_and_synced_for_little_fuel() {
+    let cheaply = |call| {
+        let (answer, stats) = invoke(call);
+        assert!(stats.fuel < 200_000_000, "{stats:?}");
+        value(answer)
+    };
+    let (key, base, edit) = (KeyInfo::default, file(LARGEST), file("text-2550000-end"));
+    let state = cheaply(Call::Apply {
+        key: key(),
+        state: Some(base.clone()),
+        operation: operation(edit.clone(), (1, 1)),
+    });
+    let ask = |state: &Bytes, path: String| {
+        cheaply(Call::Query { key: key(), state: state.clone(), path: path.into() })
+    };
+    let [before, after] = [&base, &state]
+        .map(|state| serde_json::from_slice::<Vec<String>>(&ask(state, "?heads".into())).unwrap().join(","));
+    assert_eq!(ask(&state, format!("?since={before}")), edit);
+    assert_eq!(ask(&state, format!("?since={after}")), "");
+    assert_eq!(ask(&state, "?since=".into()), state);
+
+    let refused = apply(Some(state), file("nulls-300000-bb"));
+    let Ok(Answer::Rejected { kind: RejectionKind::TooLarge, message }) = refused else {
+        panic!("{refused:?}")
+    };
+    assert!(message.contains("the limit is 2700000"), "{message}");
 }
 
 #[test]
-fn an_operation_on_a_document_beyond_half_of_its_limit_is_warned_of() {
-    for (name, warnings) in [("maps-64", 0), ("nulls-300000-aa", 1)] {
-        assert_eq!(crate::log::count(|| value(apply(None, file(name)))).1, warnings, "{name}");
+fn the_largest_document_is_put_and_read() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let state = merge(&[&file(LARGEST), &file("text-2550000-end")]);
+    assert_eq!(put(state.clone()), Ok(Answer::Valid));
+    assert!(query(&state, "text") == "a".repeat(2_550_000) + "end");
+}
+
+#[test]
+fn a_document_beyond_half_of_its_limit_is_warned_of() {
+    let edit = || file("text-2550000-end");
+    for (name, warnings) in [("maps-64", 0), (LARGEST, 1)] {
+        assert_eq!(crate::log::count(|| value(apply(Some(file(name)), edit()))).1, warnings, "{name}");
+        assert_eq!(crate::log::count(|| merge(&[&file(name), &edit()])).1, warnings, "{name}");
     }
 }
 
 #[test]
-fn a_put_that_is_joined_to_such_a_document_is_warned_of_too() {
-    for (name, warnings) in [("maps-64", 0), ("nulls-300000-aa", 1)] {
-        assert_eq!(crate::log::count(|| merge(&[&file(name), &file("marks")])).1, warnings, "{name}");
+fn a_brief_call_gives_up_without_a_failure() {
+    let validate = |name| {
+        let call = Call::Validate {
+            key: KeyInfo { keyspace: "brief".into(), ..KeyInfo::default() },
+            value: file(name),
+        };
+        HOST.call_briefly(&plugin("automerge"), &call, 200_000_000).map(|(answer, _)| answer)
+    };
+    assert_eq!(validate("typed-40000"), None);
+    assert_eq!(validate("maps-64"), Some(Ok(Answer::Valid)));
+    assert!(matches!(validate("text-5000000"), Some(Ok(Answer::Rejected { .. }))));
+    assert!(HOST.logs(&plugin("automerge")).iter().all(|entry| entry.keyspace != "brief"));
+}
+
+/// Releases 0.1.1 and 0.1.2 have the same module.
+#[test]
+fn states_of_released_modules_give_equal_answers() {
+    if merganser_long_tests::skipped() {
+        return;
     }
+    let first = built_in_of_7e2c27e().into_iter().find(|plugin| plugin.name == "automerge").unwrap();
+    for released in [HOST.load(first.wasm).unwrap().hash, plugin("automerge-0.1.2")] {
+        let (key, call) = (KeyInfo::default, |call| value(HOST.call(&released, call).0));
+        let applied = |state, body| {
+            call(Call::Apply { key: key(), state: Some(state), operation: operation(body, (1, 1)) })
+        };
+        let merged = |states: &[Bytes]| call(Call::Merge { key: key(), states: states.to_vec() });
+        let sample = |seed: u32| HOST.generate(&released, &seed.to_le_bytes()).0.unwrap().unwrap();
+        let edits = (0..900u32)
+            .map(|seed| HOST.generate_operation(&released, &seed.to_le_bytes()).0.unwrap().unwrap());
+        let edits = Bytes::from(edits.collect::<Vec<_>>().concat());
+        let folded = applied(sample(1), edits.clone());
+        assert!(folded.len() < edits.len() / 2, "{} bytes became {}", edits.len(), folded.len());
+
+        let states = [
+            applied(file("base"), file("js-3.5.0-changes")),
+            applied(file("marks"), file("rust-0.7.4-changes")),
+            merged(&[file("js-2.0.0-wild"), file("maps-64")]),
+            merged(&(0..6).map(sample).collect::<Vec<_>>()),
+            merged(&[folded.clone(), sample(1_000)]),
+            folded,
+        ];
+        for (number, state) in states.iter().enumerate() {
+            let before = |path: &str| {
+                call(Call::Query { key: key(), state: state.clone(), path: path.to_owned().into() })
+            };
+            assert_eq!(put(state.clone()), Ok(Answer::Valid), "state {number}");
+            let heads: Vec<String> = serde_json::from_slice(&before("?heads")).unwrap();
+            for path in ["", "text", "?heads", &format!("?since={}", heads.join(","))] {
+                assert_eq!(query(state, path), before(path), "state {number}, path {path:?}");
+            }
+            // A new device may get other chunks than before, but the same document.
+            let fetched =
+                value(invoke(Call::Query { key: key(), state: state.clone(), path: "?since=".into() }).0);
+            for path in ["", "?heads"] {
+                assert_eq!(query(&fetched, path), before(path), "state {number}, path {path:?}");
+            }
+        }
+    }
+    let (state, path) = (merge(&[&file("js-2.0.0"), &file("js-3.5.0")]), "?problems");
+    let call = Call::Query { key: KeyInfo::default(), state: state.clone(), path: path.into() };
+    assert_eq!(query(&state, path), value(HOST.call(&plugin("automerge-0.1.2"), call).0));
 }

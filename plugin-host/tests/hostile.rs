@@ -83,7 +83,7 @@ fn a_call_may_use_what_the_keyspace_says_and_else_what_the_plugin_says() {
 #[test]
 fn a_loop_with_fuel_left_is_ended_by_the_watchdog() {
     let generous =
-        Limits { fuel_base: u64::MAX, fuel_max: u64::MAX, wall: Duration::from_millis(20), ..limits() };
+        Limits { fuel_base: u64::MAX, fuel_max: u64::MAX, cpu_time: Duration::from_millis(20), ..limits() };
     let host = Host::new(generous).unwrap();
     let endless = resolver("(loop $for_ever (br $for_ever)) (unreachable)");
     for wasm in [enlarged(&endless), endless] {

@@ -27,7 +27,7 @@ fn refused(report: &Report, law: Law) -> &merganser_plugin_host::laws::Counterex
 #[test]
 fn the_built_in_plugins_obey() {
     for built_in in built_in() {
-        let cases = if built_in.name == "automerge" { 20 } else { 60 };
+        let cases = if built_in.name.starts_with("automerge") { 20 } else { 60 };
         let report = check(&HOST, &plugin(built_in.name), &Corpus::default(), Options::new(1, cases));
         assert!(!report.refused(), "{}\n{report}", built_in.name);
         assert!(report.budget_needed <= report.budget, "{}\n{report}", built_in.name);
@@ -148,9 +148,9 @@ fn a_constant_result_is_replayed_until_the_plugin_is_fixed() {
 
 #[test]
 fn the_deadline_stops_a_running_call_and_refuses_nothing() {
-    // Neither fuel nor the wall time limit would end this loop before the test harness gives up.
-    let (fuel, wall) = (u64::MAX / 2, Duration::from_secs(3_600));
-    let host = Host::new(Limits { fuel_base: fuel, fuel_max: fuel, wall, ..Limits::default() }).unwrap();
+    // Neither fuel nor the CPU time limit would end this loop before the test harness gives up.
+    let (fuel, cpu_time) = (u64::MAX / 2, Duration::from_secs(3_600));
+    let host = Host::new(Limits { fuel_base: fuel, fuel_max: fuel, cpu_time, ..Limits::default() }).unwrap();
     let hash = host.load(&resolver("(loop $again (br $again)) (unreachable)")).unwrap().hash;
     let options = Options { deadline: Some(Duration::from_millis(100)), ..Options::new(1, 10) };
     let report = check(&host, &hash, &Corpus::default(), options);

@@ -96,6 +96,31 @@ async fn a_keyspace_may_refuse_what_was_not_validated() {
 }
 
 #[tokio::test]
+async fn a_long_call_does_not_hold_up_its_keyspace() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let loops = TRAPS.replace("(then (unreachable))", "(then (loop $again (br $again)))");
+    upload(&cluster, "traps", wat::parse_str(loops).unwrap().into()).await.unwrap();
+    // The loop takes many seconds at this budget.
+    let (policy, on_unvalidated) = ("lattice:traps".into(), OnUnvalidated::Refuse.into());
+    let settings =
+        KeyspaceSettings { policy, n: 1, on_unvalidated, plugin_budget: 200, ..Default::default() };
+    let create =
+        CreateKeyspaceRequest { name: "k".into(), settings: Some(settings), allow_unlawful_plugin: true };
+    KeyspacesClient::new(cluster.channel(0).await).create(create).await.unwrap();
+
+    let mut kv = cluster.kv(0).await;
+    kv.put(put(b"slow", "loop")).await.unwrap_err();
+    while kv.put(put(b"other", "sound")).await.is_err() {}
+    let metrics = metrics(&cluster, 0).await;
+    let failed =
+        metrics.lines().find(|line| line.starts_with("merganser_plugin_calls_failed_total")).unwrap();
+    assert!(failed.rsplit(' ').next().unwrap().parse() == Ok(0.0), "the loop still runs: {failed}");
+}
+
+#[tokio::test]
 async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
     let cluster = with(OnUnvalidated::Keep).await;
     let (mut kv, mut keyspaces) = (cluster.kv(0).await, KeyspacesClient::new(cluster.channel(0).await));

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
+use crate::built_in::built_in;
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
@@ -25,7 +26,7 @@ use crate::error::Error;
 use crate::exports::Running;
 use crate::failed_inputs::{FailedInput, FailedInputs};
 use crate::journal::{Journal, LogEntry};
-use crate::limits::{BUDGET_MAX, Limits};
+use crate::limits::{BUDGET_MAX, BUILT_IN_BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
 use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::report::Report;
@@ -43,7 +44,7 @@ pub struct Host {
     linker: Linker<Guest>,
     /// The linker of the engine of large modules.
     large_linker: Linker<Guest>,
-    watchdog: Watchdog,
+    _watchdog: Watchdog,
     slots: Slots,
     /// The one slot of all law checks.
     trial_slot: Slots,
@@ -76,6 +77,8 @@ struct Plugin {
 enum Purpose<'a> {
     /// A call for a key. Its lines and its failure are also recorded in the journal.
     Key(&'a Call, &'a Journal),
+    /// The same with less fuel than the call is entitled to. Running out of it is no failure of the plugin.
+    Brief(&'a Call, &'a Journal, u64),
     /// A description or a generated value.
     Other,
     /// A call of a law check, with the check's deadline.
@@ -96,7 +99,7 @@ impl Host {
         Ok(Host {
             linker: load::linker(&engine)?,
             large_linker: load::linker(&large)?,
-            watchdog: Watchdog::start([&engine, &large], limits.wall)?,
+            _watchdog: Watchdog::start([&engine, &large], limits.cpu_time)?,
             slots: Slots::new(limits.concurrent_calls),
             trial_slot: Slots::new(1),
             dry_run_slots: Slots::new(engine::DRY_RUN_SLOTS),
@@ -160,6 +163,7 @@ impl Host {
 
         let (description, _) = self.run(&hash, &compiled, Purpose::Other, 1, 0, |running| running.describe());
         let description = description.map_err(Error::Describe)?;
+        let is_built_in = built_in().iter().any(|plugin| plugin.hash == hash);
         let loaded = Loaded {
             hash,
             world: compiled.exports.world,
@@ -168,7 +172,9 @@ impl Host {
                 name: printable(&description.name, 64),
                 version: printable(&description.version, 64),
                 summary: printable(&description.summary, 1 << 10),
-                budget: description.budget.clamp(1, BUDGET_MAX),
+                budget: description
+                    .budget
+                    .clamp(1, if is_built_in { BUILT_IN_BUDGET_MAX } else { BUDGET_MAX }),
             },
             size_bytes: wasm.len(),
             wrapped: compiled.wrapped,
@@ -267,6 +273,25 @@ impl Host {
         }
     }
 
+    /// Like [`Host::call`] with at most this much fuel. Returns `None` if the call needs more and is entitled to
+    /// it. Calls have no side effects, so it can then be made again.
+    pub fn call_briefly(
+        &self,
+        plugin: &PluginHash,
+        call: &Call,
+        fuel: u64,
+    ) -> Option<(Result<Answer, Failure>, Stats)> {
+        let Some(plugin) = self.find(plugin) else { return Some((Err(Failure::Missing), Stats::default())) };
+        let budget = call.key().budget.unwrap_or(plugin.loaded.description.budget);
+        let is_cut = fuel < self.limits.fuel(budget, call.input_bytes());
+        let journal = &plugin.journal;
+        let purpose = if is_cut { Purpose::Brief(call, journal, fuel) } else { Purpose::Key(call, journal) };
+        match self.invoke(&plugin, call, purpose) {
+            (Err(Failure::OutOfFuel), ..) if is_cut => None,
+            (answer, stats, _) => Some((answer, stats)),
+        }
+    }
+
     /// Has the plugin generate a valid value or state from `seed`. Returns `None` if it has no generator.
     pub fn generate(&self, plugin: &PluginHash, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
         self.with_plugin(plugin, |plugin| self.value_from(plugin, seed, Purpose::Other))
@@ -328,7 +353,11 @@ impl Host {
                 running.invoke(call)
             });
         let answer = answer.and_then(|(answer, report)| Ok((self.within_limits(answer)?, report)));
-        if let (Err(failure @ Failure::TooLarge { .. }), Purpose::Key(_, journal)) = (&answer, purpose) {
+        if let (
+            Err(failure @ Failure::TooLarge { .. }),
+            Purpose::Key(_, journal) | Purpose::Brief(_, journal, _),
+        ) = (&answer, purpose)
+        {
             journal.record(
                 call,
                 Vec::new(),
@@ -385,7 +414,9 @@ impl Host {
         let (slots, log_rate, deadline) = match purpose {
             Purpose::Trial(deadline) => (&self.trial_slot, None, deadline),
             Purpose::DryRun => (&self.dry_run_slots, None, None),
-            Purpose::Key(..) | Purpose::Other => (&self.slots, Some(Arc::clone(&compiled.log_rate)), None),
+            Purpose::Key(..) | Purpose::Brief(..) | Purpose::Other => {
+                (&self.slots, Some(Arc::clone(&compiled.log_rate)), None)
+            }
         };
         let _slot = slots.acquire();
         let started = Instant::now();
@@ -396,12 +427,15 @@ impl Host {
             Arc::clone(&self.guest_bytes),
             log_rate,
         );
-        let fuel = self.limits.fuel(budget, input_bytes);
+        let fuel = match purpose {
+            Purpose::Brief(.., fuel) => fuel,
+            _ => self.limits.fuel(budget, input_bytes),
+        };
 
         let mut store = Store::new(compiled.pre.engine(), guest);
         store.limiter(|guest| guest);
         store.set_fuel(fuel).expect("fuel is switched on in the engine");
-        store.set_epoch_deadline(self.watchdog.ticks(deadline));
+        engine::limit_time(&mut store, self.limits.cpu_time(budget), deadline);
         // Limit what a guest can make the host allocate. A slightly oversized answer must still be readable,
         // so that its size can be reported.
         store.set_hostcall_fuel(self.limits.answer_bytes_max.saturating_mul(2).saturating_add(64 << 10));
@@ -414,7 +448,8 @@ impl Host {
         }));
         let outcome = outcome.unwrap_or_else(|_| Err(Failure::Host("the engine panicked".into())));
         let (lines, backtrace) = store.data_mut().finish_log();
-        if let Purpose::Key(call, journal) = purpose
+        if let Purpose::Key(call, journal) | Purpose::Brief(call, journal, _) = purpose
+            && !matches!((purpose, &outcome), (Purpose::Brief(..), Err(Failure::OutOfFuel)))
             && (!lines.is_empty() || outcome.is_err())
         {
             let failed = |failure| (failure, backtrace, self.failed_inputs.keep(call, failure));

@@ -5,8 +5,9 @@
 //!   type:    0 document · 1 change · 2 deflated change · 3 bundle of changes
 //! ```
 //!
-//! The state of a key is such a set, concatenated: documents first, largest first, then *loose* changes (not
-//! in any document), ordered so that most follow their dependencies. Any input that `Automerge::load` accepts
+//! The state of a key is such a set, concatenated: documents first, the costliest (the *base*) at their
+//! head, then *loose* changes, ordered so that most follow their dependencies.
+//! Any input that `Automerge::load` accepts
 //! in full is such a set, and every set can be passed to `Automerge::load`.
 
 use std::borrow::Cow;
@@ -24,13 +25,13 @@ const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 /// Chunks with valid headers. Their contents have been measured, but not validated.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Chunks<'a> {
-    /// Whole documents, the largest first.
-    documents: BTreeMap<(Reverse<usize>, &'a [u8]), Weight>,
+    /// Whole documents, the costliest first. Loading skips a document that an earlier one contains.
+    documents: BTreeMap<(Reverse<u64>, &'a [u8]), Weight>,
     /// Changes and bundles of them, by the number of their first operation.
     loose: BTreeMap<(u64, Cow<'a, [u8]>), Weight>,
 }
 
-/// A change that is stored as its own chunk, outside any document.
+/// A change that is stored as its own chunk.
 #[derive(Clone, Copy)]
 pub(crate) struct Loose<'a> {
     pub(crate) chunk: &'a [u8],
@@ -46,13 +47,25 @@ impl<'a> Loose<'a> {
 }
 
 impl<'a> Chunks<'a> {
+    /// Returns the union of these states.
+    pub(crate) fn of(states: &[&'a [u8]]) -> Result<Self, Rejection> {
+        let mut chunks = Chunks::default();
+        for state in states {
+            chunks.add(state)?;
+        }
+        Ok(chunks)
+    }
+
     /// Adds the chunks of a state, or of any other output of Automerge.
-    pub(crate) fn add(&mut self, mut bytes: &'a [u8]) -> Result<(), Rejection> {
+    fn add(&mut self, mut bytes: &'a [u8]) -> Result<(), Rejection> {
         while !bytes.is_empty() {
             let (kind, contents, length) = header(bytes)?;
             let (chunk, rest) = bytes.split_at(length);
             match kind {
-                0 => drop(self.documents.insert((Reverse(length), chunk), weight::of_chunk(kind, contents)?)),
+                0 => {
+                    let weight = weight::of_chunk(kind, contents)?;
+                    self.documents.insert((Reverse(weight.cost()), chunk), weight);
+                }
                 1 => self.add_change(contents, Cow::Borrowed(chunk))?,
                 // Store changes inflated, so that both forms of a change are one element.
                 2 => {
@@ -83,6 +96,14 @@ impl<'a> Chunks<'a> {
         self
     }
 
+    /// Returns the set without these chunks.
+    pub(crate) fn without(&self, dropped: &BTreeSet<&[u8]>) -> Self {
+        let mut rest = self.clone();
+        rest.documents.retain(|(_, chunk), _| !dropped.contains(chunk));
+        rest.loose.retain(|(_, chunk), _| !dropped.contains(&chunk[..]));
+        rest
+    }
+
     /// Returns all chunks, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> + '_ {
         self.documents.keys().map(|&(_, chunk)| chunk).chain(self.loose())
@@ -106,17 +127,16 @@ impl<'a> Chunks<'a> {
         })
     }
 
-    /// Returns the unpacked size of all chunks.
-    pub(crate) fn weight(&self) -> Weight {
-        let weights = self.documents.values().chain(self.loose.values());
-        let weight = weights.fold(Weight::default(), |sum, weight| sum + *weight);
-        let actors: BTreeSet<&[u8]> = self.changes().map(|change| change.head.actor).collect();
-        Weight { actors: weight.actors + actors.len() as u64, ..weight }
+    /// Returns the unpacked size of each document.
+    pub(crate) fn document_weights(&self) -> impl Iterator<Item = Weight> + '_ {
+        self.documents.values().copied()
     }
 
-    /// Returns whether the set is exactly one document.
-    pub(crate) fn is_folded(&self) -> bool {
-        self.documents.len() == 1 && self.loose.is_empty()
+    /// Returns the unpacked size of the chunks that are not documents.
+    pub(crate) fn loose_weight(&self) -> Weight {
+        let weight = self.loose.values().fold(Weight::default(), |sum, weight| sum + *weight);
+        let actors: BTreeSet<&[u8]> = self.changes().map(|change| change.head.actor).collect();
+        Weight { actors: weight.actors.max(actors.len() as u64), ..weight }
     }
 
     /// Encodes the set as a state.
@@ -131,9 +151,9 @@ impl<'a> Chunks<'a> {
         self.iter().map(<[u8]>::len).sum()
     }
 
-    /// Returns the size of the largest document, in bytes.
-    pub(crate) fn largest_document(&self) -> usize {
-        self.documents.first_key_value().map_or(0, |((Reverse(length), _), _)| *length)
+    /// Returns the chunk of the costliest document, which is empty if there is none.
+    pub(crate) fn base(&self) -> &'a [u8] {
+        self.documents.first_key_value().map_or(&[], |((_, chunk), _)| chunk)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Validates an operation's changes without loading the document, so that the client gets an error at once.
 //!
-//! Loading would cost a thousand times as much as accepting the operation. The operations that a change
+//! Judging all loose changes would cost many times as much as accepting the operation. The operations that a change
 //! refers to can be found without it, but not whether its author had seen them. A change that depends on one
 //! inside a document, whose hash only loading reveals, gets no such check.
 //!

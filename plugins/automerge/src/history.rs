@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::columns::{ACTOR, Cursor, DIFFERENCE, GROUP, RAW, SHAPE, take};
 use crate::contents::Document;
-use crate::operations::{Id, Unreadable};
+use crate::operations::{Actors, Id, Unreadable};
 
 /// The position of a change in the history.
 pub(crate) type Index = usize;
@@ -83,6 +83,59 @@ impl History {
         self.by_actor.entry(change.actor).or_default().push(index);
         self.changes.push(change);
         index
+    }
+
+    /// Adds the changes of a document, except those whose actor and sequence number are already taken.
+    pub(crate) fn add_document(
+        &mut self,
+        document: &Document<'_>,
+        all: &mut Actors,
+    ) -> Result<(), Unreadable> {
+        let actors: Vec<u32> = document.actors.iter().map(|actor| all.number(actor)).collect();
+        let mut places: Vec<Index> = Vec::new();
+        for change in Rows::of(document) {
+            let (mut change, _) = change?;
+            change.actor = *actors.get(change.actor as usize).ok_or(Unreadable)?;
+            for dependency in &mut change.depends_on {
+                *dependency = *places.get(*dependency).ok_or(Unreadable)?;
+            }
+            let known = self.find(change.actor, change.sequence);
+            places.push(known.unwrap_or_else(|| self.add(change)));
+        }
+        Ok(())
+    }
+
+    /// Returns at most how many operations the changes from `first` on have.
+    pub(crate) fn operations_from(&self, first: Index) -> u64 {
+        let of_change = |change: &Made| change.last.saturating_sub(self.last(&change.depends_on));
+        self.changes[first..].iter().map(of_change).sum()
+    }
+
+    /// Returns for each change whether it is among `heads` and their direct and indirect dependencies.
+    pub(crate) fn ancestors(&self, heads: &[Index]) -> Vec<bool> {
+        let mut is_ancestor = vec![false; self.changes.len()];
+        for &head in heads {
+            is_ancestor[head] = true;
+        }
+        for (index, change) in self.changes.iter().enumerate().rev() {
+            if is_ancestor[index] {
+                for &dependency in &change.depends_on {
+                    is_ancestor[dependency] = true;
+                }
+            }
+        }
+        is_ancestor
+    }
+
+    /// Returns for each change the length of its longest chain of dependents.
+    pub(crate) fn followers(&self) -> Vec<u32> {
+        let mut followers = vec![0; self.changes.len()];
+        for (index, change) in self.changes.iter().enumerate().rev() {
+            for &dependency in &change.depends_on {
+                followers[dependency] = followers[dependency].max(followers[index] + 1);
+            }
+        }
+        followers
     }
 
     pub(crate) fn length(&self) -> usize {

@@ -1,16 +1,19 @@
-//! Validates changes while a document is loaded: could each have been made on top of its dependencies?
+//! Validates the loose changes of a state: could each have been made on top of its dependencies?
 //!
-//! Callers pass changes one at a time, each after its dependencies. The rules are in `rules`, and `document`
+//! Callers pass changes one at a time, each after its dependencies. The rules are in `rules`, and `verdicts`
 //! decides what happens to a rejected change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use automerge::{Automerge, ChangeHash};
+use automerge::{ActorId, ChangeHash};
 
 use crate::contents::{Change, Document};
-use crate::history::{self, History, Index, Made};
+use crate::history::{History, Index, Made};
 use crate::operations::{self, Actors, Deeds, Id, Operation, Unreadable};
 use crate::rules::{self, DOUBLE, Named, Reason};
+
+/// Returns the actor and sequence number of the change with this hash, if it is in a document.
+pub(crate) type Find<'f> = &'f dyn Fn(&ChangeHash) -> Option<(ActorId, u64)>;
 
 /// A decoded change that awaits validation.
 pub(crate) struct Body<'t> {
@@ -24,7 +27,7 @@ pub(crate) struct Body<'t> {
 #[derive(Default)]
 pub(crate) struct Judge<'t> {
     pub(crate) actors: Actors,
-    history: History,
+    pub(crate) history: History,
     by_hash: BTreeMap<ChangeHash, Index>,
     /// The first operation number and the operations of each accepted loose change.
     deeds: BTreeMap<Index, (u64, Deeds<'t>)>,
@@ -33,23 +36,6 @@ pub(crate) struct Judge<'t> {
 }
 
 impl<'t> Judge<'t> {
-    /// Adds the changes of documents, in which no two may share an actor and sequence number.
-    pub(crate) fn add_history(&mut self, documents: &[Document<'_>]) -> Result<(), Unreadable> {
-        for document in documents {
-            let actors: Vec<u32> = document.actors.iter().map(|actor| self.actors.number(actor)).collect();
-            let mut places: Vec<Index> = Vec::new();
-            for change in history::Rows::of(document) {
-                let (mut change, _) = change?;
-                change.actor = *actors.get(change.actor as usize).ok_or(Unreadable)?;
-                let depends_on = change.depends_on.iter().map(|&place| places.get(place).copied());
-                change.depends_on = depends_on.collect::<Option<_>>().ok_or(Unreadable)?;
-                let known = self.history.find(change.actor, change.sequence);
-                places.push(known.unwrap_or_else(|| self.history.add(change)));
-            }
-        }
-        Ok(())
-    }
-
     /// Looks up the operations in documents that these changes refer to.
     pub(crate) fn look_up<'b>(
         &mut self,
@@ -74,13 +60,13 @@ impl<'t> Judge<'t> {
         &mut self,
         change: &automerge::Change,
         body: Body<'t>,
-        document: &Automerge,
+        find: Find<'_>,
     ) -> Result<(), Reason> {
         let mut depends_on = Vec::new();
         for dep in change.deps() {
             let in_document = || {
-                let dep = document.get_change_meta_by_hash(dep)?;
-                self.history.find(self.actors.number(dep.actor.to_bytes()), dep.seq)
+                let (actor, sequence) = find(dep)?;
+                self.history.find(self.actors.number(actor.to_bytes()), sequence)
             };
             depends_on.push(self.by_hash.get(dep).copied().or_else(in_document).ok_or(rules::NOT_AFTER)?);
         }

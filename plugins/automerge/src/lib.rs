@@ -4,59 +4,57 @@
 //! a whole document once, and then just the changes it made (`save_after`, `get_last_local_change`).
 //!
 //! *Merge* is set union and loads no history. Loose changes take about ten times as much space as in a
-//! document, so once they outgrow it, an operation loads everything and *folds* it into one document; a merge
-//! folds only near the size limits. Folding changes the bytes but not the meaning; equivalent states have
+//! document, so once they outgrow it, an operation loads everything and *folds* it into one document ([`fold`]); a
+//! merge folds only near the size limits. Folding changes the bytes but not the meaning; equivalent states have
 //! equal *fingerprints* (heads, and unapplied changes). See `docs/decisions/automerge-state.md`.
 //!
 //! *Limits*: a few hundred bytes can unpack to a book. A set's unpacked size is measured first ([`weight`]),
-//! and a set that could not be loaded within the budget is neither loaded nor accepted.
+//! and a set that could not be loaded within the budget is neither loaded nor accepted ([`limits`]).
 //!
-//! *Operations*: chunks of changes, joined like a put. *Queries*: the empty path returns the document as
-//! JSON; `notes/0/title` an inner value, with text as plain text; `?heads` the heads; `?since=HASH,HASH` the
-//! changes since those heads, for a client that has them; `?problems` the changes that are not in the
-//! document: quarantined ones (`aside`), each with its reason, and those that wait for dependencies.
+//! *Operations*: chunks of changes, joined like a put; or the word `fold`, which folds the state if that is due.
+//! *Queries*: the empty path returns the document as JSON; `notes/0/title` an inner value, with text as plain
+//! text; `?heads` the heads; `?since=HASH,HASH` what a client with those heads lacks ([`sync`]); `?status` the
+//! heads, the cost, and whether a fold is due; `?problems` the changes that are not in the document:
+//! quarantined ones (`aside`), each with its reason, and those that wait for dependencies.
 //!
 //! *Invalid changes* ([`rules`]) would make Automerge panic. An operation that contains one is rejected if
-//! its dependencies can be found without loading ([`glance`]). Otherwise the change is quarantined on load
-//! ([`judge`]), as is one of two changes with the same actor and sequence number ([`document`]).
+//! its dependencies can be found without loading ([`glance`]). Otherwise the change is quarantined when the state
+//! is read ([`judge`]), as is one of two changes with the same actor and sequence number ([`verdicts`]).
 
 mod chunks;
 mod columns;
 mod contents;
 mod document;
+mod fold;
 mod glance;
 mod history;
+mod index;
 mod json;
 mod judge;
+mod limits;
 mod operations;
 mod order;
 mod query;
 mod rules;
 mod samples;
+mod sync;
+mod verdicts;
 mod weight;
 
-use automerge::{ActorId, Automerge};
-use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type, log};
+use std::collections::BTreeSet;
 
-use chunks::Chunks;
+use automerge::{ActorId, Automerge};
+use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type};
+
+use chunks::{Chunks, Loose};
 use contents::{Change, Document};
 use document::{Loaded, load};
+use index::Index;
+use limits::Size;
 use rules::{DOUBLE, Reason};
-use weight::Weight;
 
-/// An operation does not fold a set because of its size until it exceeds this.
-const FOLD_BYTES_MIN: usize = 256 << 10;
-/// A set is folded when it is this many times its largest document. Two replicas that folded separately join
-/// to two documents, so the ratio must allow for both, and for further changes.
-const FOLD_RATIO: usize = 3;
-/// Larger sets are always folded, because the host accepts no result above 4 MiB.
-const FOLD_BYTES_MAX: usize = 3 << 20;
-
-/// The highest [`Weight::cost`] that is loaded. Above it, folding or reading a set with conflicting changes
-/// would exceed the budget.
-const COST_MAX: u64 = 700_000;
-/// The limit for operations. Diverged replicas join to two documents, which must be loadable together.
-const GROWN_COST_MAX: u64 = COST_MAX / 2;
+/// The operation that asks for a fold. Its sender chooses a timeout that is long enough.
+const FOLD: &[u8] = b"fold";
 
 /// The plugin.
 pub struct AutomergePlugin;
@@ -65,31 +63,17 @@ fn unloadable(error: impl std::fmt::Display) -> Rejection {
     Rejection::malformed(format!("Automerge: {error}"))
 }
 
-fn union<'a>(states: &[&'a [u8]]) -> Result<Chunks<'a>, Rejection> {
-    let mut chunks = Chunks::default();
-    states.iter().try_for_each(|state| chunks.add(state))?;
-    Ok(chunks)
-}
-
-/// Rejects a set that costs more than `cost_max` to load.
-fn within(weight: Weight, cost_max: u64) -> Result<(), Rejection> {
-    match weight.cost() <= cost_max {
-        true => Ok(()),
-        false => Err(Rejection::too_large(format!(
-            "unpacked, the document has {} operations in {} changes and {} bytes, more than can be worked with",
-            weight.operations, weight.changes, weight.bytes
-        ))),
-    }
-}
-
 /// Validates, loads and reads a client's input, to reject what is unreadable or would make Automerge panic. A
 /// change that is invalid only in view of its dependencies is allowed, because joins produce such states.
 fn check(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
-    within(chunks.weight(), COST_MAX)?;
+    Size::of(chunks)?;
+    let not_written =
+        |reason| Rejection::malformed(format!("nobody's Automerge wrote this document: {reason}"));
+    let mut heads = Vec::new();
     for (_, contents) in chunks.documents() {
-        let not_written =
-            |reason| Rejection::malformed(format!("nobody's Automerge wrote this document: {reason}"));
-        order::check(&Document::read(contents)?).map_err(not_written)?;
+        let document = Document::read(contents)?;
+        order::check(&document).map_err(not_written)?;
+        heads.extend(index::head_numbers(&document));
     }
     for change in chunks.changes() {
         let refused = |reason| refused(change.head.actor, change.head.sequence, reason);
@@ -101,6 +85,13 @@ fn check(chunks: &Chunks<'_>) -> Result<Loaded, Rejection> {
         }
     }
     let loaded = load(chunks)?;
+    // Loading verifies the hashes of the heads, but not their places, on which the index relies.
+    for (hash, number) in heads {
+        let head = loaded.document.get_change_meta_by_hash(&hash);
+        if head.is_some_and(|head| (head.actor.to_bytes(), head.seq) != number) {
+            return Err(not_written("a head is not where it is said to be"));
+        }
+    }
     json::check(&loaded.document)?;
     Ok(loaded)
 }
@@ -117,105 +108,109 @@ fn refused(actor: &[u8], sequence: u64, reason: Reason) -> Rejection {
     }
 }
 
-/// Folds the set into one document plus unapplied changes. Leaves it unfolded if that document would not load.
-fn folded(chunks: &Chunks<'_>, loaded: Loaded, cost_max: u64) -> Result<Vec<u8>, Rejection> {
-    let (document, others) = loaded.save();
-    drop(loaded);
-    let folded = union(&[&document, &others])?;
-    within(folded.weight(), cost_max)?;
-    if Automerge::load(&document).is_ok() {
-        return Ok(folded.encode());
+/// Returns the changes in `new` that were sent again after the base had absorbed them. Rejects one that only
+/// shares its actor and sequence number with a change of the base. Telling the two apart takes a load.
+fn resent<'n>(base: &[u8], index: &Index<'_>, new: &'n Chunks<'_>) -> Result<BTreeSet<&'n [u8]>, Rejection> {
+    let is_undecided =
+        |change: &Loose<'_>| index.is_number_taken(change) && index.find(&index::hash(change)).is_none();
+    let undecided: Vec<Loose<'_>> = new.changes().filter(is_undecided).collect();
+    if !undecided.is_empty() {
+        let base = Automerge::load(base).map_err(unloadable)?;
+        for change in &undecided {
+            if base.get_change_meta_by_hash(&index::hash(change)).is_none() {
+                return Err(refused(change.head.actor, change.head.sequence, DOUBLE));
+            }
+        }
     }
-    within(chunks.weight(), cost_max)?;
-    Ok(chunks.encode())
+    Ok(undecided.into_iter().map(|change| change.chunk).collect())
 }
 
-/// Warns the operator of a document that operations or puts have grown halfway to a limit.
-fn warn_at_half(length: usize, cost: u64) {
-    if cost > GROWN_COST_MAX / 2 || length > FOLD_BYTES_MAX / 2 {
-        log::warn(&format!(
-            "a document has {length} bytes and costs {cost} to load: from {FOLD_BYTES_MAX} or {GROWN_COST_MAX} on \
-             it takes no more operations"
-        ));
+/// Joins an operation's chunks to the state. They are validated as strictly as a put, and must not contradict it.
+fn grow(known: &Chunks<'_>, new: &Chunks<'_>) -> Result<Vec<u8>, Rejection> {
+    let after = known.clone().with(new);
+    let size = Size::of(&after)?;
+    size.check_growth()?;
+    if let Some((change, reason)) = check(new)?.problems.aside.values().next() {
+        return Err(refused(change.actor_id().to_bytes(), change.seq(), reason));
     }
+    glance::check(&after, new)?;
+    let index = Index::of(&after)?;
+    let resent = resent(after.base(), &index, new)?;
+    let is_complete = index.is_complete();
+    let after = after.without(&resent);
+
+    let is_urgent = fold::is_urgent(&after, &size);
+    if is_urgent && !fold::is_possible(&size) {
+        return Err(Rejection::too_large(format!(
+            "the document has no room for more changes, and cannot be folded: it costs {} to load, and the limit is {}",
+            size.cost(),
+            limits::DOCUMENT_COST_MAX
+        )));
+    }
+    // One fold now spares every sync a load. If the index was incomplete before, a fold may not cure it.
+    let is_worthwhile = size.load_cost <= fold::QUICK_COST_MAX
+        && (fold::is_due(&after) || !is_complete && Index::of(known)?.is_complete());
+    let grown = if is_urgent || is_worthwhile { fold::folded(&after)? } else { after.encode() };
+    size.warn_at_half(grown.len());
+    Ok(grown)
 }
 
 impl ReplicatedType for AutomergePlugin {
-    /// The maximum, because cost depends on the unpacked size: even a tiny input may need the whole budget.
-    const BUDGET: u32 = 200;
+    /// The maximum for a built-in plugin. Cost depends on the unpacked size, so even a tiny input may need it all.
+    const BUDGET: u32 = 1_000;
 
     fn merge(_: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection> {
         let states: Vec<&[u8]> = states.iter().map(Vec::as_slice).collect();
-        let chunks = union(&states)?;
+        let chunks = Chunks::of(&states)?;
         if states.iter().all(|state| *state == states[0]) {
             return Ok(chunks.encode());
         }
-        let cost = chunks.weight().cost();
-        let joined = match chunks.length() <= FOLD_BYTES_MAX && cost <= GROWN_COST_MAX {
-            true => chunks.encode(),
-            false => {
-                within(chunks.weight(), COST_MAX)?;
-                folded(&chunks, load(&chunks)?, COST_MAX)?
-            }
-        };
-        warn_at_half(joined.len(), cost);
+        let chunks = fold::pruned(chunks)?;
+        let size = Size::of(&chunks)?;
+        let must_fold = fold::is_urgent(&chunks, &size) && fold::is_possible(&size);
+        let joined = if must_fold { fold::folded(&chunks)? } else { chunks.encode() };
+        size.warn_at_half(joined.len());
         Ok(joined)
     }
 
     fn fingerprint(_: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
-        let loaded = load(&union(&[state])?)?;
-        let mut heads = loaded.document.get_heads();
-        heads.sort_unstable();
+        let sync::Summary { heads, problems, .. } = sync::summary(&Chunks::of(&[state])?)?;
         let mut parts = heads.iter().map(|hash| hash.0).collect::<Vec<_>>().concat();
         parts.extend(b"waiting");
-        loaded.waiting.keys().for_each(|hash| parts.extend(hash.0));
+        problems.waiting.keys().for_each(|hash| parts.extend(hash.0));
         parts.extend(b"aside");
-        loaded.aside.keys().for_each(|hash| parts.extend(hash.0));
+        problems.aside.keys().for_each(|hash| parts.extend(hash.0));
         Ok(Some(parts))
     }
 
     /// Measures the unpacked size, then loads the state into an empty document, verifying checksums and
     /// columns, and reads it. Changes with missing dependencies cannot be checked further.
     fn validate(_: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
-        check(&union(&[state])?).map(|_| ())
+        check(&Chunks::of(&[state])?).map(|_| ())
     }
 
-    /// Validates an operation as strictly as a put: its chunks must load and must not contradict the state.
     fn apply(_: &KeyInfo, state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejection> {
-        if operation.body.is_empty() {
-            return Err(Rejection::malformed("an operation is one or more Automerge chunks"));
-        }
-        let (state, body) = (state.unwrap_or_default(), operation.body.as_slice());
-        let (known, new) = (union(&[state])?, union(&[body])?);
-        within(new.weight(), GROWN_COST_MAX)?;
-        if known.is_folded() {
-            // Folding cannot shrink this state any further.
-            within(known.weight(), GROWN_COST_MAX)?;
-        }
-        let sent = check(&new)?;
-        if let Some((change, reason)) = sent.aside.values().next() {
-            return Err(refused(change.actor_id().to_bytes(), change.seq(), reason));
-        }
-        let after = known.with(&new);
-        glance::check(&after, &new)?;
-        let bytes_max = (FOLD_RATIO * after.largest_document()).clamp(FOLD_BYTES_MIN, FOLD_BYTES_MAX);
-        let cost = after.weight().cost();
-        let grown = match after.length() <= bytes_max && cost <= GROWN_COST_MAX {
-            true => after.encode(),
-            false => {
-                within(after.weight(), COST_MAX)?;
-                folded(&after, load(&after)?, GROWN_COST_MAX)?
+        let known = Chunks::of(&[state.unwrap_or_default()])?;
+        match operation.body.as_slice() {
+            [] => Err(Rejection::malformed("an operation is one or more Automerge chunks")),
+            // It must not bring back a key that was deleted meanwhile.
+            FOLD if state.is_none() => Err(Rejection::malformed("there is no document to fold")),
+            FOLD => {
+                let is_due = fold::is_due(&known) || !Index::of(&known)?.is_complete();
+                if is_due && fold::is_possible(&Size::of(&known)?) {
+                    fold::folded(&known)
+                } else {
+                    Ok(known.encode())
+                }
             }
-        };
-        warn_at_half(grown.len(), cost);
-        Ok(grown)
+            body => grow(&known, &Chunks::of(&[body])?),
+        }
     }
 
     /// Answers a query. A document that merges have made too large for one result must be read in parts.
     fn query(_: &KeyInfo, state: &[u8], path: &[u8]) -> Result<Vec<u8>, Rejection> {
-        let loaded = load(&union(&[state])?)?;
         let path = std::str::from_utf8(path).map_err(|_| Rejection::malformed("path is not UTF-8"))?;
-        let answer = query::answer(&loaded, path)?;
+        let answer = query::answer(&Chunks::of(&[state])?, path)?;
         match answer.len() <= json::ANSWER_BYTES_MAX {
             true => Ok(answer),
             false => {

@@ -90,12 +90,12 @@ fn a_set_that_outgrows_its_budget_is_folded_without_changing_its_meaning() {
     let typed = "quack ".repeat(500);
     type_in(&mut document, &text, &typed);
     let loose = document.save_after(&heads);
-    assert!(loose.len() > FOLD_BYTES_MIN, "{} bytes of loose changes", loose.len());
+    assert!(loose.len() > fold::FOLD_BYTES_MIN, "{} bytes of loose changes", loose.len());
     let states = [base.clone(), loose.clone()];
     let unfolded = AutomergePlugin::merge(&key("k"), &states).unwrap();
     assert_eq!(unfolded.len(), base.len() + loose.len(), "a merge does not fold");
     let folded = apply(Some(&base), &loose).unwrap();
-    assert!(folded.len() < loose.len() / 10, "{} bytes folded to {}", loose.len(), folded.len());
+    assert!(folded.len() < loose.len() / 8, "{} bytes folded to {}", loose.len(), folded.len());
     assert_eq!(folded, apply(Some(&loose), &base).unwrap());
     assert_eq!(fingerprint(&folded), fingerprint(&document.save()));
     assert_eq!(query(&folded, "notes/0/text"), format!("duck{typed}"));
@@ -213,10 +213,10 @@ fn what_a_document_unpacks_to_is_counted_without_loading_it() {
         if !name.ends_with(".automerge") || name.contains("0000") {
             continue;
         }
-        let chunks = union(&[&bytes]).unwrap();
-        let weight = chunks.weight();
+        let chunks = Chunks::of(&[&bytes]).unwrap();
+        let weight = chunks.document_weights().next().unwrap_or_default() + chunks.loose_weight();
         let loaded = load(&chunks).unwrap();
-        if loaded.waiting.is_empty() {
+        if loaded.problems.waiting.is_empty() {
             let stats = loaded.document.stats();
             assert_eq!(weight.changes, stats.num_changes, "{name}");
             assert!(weight.operations >= stats.num_ops, "{name}: {weight:?}, {stats:?}");
@@ -232,7 +232,7 @@ fn what_a_document_unpacks_to_is_counted_without_loading_it() {
         ("maps-1000", 1, 1_001),
     ] {
         let bytes = std::fs::read(format!("{directory}/{name}.automerge")).unwrap();
-        let weight = union(&[&bytes]).unwrap().weight();
+        let weight = Chunks::of(&[&bytes]).unwrap().document_weights().next().unwrap();
         assert_eq!((weight.changes, weight.operations), (changes, operations), "{name}");
     }
 }

@@ -12,9 +12,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::COST_MAX;
 use crate::contents::Document;
 use crate::history::{self, History};
+use crate::limits::OPERATIONS_MAX;
 use crate::operations::{Action, Id, Ids, Operation, Place, REPLACED_BY, Rows, Unreadable};
 use crate::rules::{self, NOT_AFTER, NOT_NEXT, Reason, UNREADABLE};
 
@@ -51,7 +51,7 @@ fn changes(document: &Document<'_>) -> Result<Vec<Span>, Reason> {
             return Err(NOT_NEXT);
         }
         let before = history.last(&change.depends_on);
-        if last < before || last - before > 2 * COST_MAX {
+        if last < before || last - before > 2 * OPERATIONS_MAX {
             return Err(NOT_AFTER);
         }
         spans.push((actor, before + 1, last));

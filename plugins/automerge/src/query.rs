@@ -3,41 +3,61 @@
 use automerge::{Automerge, ChangeHash, ObjType, ROOT, ReadDoc, Value};
 use merganser_plugin_sdk::Rejection;
 
-use crate::document::Loaded;
-use crate::{json, unloadable};
+use crate::chunks::Chunks;
+use crate::document::load;
+use crate::limits::{GROWN_COST_MAX, Size};
+use crate::verdicts::Problems;
+use crate::{fold, json, sync, unloadable};
 
 /// Answers a query. The crate documentation lists the paths.
-pub(crate) fn answer(loaded: &Loaded, path: &str) -> Result<Vec<u8>, Rejection> {
-    let document = &loaded.document;
-    match (path, path.strip_prefix("?since=")) {
-        ("?heads", _) => {
-            let heads: Vec<String> = document.get_heads().iter().map(ChangeHash::to_string).collect();
-            Ok(serde_json::Value::from(heads).to_string().into())
-        }
-        (_, Some(hashes)) => {
-            let hashes = hashes.split(',').filter(|hash| !hash.is_empty());
-            let heads: Vec<ChangeHash> =
-                hashes.map(|hash| hash.parse().map_err(unloadable)).collect::<Result<_, _>>()?;
-            Ok(document.save_after(&heads))
-        }
-        ("?problems", _) => {
-            let aside = loaded.aside.values().map(|(change, reason)| {
-                serde_json::json!({
-                    "actor": change.actor_id().to_string(),
-                    "sequence": change.seq(),
-                    "hash": change.hash().to_string(),
-                    "reason": reason,
-                })
-            });
-            let aside: Vec<serde_json::Value> = aside.collect();
-            let waiting: Vec<String> = loaded.waiting.keys().map(ChangeHash::to_string).collect();
-            Ok(serde_json::json!({ "aside": aside, "waiting": waiting }).to_string().into())
-        }
-        _ if path.starts_with('?') => {
-            Err(Rejection::malformed("the questions are ?heads, ?since=HASH,HASH and ?problems"))
-        }
-        _ => value(document, path),
+pub(crate) fn answer(chunks: &Chunks<'_>, path: &str) -> Result<Vec<u8>, Rejection> {
+    if let Some(hashes) = path.strip_prefix("?since=") {
+        let hashes = hashes.split(',').filter(|hash| !hash.is_empty());
+        let heads: Vec<ChangeHash> =
+            hashes.map(|hash| hash.parse().map_err(unloadable)).collect::<Result<_, _>>()?;
+        return sync::since(chunks, &heads);
     }
+    let answer = match path {
+        "?heads" => in_hex(&sync::summary(chunks)?.heads),
+        "?problems" => problems(&sync::summary(chunks)?.problems),
+        "?status" => status(chunks)?,
+        _ if path.starts_with('?') => {
+            return Err(Rejection::malformed(
+                "the questions are ?heads, ?since=HASH,HASH, ?problems and ?status",
+            ));
+        }
+        _ => return value(&load(chunks)?.document, path),
+    };
+    Ok(answer.to_string().into())
+}
+
+fn in_hex<'h>(hashes: impl IntoIterator<Item = &'h ChangeHash>) -> serde_json::Value {
+    hashes.into_iter().map(ChangeHash::to_string).collect()
+}
+
+fn problems(problems: &Problems) -> serde_json::Value {
+    let aside = problems.aside.values().map(|(change, reason)| {
+        serde_json::json!({
+            "actor": change.actor_id().to_string(),
+            "sequence": change.seq(),
+            "hash": change.hash().to_string(),
+            "reason": reason,
+        })
+    });
+    let aside: Vec<serde_json::Value> = aside.collect();
+    serde_json::json!({ "aside": aside, "waiting": in_hex(problems.waiting.keys()) })
+}
+
+fn status(chunks: &Chunks<'_>) -> Result<serde_json::Value, Rejection> {
+    let (size, summary) = (Size::of(chunks)?, sync::summary(chunks)?);
+    // A fold keeps the changes that are not in the document, so it might be due again at once.
+    let would_help = summary.problems.changes().next().is_none() && fold::is_possible(&size);
+    Ok(serde_json::json!({
+        "heads": in_hex(&summary.heads),
+        "cost": size.cost(),
+        "cost_max": GROWN_COST_MAX,
+        "fold": would_help && (summary.was_loaded || fold::is_due(chunks)),
+    }))
 }
 
 fn value(document: &Automerge, path: &str) -> Result<Vec<u8>, Rejection> {

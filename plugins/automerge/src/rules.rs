@@ -9,9 +9,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::COST_MAX;
 use crate::columns::{number, sized};
 use crate::contents::Change;
+use crate::limits::OPERATIONS_MAX;
 use crate::operations::{self, Action, Actors, Deeds, Id, Operation, Place, Unreadable};
 
 /// Why a change is invalid.
@@ -51,7 +51,7 @@ pub(crate) fn check_alone(change: &Change<'_>) -> Result<(), Reason> {
 /// would exhaust the numbers, which end at 2³², for all actors.
 pub(crate) fn check_numbers(change: &Change<'_>, deeds: &Deeds<'_>, before: u64) -> Result<(), Reason> {
     let first = change.head.first_operation;
-    let is_after = first > before && first - before <= COST_MAX;
+    let is_after = first > before && first - before <= OPERATIONS_MAX;
     match is_after && first.saturating_add(deeds.len() as u64) <= u32::MAX.into() {
         true => Ok(()),
         false => Err(NOT_AFTER),

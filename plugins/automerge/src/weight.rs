@@ -12,8 +12,8 @@ use merganser_plugin_sdk::Rejection;
 use crate::columns::{BOOLEAN, GROUP, RAW, TEXT, Table, number, signed, sized};
 use crate::contents::{self, Change, Document};
 
-/// Load costs, in units of one operation (about 8,000 units of fuel). A change costs 4 units, plus one for
-/// every 50 actors in the document, and 64 unpacked bytes cost one.
+/// Load costs, in units of one operation (about 9,000 units of fuel). A change costs 4 units, plus one for
+/// every 50 actors in the document. Deleting or overwriting a value costs one, and so do 64 unpacked bytes.
 const OPERATIONS_PER_CHANGE: u64 = 4;
 const ACTORS_PER_OPERATION: u64 = 50;
 const BYTES_PER_OPERATION: u64 = 64;
@@ -23,6 +23,8 @@ const BYTES_PER_OPERATION: u64 = 64;
 pub(crate) struct Weight {
     pub(crate) changes: u64,
     pub(crate) operations: u64,
+    /// How often a value was deleted or overwritten. A document has no rows for its deletions.
+    pub(crate) replaced: u64,
     pub(crate) bytes: u64,
     pub(crate) actors: u64,
 }
@@ -32,7 +34,8 @@ impl Weight {
     pub(crate) fn cost(&self) -> u64 {
         let of_change = OPERATIONS_PER_CHANGE.saturating_add(self.actors / ACTORS_PER_OPERATION);
         let changes = self.changes.saturating_mul(of_change);
-        self.operations.saturating_add(changes).saturating_add(self.bytes / BYTES_PER_OPERATION)
+        let operations = self.operations.saturating_add(self.replaced);
+        operations.saturating_add(changes).saturating_add(self.bytes / BYTES_PER_OPERATION)
     }
 }
 
@@ -43,6 +46,7 @@ impl Add for Weight {
         Weight {
             changes: self.changes.saturating_add(other.changes),
             operations: self.operations.saturating_add(other.operations),
+            replaced: self.replaced.saturating_add(other.replaced),
             bytes: self.bytes.saturating_add(other.bytes),
             // Documents of one key share most of their actors.
             actors: self.actors.max(other.actors),
@@ -58,34 +62,40 @@ pub(crate) fn of_chunk(kind: u8, contents: &[u8]) -> Result<Weight, Rejection> {
             (changes, operations, actors.len())
         }
         1 => {
-            let operations = Change::read(contents)?.operations;
-            let bytes = operations.bytes();
-            return Ok(Weight { changes: 1, operations: rows(&operations)?, bytes, actors: 1 });
+            let table = Change::read(contents)?.operations;
+            let (operations, replaced) = rows(&table)?;
+            return Ok(Weight { changes: 1, operations, replaced, bytes: table.bytes(), actors: 1 });
         }
         _ => contents::bundle(contents)?,
     };
     let bytes = changes.bytes() + operations.bytes();
-    Ok(Weight { changes: rows(&changes)?, operations: rows(&operations)?, bytes, actors: actors as u64 })
+    let ((changes, _), (operations, replaced)) = (rows(&changes)?, rows(&operations)?);
+    Ok(Weight { changes, operations, replaced, bytes, actors: actors as u64 })
 }
 
 /// The most items per row that grouped columns have in real documents.
 const ITEMS_PER_ROW: u64 = 8;
 
 /// Returns the number of rows: the length of the longest column. Grouped columns (a change's dependencies,
-/// the operations that one replaces) have several items per row, and are scaled down.
-fn rows(table: &Table<'_>) -> Result<u64, Rejection> {
-    let mut rows = 0;
+/// the operations that one replaces) have several items per row, and are scaled down. Also returns the
+/// number of those items.
+fn rows(table: &Table<'_>) -> Result<(u64, u64), Rejection> {
+    let (mut rows, mut items) = (0, 0);
     let mut group = None;
     for column in &table.0 {
         let of_column = values(column.kind, &column.data)
             .ok_or_else(|| Rejection::malformed("a column ends too early"))?;
-        let is_of_group = group == Some(column.id);
-        rows = rows.max(if is_of_group { of_column / ITEMS_PER_ROW } else { of_column });
+        if group == Some(column.id) {
+            items = items.max(of_column);
+            rows = rows.max(of_column / ITEMS_PER_ROW);
+        } else {
+            rows = rows.max(of_column);
+        }
         if column.kind == GROUP {
             group = Some(column.id);
         }
     }
-    Ok(rows)
+    Ok((rows, items))
 }
 
 /// Counts the values of a column, over its repeated, literal and null runs.

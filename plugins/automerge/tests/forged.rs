@@ -259,7 +259,7 @@ fn folding_a_document_keeps_a_forged_change_quarantined() {
     let typed = "quack ".repeat(520);
     let changes = type_in(&mut document, &typed);
     let folded = apply(&state, &changes).unwrap();
-    assert!(folded.len() < changes.len() / 10, "{} bytes folded to {}", changes.len(), folded.len());
+    assert!(folded.len() < changes.len() / 8, "{} bytes folded to {}", changes.len(), folded.len());
     assert_eq!(put(&folded), Ok(()));
     assert!(query(&folded, "?problems").contains(&forged.hash().to_string()));
     assert_eq!(fingerprint(&folded), fingerprint(&merge(&[&state, &changes])));

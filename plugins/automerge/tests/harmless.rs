@@ -119,9 +119,13 @@ fn assert_harmless(forged: &[u8], mut document: Automerge, seed: u64) {
     // A client that fetches all changes sees the same document.
     let anew = Automerge::load(&query(&all, "?since=")).unwrap().save();
     assert_eq!(query(&anew, ""), query(&all, ""), "seed {seed}");
-    // The padding forces a fold, after which only a quarantined change can remain loose.
+    // The padding forces a fold. Only a change that is not in the document stays loose, and copies of small ones.
     let folded = AutomergePlugin::apply(&key("k"), Some(&all), &operation(&*PADDING, 1, 1)).unwrap();
-    assert!(loose(&folded) <= 1, "seed {seed}");
+    let (base, loose) = split(&folded);
+    let base = Automerge::load(base).unwrap();
+    assert!(base.get(ROOT, "padding").unwrap().is_some(), "seed {seed}");
+    let is_outside = |change: &&Change| base.get_change_by_hash(&change.hash()).is_none();
+    assert!(loose.iter().filter(is_outside).count() <= 1, "seed {seed}");
     assert!(is_accepted(&folded), "seed {seed}");
     assert_eq!(query(&folded, "later"), seed.to_string().into_bytes(), "seed {seed}");
 }
@@ -137,9 +141,9 @@ static PADDING: LazyLock<Vec<u8>> = LazyLock::new(|| {
     document.save_after(&[])
 });
 
-/// Counts the chunks of a state that are not documents.
-fn loose(mut state: &[u8]) -> usize {
-    let mut loose = 0;
+/// Splits a folded state into its document and its loose changes.
+fn split(mut state: &[u8]) -> (&[u8], Vec<Change>) {
+    let mut chunks = Vec::new();
     while !state.is_empty() {
         let (mut length, mut at) = (0, 9);
         while state[at] >= 0x80 {
@@ -147,10 +151,9 @@ fn loose(mut state: &[u8]) -> usize {
             at += 1;
         }
         length |= usize::from(state[at]) << (7 * (at - 9));
-        loose += usize::from(state[8] != 0);
-        state = &state[at + 1 + length..];
+        chunks.push(state.split_off(..at + 1 + length).unwrap());
     }
-    loose
+    (chunks[0], chunks[1..].iter().map(|&chunk| Change::try_from(chunk).unwrap()).collect())
 }
 
 /// Returns the document without the change `last`, which must have no dependents.
@@ -183,6 +186,14 @@ fn accepted_changes_are_harmless() {
     }
     println!("{taken} of {} taken", seeds());
     assert!(taken > 0);
+}
+
+#[test]
+fn a_document_that_misplaces_its_head_is_refused() {
+    let saved = edited(&mut Choices::new(b"head"), 6).save_nocompress();
+    let mut forged = contents(&saved).to_vec();
+    *forged.last_mut().unwrap() = 0;
+    assert!(is_accepted(&saved) && !is_accepted(&chunk(0, &forged)));
 }
 
 #[test]

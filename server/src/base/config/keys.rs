@@ -224,7 +224,11 @@ pub const KEYS: &[Key] = &[
          node's main thread does this work. The default is 0 below four CPUs, and otherwise half of the \
          CPUs, up to 6.",
     ),
-    key("limits.plugin_threads", "2", "Maximum number of concurrent plugin calls."),
+    key(
+        "limits.plugin_threads",
+        "2",
+        "Maximum number of concurrent plugin calls. One more thread runs short calls that have had to wait.",
+    ),
     key(
         "limits.plugin_queue_mb",
         "64",

@@ -7,6 +7,9 @@
 //! The queue is bounded in bytes. Each lane may use half of that bound, so that it cannot crowd out the
 //! others.
 //!
+//! A long call would still hold up the short ones of its own lane. So one more thread may *overtake*: it takes a
+//! call that has waited for a while, runs it briefly, and puts it back if that was not enough.
+//!
 //! Waking a thread costs more than a small call. So a worker is woken only if a call can start and no other
 //! worker is about to take one; each worker that takes a call wakes the next if another can start.
 
@@ -17,6 +20,8 @@ use merganser_core::base::id::Ticket;
 use merganser_plugin_host::Call;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use std::time::{Duration, Instant};
 
 /// A lane is slow if its calls take at least this long on average.
 const SLOW_MICROS: u64 = 10_000;
@@ -24,6 +29,8 @@ const SLOW_MICROS: u64 = 10_000;
 const MEAN_OF: u64 = 8;
 /// Maximum number of lanes whose average call duration is remembered.
 const PACES_MAX: usize = 1_024;
+/// A call overtakes only after this long, because one that is put back has run in vain.
+const OVERTAKE_AFTER: Duration = Duration::from_millis(20);
 
 /// A queued call and its ticket.
 pub(super) struct Job {
@@ -52,6 +59,8 @@ impl Queued for Job {
 pub(super) struct Lanes<J = Job> {
     state: Mutex<State<J>>,
     arrived: Condvar,
+    /// Wakes the thread that overtakes.
+    delayed: Condvar,
     running_max: usize,
     bytes_max: usize,
 }
@@ -65,6 +74,10 @@ struct State<J> {
     /// Number of running calls whose lanes were slow when they started.
     slow_running: usize,
     bytes: usize,
+    /// The lane of the last call that overtook. Lanes take turns at that too.
+    overtook: Option<Lane>,
+    /// The thread that overtakes sleeps until it is woken.
+    is_overtaker_idle: bool,
     closed: bool,
 }
 
@@ -72,12 +85,33 @@ impl<J> State<J> {
     fn is_slow(&self, lane: &Lane) -> bool {
         self.paces.get(lane).is_some_and(|micros| *micros >= SLOW_MICROS)
     }
+
+    /// Makes room for one more job in a lane, and returns the lane.
+    fn admit(&mut self, lane: Lane, bytes: usize) -> &mut Waiting<J> {
+        let empty = || Waiting { long: VecDeque::new(), jobs: VecDeque::new(), running: 0, bytes: 0 };
+        let waiting = self.lanes.entry(lane.clone()).or_insert_with(empty);
+        if waiting.is_empty() {
+            self.ready.push_back(lane);
+        }
+        self.bytes += bytes;
+        waiting.bytes += bytes;
+        waiting
+    }
 }
 
 struct Waiting<J> {
-    jobs: VecDeque<J>,
+    /// The jobs that were put back. They are older than the others.
+    long: VecDeque<J>,
+    /// The other jobs, each with the time of its arrival.
+    jobs: VecDeque<(Instant, J)>,
     running: usize,
     bytes: usize,
+}
+
+impl<J> Waiting<J> {
+    fn is_empty(&self) -> bool {
+        self.long.is_empty() && self.jobs.is_empty()
+    }
 }
 
 /// A call that a worker has taken. Call [`Lanes::done`] when it ends.
@@ -97,9 +131,17 @@ impl<J: Queued> Lanes<J> {
             paces: BTreeMap::new(),
             slow_running: 0,
             bytes: 0,
+            overtook: None,
+            is_overtaker_idle: false,
             closed: false,
         };
-        Lanes { state: Mutex::new(state), arrived: Condvar::new(), running_max, bytes_max }
+        Lanes {
+            state: Mutex::new(state),
+            arrived: Condvar::new(),
+            delayed: Condvar::new(),
+            running_max,
+            bytes_max,
+        }
     }
 
     /// Returns whether a call of this size fits in the queue. It always fits in an empty queue.
@@ -114,21 +156,59 @@ impl<J: Queued> Lanes<J> {
     pub(super) fn push(&self, lane: Lane, job: J) {
         let mut state = self.state.lock();
         let is_worker_coming = self.startable(&state).is_some();
-        state.bytes += job.bytes();
-        let waiting = state.lanes.entry(lane.clone()).or_insert_with(|| Waiting {
-            jobs: VecDeque::new(),
-            running: 0,
-            bytes: 0,
-        });
-        let first = waiting.jobs.is_empty();
-        waiting.bytes += job.bytes();
-        waiting.jobs.push_back(job);
-        if first {
-            state.ready.push_back(lane);
+        state.admit(lane, job.bytes()).jobs.push_back((Instant::now(), job));
+        if std::mem::take(&mut state.is_overtaker_idle) {
+            self.delayed.notify_one();
         }
         if !is_worker_coming {
             self.wake_if_startable(state);
         }
+    }
+
+    /// Waits for a job that may overtake, or returns `None` once closed. It does not count as running.
+    pub(super) fn overtake(&self) -> Option<(Lane, J)> {
+        let mut state = self.state.lock();
+        while !state.closed {
+            if let Some(taken) = Self::next_delayed(&mut state, Instant::now()) {
+                return Some(taken);
+            }
+            if state.lanes.values().all(|waiting| waiting.jobs.is_empty()) {
+                state.is_overtaker_idle = true;
+                self.delayed.wait(&mut state);
+            }
+            // No push wakes the thread meanwhile, so it costs a busy node next to nothing.
+            self.delayed.wait_for(&mut state, OVERTAKE_AFTER);
+        }
+        None
+    }
+
+    fn next_delayed(state: &mut State<J>, now: Instant) -> Option<(Lane, J)> {
+        let after = state.overtook.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut in_turn = state.lanes.range::<Lane, _>((after, Bound::Unbounded)).chain(&state.lanes);
+        let is_delayed = |(arrived, _): &(Instant, J)| *arrived + OVERTAKE_AFTER <= now;
+        let lane = in_turn.find(|(_, waiting)| waiting.jobs.front().is_some_and(is_delayed))?.0.clone();
+        let waiting = state.lanes.get_mut(&lane)?;
+        let (_, job) = waiting.jobs.pop_front()?;
+        waiting.bytes -= job.bytes();
+        state.bytes -= job.bytes();
+        if waiting.is_empty() {
+            state.ready.retain(|other| *other != lane);
+            if waiting.running == 0 {
+                state.lanes.remove(&lane);
+            }
+        }
+        state.overtook = Some(lane.clone());
+        Some((lane, job))
+    }
+
+    /// Leaves a job that overtook in vain to the workers. Jobs that are `alike` are probably long too, so the
+    /// others of the lane go before them.
+    pub(super) fn put_back(&self, lane: Lane, job: J, alike: impl Fn(&J) -> bool) {
+        let mut state = self.state.lock();
+        let waiting = state.admit(lane, job.bytes());
+        waiting.long.push_back(job);
+        waiting.jobs.make_contiguous().sort_by_key(|(_, job)| alike(job));
+        self.wake_if_startable(state);
     }
 
     fn wake_if_startable(&self, state: MutexGuard<State<J>>) {
@@ -172,10 +252,10 @@ impl<J: Queued> Lanes<J> {
         let lane = state.ready.remove(self.startable(state)?)?;
         let slow = state.is_slow(&lane);
         let waiting = state.lanes.get_mut(&lane)?;
-        let job = waiting.jobs.pop_front()?;
+        let job = waiting.long.pop_front().or_else(|| waiting.jobs.pop_front().map(|(_, job)| job))?;
         waiting.running += 1;
         waiting.bytes -= job.bytes();
-        if !waiting.jobs.is_empty() {
+        if !waiting.is_empty() {
             state.ready.push_back(lane.clone());
         }
         state.slow_running += usize::from(slow);
@@ -190,7 +270,7 @@ impl<J: Queued> Lanes<J> {
         state.slow_running -= usize::from(slow);
         if let Some(waiting) = state.lanes.get_mut(lane) {
             waiting.running -= 1;
-            if waiting.running == 0 && waiting.jobs.is_empty() {
+            if waiting.running == 0 && waiting.is_empty() {
                 state.lanes.remove(lane);
             }
         }
@@ -211,6 +291,7 @@ impl<J: Queued> Lanes<J> {
 
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
+        self.delayed.notify_all();
         self.arrived.notify_all();
     }
 }
@@ -351,10 +432,30 @@ mod tests {
     }
 
     #[test]
+    fn delayed_calls_overtake_in_turns_and_long_ones_go_back() {
+        let lanes = Lanes::new(2, 1_000);
+        let before = Instant::now();
+        for (keyspace, ticket) in [("a", 1), ("a", 2), ("a", 3), ("a", 4), ("b", 10)] {
+            push(&lanes, keyspace, ticket);
+        }
+        assert_eq!(next(&lanes), Some(1));
+        assert!(Lanes::next_delayed(&mut lanes.state.lock(), before).is_none());
+
+        let overtake = || lanes.overtake().expect("the lanes are open");
+        let (of_long, long) = overtake();
+        assert_eq!(long.ticket.0, 2);
+        lanes.put_back(of_long, long, |job| job.ticket.0 == 3);
+        assert_eq!([(); 3].map(|()| overtake().1.ticket.0), [10, 4, 3]);
+        assert_eq!(next(&lanes), None);
+        lanes.done(&lane("a"), false, 50);
+        assert_eq!((next(&lanes), lanes.waiting_bytes()), (Some(2), 0));
+    }
+
+    #[test]
     fn closing_ends_the_workers() {
         let lanes = Lanes::new(1, 15);
         push(&lanes, "a", 1);
         lanes.close();
-        assert!(lanes.take().is_none());
+        assert!(lanes.take().is_none() && lanes.overtake().is_none());
     }
 }

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Lanes are served round-robin. Neither one lane nor all slow lanes together can occupy all workers, and one
-//! lane cannot fill the queue, so a plugin that loops delays only its own keyspace (P7). A failed call is
+//! lane cannot fill the queue, so a plugin that loops delays only its own keyspace (P7). One more thread runs
+//! short calls that wait behind long ones, and the answers of long calls are kept for retries. A failed call is
 //! reported to core as a failure, never as a value (R7).
 
 mod claims;
@@ -18,6 +19,7 @@ mod loads;
 pub(crate) mod patch;
 mod poison;
 mod priority;
+mod slow_answers;
 mod three_way;
 pub(crate) mod unreadable;
 mod worker;
@@ -31,14 +33,16 @@ use lanes::{Job, Lanes, Taken};
 use loads::Load;
 use merganser_core::base::id::{KeyspaceId, PluginHash, Ticket};
 use merganser_core::model::catalog::Catalog;
-use merganser_core::model::plugin::{PluginAnswer, PluginCall, World};
+use merganser_core::model::plugin::{MergeReport, PluginAnswer, PluginCall, World};
 use merganser_core::protocol::event::Event;
 use merganser_plugin_host::{
     self as host, Answer, Breaker, BreakerOptions, Cache, Change, Compiler, Failure, Host, Limits, Permit,
+    Stats,
 };
 use parking_lot::Mutex;
 use poison::{Poison, Subject};
 use priority::Priorities;
+use slow_answers::SlowAnswers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
@@ -52,6 +56,9 @@ pub(crate) const MODULE_BYTES_MAX: usize = merganser_core::model::plugin::MODULE
 pub const COMPILE_COMMAND: &str = "compile-plugin";
 /// The subdirectory of the data directory that caches compiled plugins.
 const NATIVE_DIR: &str = "plugins-native";
+/// The fuel of a call that overtakes: a few tenths of a second. That is enough to sync the largest Automerge
+/// document, or to refuse one for its size.
+const BRIEF_FUEL: u64 = 1_000_000_000;
 
 /// A keyspace and the plugin that it uses.
 pub(crate) type Lane = (String, PluginHash);
@@ -68,6 +75,7 @@ struct Shared {
     lanes: Lanes,
     breakers: Mutex<BTreeMap<Lane, Breaker>>,
     poison: Mutex<Poison>,
+    slow_answers: Mutex<SlowAnswers>,
     /// The keyspaces that have a plugin, by name.
     attached: Mutex<BTreeMap<String, (KeyspaceId, PluginHash)>>,
     /// The ids of all keyspaces, by name. Truncating a keyspace changes its id.
@@ -80,7 +88,7 @@ struct Shared {
 }
 
 impl Plugins {
-    /// Starts `threads` workers and a loader thread. They end when the handle is dropped.
+    /// Starts `threads` workers, a thread for short calls and a loader thread. They end when the handle is dropped.
     pub(crate) fn start(
         threads: u32,
         queue_bytes_max: usize,
@@ -92,6 +100,7 @@ impl Plugins {
             lanes: Lanes::new(threads as usize, queue_bytes_max),
             breakers: Mutex::default(),
             poison: Mutex::default(),
+            slow_answers: Mutex::default(),
             attached: Mutex::default(),
             ids: Mutex::default(),
             claims: Claims::new(),
@@ -104,6 +113,8 @@ impl Plugins {
             let shared = Arc::clone(&shared);
             worker::start(format!("plugin-{number}"), move || shared.work())?;
         }
+        let of_overtaker = Arc::clone(&shared);
+        worker::start("plugin-brief".into(), move || of_overtaker.overtake())?;
         let (loader, loads) = mpsc::channel();
         let of_loader = Arc::clone(&shared);
         std::thread::Builder::new().name("plugin-load".into()).spawn(move || {
@@ -222,12 +233,15 @@ impl Shared {
     /// Waits for one call and runs it.
     fn work(&self) -> Next {
         let Some(Taken { lane, job, slow }) = self.lanes.take() else { return Next::End };
-        self.metrics.plugin_calls.add(1);
+        if self.answer_again(&lane, &job) {
+            self.lanes.done(&lane, slow, 0);
+            return Next::Continue;
+        }
         let plugin = convert::hash(lane.1);
         if !self.host.contains(&plugin) {
             self.load_built_in(&plugin);
         }
-        let (outcome, stats, report) = match job.conflict {
+        let (outcome, stats, report) = match &job.conflict {
             Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
                 conflict.merge(job.call.key(), self.host.limits(), |call| {
                     self.host.call_with_report(&plugin, call)
@@ -235,7 +249,7 @@ impl Shared {
             }
             _ => {
                 let validation = unreadable::validation(&job.call);
-                let (mut outcome, mut stats) = self.host.call(&plugin, job.call);
+                let (mut outcome, mut stats) = self.host.call(&plugin, job.call.clone());
                 if let Some(validation) = validation.filter(|_| unreadable::undecodable(&outcome).is_some()) {
                     let (validated, used) = self.host.call(&plugin, validation);
                     (stats.fuel, stats.micros) = (stats.fuel + used.fuel, stats.micros + used.micros);
@@ -246,6 +260,51 @@ impl Shared {
                 (outcome, stats, None)
             }
         };
+        if let Ok(answer) = &outcome {
+            self.slow_answers.lock().offer(lane.1, &job.call, answer, stats.micros);
+        }
+        self.lanes.done(&lane, slow, stats.micros);
+        self.finish(lane, &job, outcome, stats, report)
+    }
+
+    /// Waits for a call that is held up by others, and runs it if it is short.
+    fn overtake(&self) -> Next {
+        let Some((lane, job)) = self.lanes.overtake() else { return Next::End };
+        if self.answer_again(&lane, &job) {
+            return Next::Continue;
+        }
+        let plugin = convert::hash(lane.1);
+        // Compiling a module takes long, and a three-way conflict may take many calls.
+        let is_one_call = |world| world != host::World::ThreeWay || job.conflict.is_none();
+        if self.host.world(&plugin).is_some_and(is_one_call)
+            && let Some((outcome, stats)) = self.host.call_briefly(&plugin, &job.call, BRIEF_FUEL)
+        {
+            return self.finish(lane, &job, outcome, stats, None);
+        }
+        let subject = job.subject;
+        self.lanes.put_back(lane, job, |other| other.subject == subject);
+        Next::Continue
+    }
+
+    /// Answers a call that repeats a slow one, and returns whether it did. A breaker's probe must really run.
+    fn answer_again(&self, lane: &Lane, job: &Job) -> bool {
+        let known = self.slow_answers.lock().get(lane.1, &job.call);
+        let Some(answer) = known.filter(|_| !job.is_probe) else { return false };
+        self.driver.send(Input::PluginDone { ticket: job.ticket, answer: convert::answer(Ok(answer), None) });
+        true
+    }
+
+    /// Records how a call ended, and sends its answer to the driver.
+    fn finish(
+        &self,
+        lane: Lane,
+        job: &Job,
+        outcome: Result<Answer, Failure>,
+        stats: Stats,
+        report: Option<Box<MergeReport>>,
+    ) -> Next {
+        self.metrics.plugin_calls.add(1);
+        let plugin = convert::hash(lane.1);
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
         let change = match self.record_outcome(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
             true => self.breaker(&lane, |breaker, now| breaker.record(&outcome, stats.micros, now)),
@@ -265,7 +324,6 @@ impl Shared {
             tracing::warn!(%plugin, keyspace = lane.0, "plugin_breaker_tripped");
         }
         let answer = convert::answer(outcome, report);
-        self.lanes.done(&lane, slow, stats.micros);
         // The keyspace may have been dropped while this call waited or ran.
         if !self.attached.lock().contains_key(&lane.0) {
             self.forget(&lane.0);
@@ -277,6 +335,7 @@ impl Shared {
     fn forget(&self, keyspace: &str) {
         self.breakers.lock().retain(|(name, _), _| name != keyspace);
         self.poison.lock().forget(keyspace);
+        self.slow_answers.lock().forget(keyspace);
         self.lanes.forget_pace(keyspace);
         self.metrics.plugin_calls_by_module.forget(keyspace);
     }
@@ -394,9 +453,9 @@ fn shared_host(threads: u32) -> Result<Arc<Host>, Error> {
     HOST.get_or_init(made).clone().map_err(Error::Plugins)
 }
 
-/// Returns the host's limits, with one call slot per worker and one for the loader.
+/// Returns the host's limits, with one call slot per worker, one for short calls and one for the loader.
 fn limits(threads: u32) -> Limits {
-    Limits { module_bytes_max: MODULE_BYTES_MAX, concurrent_calls: threads + 1, ..Limits::default() }
+    Limits { module_bytes_max: MODULE_BYTES_MAX, concurrent_calls: threads + 2, ..Limits::default() }
 }
 
 /// Returns the catalog entries of the built-in plugins.

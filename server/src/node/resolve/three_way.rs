@@ -35,7 +35,7 @@ impl Conflict {
     ) -> (Result<Answer, Failure>, Stats, Option<Box<MergeReport>>) {
         let mut total = Stats::default();
         let mut merge = |base, left: &PluginSibling, right: &PluginSibling| {
-            if u128::from(total.micros) > limits.wall.as_micros() {
+            if u128::from(total.micros) > limits.cpu_time.as_micros() {
                 return Err(Failure::Timeout);
             }
             let base = match base {
