@@ -1,11 +1,31 @@
 // Syncs documents of the `@automerge/automerge` package with a keyspace whose policy is `automerge`.
 
 import * as Automerge from "@automerge/automerge";
-import { InvalidValue } from "./errors.js";
+import { wait } from "./abort.js";
+import { beginsWithDocument, OPERATION_BYTES_MAX, pieces } from "./automerge-chunks.js";
+import { AbortError, InvalidArgument, InvalidValue, Late, MerganserError, Uncertain, Unresolved } from "./errors.js";
 import { type Key, refuseRequestId, VALUE_BYTES_MAX } from "./input.js";
 import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
-import type { ReadOptions, WriteOptions } from "./options.js";
+import type { QueryOptions, ReadOptions, WriteOptions } from "./options.js";
+import type { QueryResult } from "./results.js";
+
+type Options = QueryOptions & WriteOptions;
+
+/** The default time for a request for which the node loads a large document. */
+const SLOW_TIMEOUT_MS = 60_000;
+const PAUSE_MS = 250;
+/** Beyond this many bytes of changes, the whole document is sent, which is compressed and so usually smaller. */
+const CHANGES_BYTES_MAX = 512 << 10;
+/** What a node says of a put that it has stored, and will merge once it is validated. */
+const NOT_VALIDATED = "not validated yet";
+
+/** The state of the cluster's copy when a sync begins. */
+interface Status extends Pick<QueryResult, "context" | "unresolved"> {
+  heads: Automerge.Heads;
+  /** The plugin asks for the operation `fold`, which makes later syncs cheaper. */
+  isFoldDue: boolean;
+}
 
 /** The cluster's copy of one Automerge document. */
 export class AutomergeRemote {
@@ -13,6 +33,8 @@ export class AutomergeRemote {
   readonly #key: Key;
   /** The heads after the last sync. They spare the next one from fetching the history before them. */
   #shared: Automerge.Heads = [];
+  /** The keyspace has a module of release 0.1.2 or earlier, which knows neither `?status` nor `fold`. */
+  #isOldModule = false;
 
   constructor(keyspace: Keyspace, key: Key) {
     this.#keyspace = keyspace;
@@ -32,29 +54,147 @@ export class AutomergeRemote {
   /** Like `sync`, but returns the cluster's changes, for `Automerge.loadIncremental` on the newest document. */
   async exchange<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Uint8Array> {
     refuseRequestId("a sync", options);
-    const { result, context } = await this.#keyspace.query(this.#key, "?heads", options);
-    const remote = result ? parseJson(result) : [];
-    if (!isHeads(remote)) throw new InvalidValue(`the keyspace ${this.#keyspace.name} holds no Automerge documents`);
-
+    const remote = await this.#status(options);
+    const own = Automerge.getHeads(doc);
     let incoming: Uint8Array = new Uint8Array();
-    if (!Automerge.hasHeads(doc, remote)) {
-      const known = among(doc, [...this.#shared, ...remote, ...Automerge.getHeads(doc)]);
-      const since = await this.#keyspace.query(this.#key, `?since=${known.join(",")}`, {
-        ...options,
-        atLeast: context,
-      });
-      incoming = since.result ?? incoming;
+    if (!Automerge.hasHeads(doc, remote.heads)) {
+      incoming = await this.#fetch(among(doc, [...this.#shared, ...remote.heads, ...own]), remote, options);
     }
 
-    // Only a document with the cluster's heads can tell what the cluster lacks. Loading would invalidate `doc`.
-    const both = incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(doc), incoming) : doc;
-    const heads = Automerge.getHeads(both);
-    const outgoing = changesSince(both, among(both, remote));
-    if (both !== doc) Automerge.free(both);
-    if (outgoing.length > 0) await this.#keyspace.apply(this.#key, outgoing, options);
-    this.#shared = heads;
+    let shared = remote.heads;
+    if (own.length > 0) {
+      // Only a document with the cluster's heads can tell what the cluster lacks. Loading would invalidate `doc`.
+      const both = incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(doc), incoming) : doc;
+      try {
+        shared = Automerge.getHeads(both);
+        const sent = await this.#send(both, remote, options);
+        // A second document, or changes on top of an old version, make the node load its copy until it is folded.
+        remote.isFoldDue ||= sent === "document" || (sent === "changes" && beginsWithDocument(incoming));
+      } finally {
+        if (both !== doc) Automerge.free(both);
+      }
+    }
+    if (remote.isFoldDue && !this.#isOldModule) await this.#fold(options);
+    this.#shared = shared;
     return incoming;
   }
+
+  async #status(options: Options | undefined): Promise<Status> {
+    let reply: QueryResult;
+    try {
+      reply = await this.#query(this.#isOldModule ? "?heads" : "?status", options);
+    } catch (error) {
+      if (this.#isOldModule || !isUnresolved(error, "the questions are")) throw error;
+      this.#isOldModule = true;
+      return this.#status(options);
+    }
+    const parsed = reply.result ? parseJson(reply.result) : [];
+    const { heads, fold } = (Array.isArray(parsed) ? { heads: parsed } : (parsed ?? {})) as Record<string, unknown>;
+    if (!isHeads(heads)) throw new InvalidValue(`the keyspace ${this.#keyspace.name} holds no Automerge documents`);
+    return { heads, isFoldDue: fold === true, context: reply.context, unresolved: reply.unresolved };
+  }
+
+  /** Returns what a document with the `known` heads lacks. */
+  async #fetch(known: Automerge.Heads, { context }: Status, options: Options | undefined): Promise<Uint8Array> {
+    const atLeast = { ...options, atLeast: context };
+    try {
+      return (await this.#query(`?since=${known.join(",")}`, atLeast)).result ?? new Uint8Array();
+    } catch (error) {
+      if (!(error instanceof InvalidArgument && this.#isOldModule)) throw error;
+      // An old module has no answer above 4 MiB. The state itself will do, unless it has a quarantined change.
+      const entry = await this.#keyspace.get(this.#key, atLeast);
+      const { result } = await this.#query("?problems", { ...options, atLeast: entry.context });
+      const state = entry.value;
+      if (!state || !result || (parseJson(result) as { aside: unknown[] }).aside.length > 0) throw error;
+      return state;
+    }
+  }
+
+  /** Sends what `doc` has beyond the cluster's heads, and returns in which form. */
+  async #send<T>(
+    doc: Automerge.Doc<T>,
+    remote: Status,
+    options?: Options,
+  ): Promise<"document" | "changes" | "nothing"> {
+    const sendDocument = async (): Promise<boolean> => {
+      const saved = Automerge.save(doc);
+      // An old module cannot merge two large documents, and only an operation is refused for that in time.
+      const mayPut = !this.#isOldModule || remote.heads.length === 0;
+      if (saved.length > (mayPut ? VALUE_BYTES_MAX : OPERATION_BYTES_MAX)) return false;
+      await this.#write(saved, remote, slowly(options));
+      return true;
+    };
+    const known = among(doc, remote.heads);
+    if (known.length === 0 && (await sendDocument())) return "document";
+    const changes = Automerge.saveSince(doc, known);
+    if (changes.length === 0) return "nothing";
+    if (changes.length > CHANGES_BYTES_MAX && (await sendDocument())) return "document";
+    try {
+      for (const piece of pieces(changes)) await this.#write(piece, remote, options);
+      return "changes";
+    } catch (error) {
+      // The limit for a saved document is higher than that for a single change, such as a huge deletion.
+      const isTooLarge = error instanceof InvalidValue && error.problem?.invalidValue?.kind === "too-large";
+      if (isTooLarge && (await sendDocument())) return "document";
+      throw error;
+    }
+  }
+
+  /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
+  async #write(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<void> {
+    if (chunks.length <= OPERATION_BYTES_MAX) {
+      await patiently(options, (options) => this.#keyspace.apply(this.#key, chunks, options));
+      return;
+    }
+    // A put is acknowledged before it is merged, and may yet be quarantined.
+    const { context } = await this.#keyspace.join(this.#key, chunks, options);
+    await patiently(slowly(options), async (options) => {
+      const { unresolved } = await this.#keyspace.query(this.#key, "?heads", { ...options, atLeast: context });
+      if (unresolved === undefined || unresolved === remote.unresolved) return;
+      throw unresolved.includes(NOT_VALIDATED) ? new Unresolved(unresolved) : new InvalidValue(unresolved);
+    });
+  }
+
+  async #fold(options: Options | undefined): Promise<void> {
+    try {
+      await this.#keyspace.apply(this.#key, "fold", slowly(options));
+    } catch (error) {
+      // The sync is complete without it, and a client that may only read cannot do it.
+      if (!(error instanceof MerganserError) || error instanceof AbortError) throw error;
+    }
+  }
+
+  #query(path: string, options: Options | undefined): Promise<QueryResult> {
+    return patiently(options, (options) => this.#keyspace.query(this.#key, path, options));
+  }
+}
+
+function slowly(options: Options | undefined): Options {
+  return { ...options, timeoutMs: options?.timeoutMs ?? SLOW_TIMEOUT_MS, isSlow: true };
+}
+
+/**
+ * Makes a request, and repeats it with more time if the plugin was still at work. The first try keeps the client's
+ * timeouts, so that a node that is down is left quickly. A repeated write is harmless, because a change counts once.
+ */
+async function patiently<T>(options: Options | undefined, request: (options?: Options) => Promise<T>): Promise<T> {
+  const deadline = performance.now() + (options?.timeoutMs ?? SLOW_TIMEOUT_MS);
+  for (let current = options; ;) {
+    try {
+      return await request(current);
+    } catch (error) {
+      const isLate = error instanceof Late || error instanceof Uncertain || isUnresolved(error, "no answer");
+      const timeoutMs = Math.floor(deadline - performance.now()) - PAUSE_MS;
+      if (!(isLate || isUnresolved(error, NOT_VALIDATED)) || timeoutMs < PAUSE_MS || options?.signal?.aborted)
+        throw error;
+      await wait(PAUSE_MS, options?.signal);
+      current = slowly({ ...options, timeoutMs });
+    }
+  }
+}
+
+function isUnresolved(error: unknown, reason: string): boolean {
+  return error instanceof Unresolved && error.message.includes(reason);
 }
 
 function isHeads(value: unknown): value is Automerge.Heads {
@@ -64,11 +204,4 @@ function isHeads(value: unknown): value is Automerge.Heads {
 /** Returns those of `heads` that `doc` has. */
 function among<T>(doc: Automerge.Doc<T>, heads: Automerge.Heads): Automerge.Heads {
   return [...new Set(heads)].filter((head) => Automerge.hasHeads(doc, [head]));
-}
-
-function changesSince<T>(doc: Automerge.Doc<T>, known: Automerge.Heads): Uint8Array {
-  const changes = Automerge.saveSince(doc, known);
-  // A whole document is compressed, and so takes about a tenth of the space of its changes.
-  const isWholeBetter = changes.length > VALUE_BYTES_MAX || (changes.length > 0 && known.length === 0);
-  return isWholeBetter ? Automerge.save(doc) : changes;
 }

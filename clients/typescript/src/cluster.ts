@@ -72,8 +72,8 @@ export class Cluster {
   }
 
   /** Returns the limits of a request that begins now. */
-  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent }: CallOptions): Attempt {
-    return { deadline: performance.now() + timeout("timeoutMs", timeoutMs), signal, traceparent };
+  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent, isSlow }: CallOptions): Attempt {
+    return { deadline: performance.now() + timeout("timeoutMs", timeoutMs), signal, traceparent, isSlow };
   }
 
   /** The node to try first, once `locate` has succeeded. */
@@ -159,6 +159,7 @@ export class Cluster {
     // Both say more than a last attempt that merely ran out of time.
     let tooFew: { link: Link; error: MerganserError } | undefined;
     let unreached: MerganserError | undefined;
+    const isSlow = request.isSlow ?? limits.isSlow;
 
     for (let attempts = 1; ; attempts++) {
       const link = links[node];
@@ -166,7 +167,7 @@ export class Cluster {
       let failure = attempts === 1 ? failed : undefined;
       if (!failure) {
         try {
-          const reply = await request.send(link, request.isSlow ? limits : this.attempt(limits), attempts > 1);
+          const reply = await request.send(link, isSlow ? limits : this.attempt(limits), attempts > 1);
           if (tooFew && tooFew.link !== link) this.#nodes.demote(tooFew.link);
           return reply;
         } catch (error) {

@@ -56,6 +56,8 @@ export interface Attempt {
   readonly deadline: number;
   readonly signal?: AbortSignal;
   readonly traceparent?: string;
+  /** @internal See `CallOptions`. */
+  readonly isSlow?: boolean;
 }
 
 export interface LinkSettings {

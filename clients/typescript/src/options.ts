@@ -42,6 +42,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** The caller's span, in the W3C Trace Context format. An invalid one is ignored. */
   traceparent?: string;
+  /** @internal One attempt may take all the time, because the node is expected to work that long. */
+  isSlow?: boolean;
 }
 
 /** How many of a key's replicas must respond: in all datacenters together, in the client's, or in each. */

@@ -1,34 +1,67 @@
 // Automerge sync, against a node that answers from a document of the same library.
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import { AutomergeRemote } from "../src/automerge.js";
-import { DiskFull } from "../src/index.js";
-import { answer, failure, scripted, written } from "./node.js";
+import { Resolution, Resolution_Kind, Sibling } from "../src/generated/merganser/v1/kv.js";
+import { DiskFull, InvalidArgument, InvalidValue } from "../src/index.js";
+import { answer, failure, found, scripted, written } from "./node.js";
 
-type Doc = Automerge.Doc<Record<string, number>>;
+type Doc = Automerge.Doc<Record<string, number | Uint8Array>>;
 
-const set = (doc: Doc, field: string): Doc => Automerge.change(doc, (fields) => (fields[field] = 1));
+const set = (doc: Doc, field: string, value: number | Uint8Array = 1): Doc =>
+  Automerge.change(doc, (fields) => (fields[field] = value));
 
-async function start(t: TestContext) {
-  const node = { doc: Automerge.init() as Doc, isFull: false, bytes: 0, requests: 0 };
+const unresolved = (reason: string) => failure({ message: reason, unresolved: { reason } });
+
+async function start(t: TestContext, { isOldModule = false } = {}) {
+  const node = {
+    doc: Automerge.init() as Doc,
+    isFull: false,
+    isFoldDue: false,
+    /** Replies that the next queries get instead of their answers. */
+    replies: [] as object[],
+    repliesAfterPut: [] as object[],
+    aside: [] as object[],
+    sinceBytesMax: Infinity,
+    writes: [] as string[],
+    bytes: 0,
+    requests: 0,
+  };
+  const store = (kind: string, chunks: Uint8Array, bytesMax: number) => {
+    node.requests++;
+    if (node.isFull) return failure({ diskFull: {} });
+    if (chunks.length > bytesMax) return failure({ tooLarge: {} });
+    node.writes.push(kind);
+    node.bytes += chunks.length;
+    if (kind !== "fold") node.doc = Automerge.loadIncremental(node.doc, chunks);
+    return written();
+  };
   const db = await scripted(t, {
     query({ path }) {
       node.requests++;
-      if (String(path) === "?heads") return answer(JSON.stringify(Automerge.getHeads(node.doc)));
-      const heads = String(path).match(/[0-9a-f]{64}/g) ?? [];
-      const known = heads.filter((head) => Automerge.hasHeads(node.doc, [head]));
+      const reply = node.replies.shift();
+      if (reply) return reply;
+      const heads = Automerge.getHeads(node.doc);
+      if (String(path) === "?heads") return answer(JSON.stringify(heads));
+      if (String(path) === "?problems") return answer(JSON.stringify({ aside: node.aside }));
+      if (String(path) === "?status") {
+        if (isOldModule) return unresolved("malformed: the questions are ?heads, ?since=HASH,HASH and ?problems");
+        return answer(JSON.stringify({ heads, fold: node.isFoldDue }));
+      }
+      const known = (String(path).match(/[0-9a-f]{64}/g) ?? []).filter((head) => Automerge.hasHeads(node.doc, [head]));
       const changes = Automerge.saveSince(node.doc, known);
+      if (changes.length > node.sinceBytesMax) return failure({ invalidArgument: {} });
       node.bytes += changes.length;
       return answer(changes);
     },
-    apply({ op }) {
-      node.requests++;
-      if (node.isFull) return failure({ diskFull: {} });
-      node.bytes += op.length;
-      node.doc = Automerge.loadIncremental(node.doc, op);
-      return written();
+    get: () => found(["state"], { siblings: [Sibling.create({ value: Buffer.from(Automerge.save(node.doc)) })] }),
+    apply: ({ op }) => store(String(op) === "fold" ? "fold" : "apply", op, 64 << 10),
+    put({ value }) {
+      node.replies = node.repliesAfterPut;
+      return store("put", value, 1 << 20);
     },
   });
   const remote = () => new AutomergeRemote(db.keyspace("notes"), "ada");
@@ -76,4 +109,56 @@ test("a document can be changed during an exchange", async (t) => {
   doc = set(doc, "eggs");
   doc = await one.sync(Automerge.loadIncremental(doc, await exchange));
   for (const copy of [doc, node.doc]) assert.deepEqual({ ...copy }, { eggs: 1, milk: 1, tea: 1 });
+});
+
+for (const isOldModule of [false, true]) {
+  test(`offline edits of any size reach the ${isOldModule ? "old" : "current"} module`, async (t) => {
+    const { node, one } = await start(t, { isOldModule });
+    let doc = await one.sync(set(Automerge.init(), "milk"));
+    const fold = isOldModule ? [] : ["fold"];
+    for (const [count, value, writes] of [
+      [700, () => randomBytes(8), ["apply", "apply"]],
+      [1, () => Buffer.alloc(300_000), ["apply"]],
+      [1, () => Buffer.alloc(2_000_000), ["apply", ...fold]],
+      [1, () => randomBytes(100_000), ["put"]],
+      [12, () => randomBytes(50_000), isOldModule ? Array<string>(12).fill("apply") : ["put", "fold"]],
+      // The document no longer fits in a put.
+      [12, () => randomBytes(50_000), Array<string>(12).fill("apply")],
+    ] as const) {
+      node.writes = [];
+      for (let number = 0; number < count; number++) doc = set(doc, "pasted", value());
+      doc = await one.sync(doc);
+      assert.deepEqual([node.writes, Automerge.getHeads(node.doc)], [writes, Automerge.getHeads(doc)]);
+    }
+  });
+}
+
+test("a new device gets the state of an old module, unless a change is quarantined", async (t) => {
+  const { node, one, other } = await start(t, { isOldModule: true });
+  node.doc = set(node.doc, "tea");
+  node.sinceBytesMax = 0;
+  assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
+  node.aside = [{}];
+  await assert.rejects(other.sync(Automerge.init()), InvalidArgument);
+});
+
+test("a sync outlasts a slow plugin, and folds when asked", async (t) => {
+  const { node, one } = await start(t);
+  node.doc = set(node.doc, "tea");
+  node.isFoldDue = true;
+  node.replies = [unresolved("no answer before the request's deadline"), unresolved("a:1 (not validated yet)")];
+  assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
+  assert.deepEqual(node.writes, ["fold"]);
+  node.isFull = true;
+  assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
+});
+
+test("a sync fails if its put is quarantined later", async (t) => {
+  const { node, one } = await start(t);
+  node.repliesAfterPut = ["a:1 (not validated yet)", "a:1 (quarantined: too-large)"].map((reason) => ({
+    ...answer("[]"),
+    resolution: Resolution.create({ kind: Resolution_Kind.KIND_UNRESOLVED, reason }),
+  }));
+  await assert.rejects(one.sync(set(Automerge.init(), "photo", randomBytes(100_000))), InvalidValue);
+  assert.deepEqual(node.replies, []);
 });
