@@ -12,8 +12,10 @@
 //!
 //! For a part, the expected text is what Automerge computes without the store. For the whole trace, it is the
 //! trace's own `endContent`.
+//!
+//! A second test has the TypeScript client replay the trace, with one change for each keystroke and its own sync.
 
-use crate::{direct, eventually, executable};
+use crate::{direct, eventually, executable, prepared::has_client, root};
 use automerge::{
     ActorId, AutoCommit, Change, ChangeHash, ObjType, ROOT, ReadDoc as _, transaction::Transactable as _,
 };
@@ -25,8 +27,10 @@ use std::{
     collections::HashMap,
     os::unix::fs::MetadataExt as _,
     path::Path,
+    process::Stdio,
     time::{Duration, Instant},
 };
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 const TRACE: &[u8] = include_bytes!("../data/friendsforever.json.gz");
 /// The number of changes in one put: about 140 keystrokes.
@@ -188,6 +192,32 @@ async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text()
     }
     report(&cluster, &a, RunStats { keystrokes, puts: ada.len() + ben.len(), put_bytes, typed_in, began })
         .await;
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn two_devices_sync_across_partitions_and_a_new_one_gets_their_text() {
+    if merganser_long_tests::skipped_unless_exhaustive() || !has_client("typescript") {
+        return;
+    }
+    let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|value| value == "whole");
+    let keystrokes = if whole { trace().txns.len() } else { PART };
+    let mut cluster = LocalCluster::start(executable()).await.unwrap();
+    let client = direct(&cluster, &cluster.addresses()[0]).await;
+    let settings = KeyspaceSettings { policy: "lattice:automerge".into(), r: 1, w: 1, ..Default::default() };
+    client.admin().create_keyspace("docs", settings).await.unwrap();
+
+    let mut replay = tokio::process::Command::new(root().join("clients/typescript/run"));
+    replay.arg("replay-automerge").arg(root().join("tests/data/friendsforever.json.gz"));
+    replay.arg(keystrokes.to_string()).arg(cluster.certificates()).args(cluster.addresses());
+    let mut replay = replay.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut commands = BufReader::new(replay.stdout.take().unwrap()).lines();
+    let mut done = replay.stdin.take().unwrap();
+    while let Some(command) = commands.next_line().await.unwrap() {
+        cluster.console(&command).await.unwrap();
+        done.write_all(b"\n").await.unwrap();
+    }
+    assert!(replay.wait().await.unwrap().success(), "all three devices have the expected text");
     cluster.stop().await.unwrap();
 }
 
