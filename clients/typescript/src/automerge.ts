@@ -11,6 +11,7 @@ import type { QueryOptions, ReadOptions, WriteOptions } from "./options.js";
 import type { QueryResult } from "./results.js";
 
 type Options = QueryOptions & WriteOptions;
+type Sent = "document" | "changes" | "nothing";
 
 /** The default time for a request for which the node loads a large document. */
 const SLOW_TIMEOUT_MS = 60_000;
@@ -55,6 +56,7 @@ export class AutomergeRemote {
   async exchange<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Uint8Array> {
     refuseRequestId("a sync", options);
     const remote = await this.#status(options);
+    if (remote.isFoldDue) await this.#fold(options);
     const own = Automerge.getHeads(doc);
     let incoming: Uint8Array = new Uint8Array();
     if (!Automerge.hasHeads(doc, remote.heads)) {
@@ -62,19 +64,20 @@ export class AutomergeRemote {
     }
 
     let shared = remote.heads;
+    let sent: Sent = "nothing";
     if (own.length > 0) {
       // Only a document with the cluster's heads can tell what the cluster lacks. Loading would invalidate `doc`.
       const both = incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(doc), incoming) : doc;
       try {
         shared = Automerge.getHeads(both);
-        const sent = await this.#send(both, remote, options);
-        // A second document, or changes on top of an old version, make the node load its copy until it is folded.
-        remote.isFoldDue ||= sent === "document" || (sent === "changes" && beginsWithDocument(incoming));
+        sent = await this.#send(both, remote, options);
       } finally {
         if (both !== doc) Automerge.free(both);
       }
     }
-    if (remote.isFoldDue && !this.#isOldModule) await this.#fold(options);
+    // A second document, or changes on top of an old version, make the node load its copy until it is folded.
+    const isDistant = sent === "changes" && beginsWithDocument(incoming);
+    if ((sent === "document" || isDistant) && !this.#isOldModule) await this.#fold(options);
     this.#shared = shared;
     return incoming;
   }
@@ -111,11 +114,7 @@ export class AutomergeRemote {
   }
 
   /** Sends what `doc` has beyond the cluster's heads, and returns in which form. */
-  async #send<T>(
-    doc: Automerge.Doc<T>,
-    remote: Status,
-    options?: Options,
-  ): Promise<"document" | "changes" | "nothing"> {
+  async #send<T>(doc: Automerge.Doc<T>, remote: Status, options?: Options): Promise<Sent> {
     const sendDocument = async (): Promise<boolean> => {
       const saved = Automerge.save(doc);
       // An old module cannot merge two large documents, and only an operation is refused for that in time.

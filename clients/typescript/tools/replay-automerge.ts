@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
 import * as Automerge from "@automerge/automerge";
 import { AutomergeRemote } from "../src/automerge.js";
@@ -36,6 +37,8 @@ async function command(line: string): Promise<void> {
 }
 
 const clients = await Promise.all(nodes.map((node) => connect(node, { tls, timeoutMs: 60_000, attemptsMax: 100 })));
+// The nodes take a while to compile this large plugin.
+while ((await clients[0].describeKeyspace("docs")).prepared?.waiting.length !== 0) await setTimeout(250);
 const remotes = clients.map((client) => new AutomergeRemote(client.keyspace("docs"), "episode"));
 const first: Doc = await remotes[0].sync(Automerge.from({ text: "" }), { write: "all" });
 
