@@ -185,8 +185,8 @@ fn states_of_released_modules_give_equal_answers() {
 
         let states = [
             applied(file("base"), file("js-3.5.0-changes")),
-            applied(file("marks"), file("rust-0.7.4-changes")),
-            merged(&[file("js-2.0.0-wild"), file("maps-64")]),
+            applied(sample(2), file("rust-0.7.4-changes")),
+            merged(&[file("js-2.0.0-wild"), sample(7)]),
             merged(&(0..6).map(sample).collect::<Vec<_>>()),
             merged(&[folded.clone(), sample(1_000)]),
             folded,
