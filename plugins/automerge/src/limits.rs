@@ -45,7 +45,9 @@ impl Size {
         within("the document", base, DOCUMENT_COST_MAX)?;
         within("the document with its other versions", all, LOAD_COST_MAX)?;
         let others = if others.changes == 0 { others } else { only_in_others(chunks, others)? };
-        let size = Size { base, added: others + loose, load_cost: all.cost() };
+        // A fold adds the actors of the loose changes, which makes every change of the base costlier.
+        let actors = base.actors.max(others.actors).saturating_add(loose.actors);
+        let size = Size { base, added: Weight { actors, ..others + loose }, load_cost: all.cost() };
         within("what is not part of a saved document", size.applied(), ADDED_COST_MAX)?;
         Ok(size)
     }
@@ -89,7 +91,7 @@ fn only_in_others(chunks: &Chunks<'_>, others: Weight) -> Result<Weight, Rejecti
     // Operation numbers may have gaps, so the rows can be the closer bound.
     let operations = history.operations_from(in_base).min(others.operations + others.replaced);
     let changes = (history.length() - in_base) as u64;
-    Ok(Weight { changes, operations, actors: others.actors, ..Weight::default() })
+    Ok(Weight { changes, operations, actors: actors.count(), ..Weight::default() })
 }
 
 fn within(what: &str, weight: Weight, cost_max: u64) -> Result<(), Rejection> {

@@ -22,6 +22,10 @@ pub(crate) struct Id {
 pub(crate) struct Actors(BTreeMap<Vec<u8>, u32>);
 
 impl Actors {
+    pub(crate) fn count(&self) -> u64 {
+        self.0.len() as u64
+    }
+
     pub(crate) fn number(&mut self, actor: &[u8]) -> u32 {
         let next = self.0.len() as u32;
         match self.0.get(actor) {

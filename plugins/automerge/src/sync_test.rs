@@ -170,3 +170,18 @@ fn a_folded_change_may_be_resent_but_not_replaced() {
     assert_eq!(apply(&state, &sent).unwrap(), state);
     assert_eq!(apply(&state, &edit(&mut clone, "b", 1)).unwrap_err().kind, RejectionKind::Forbidden);
 }
+
+/// Otherwise a fold could be due for ever, and yield a document above the limit each time.
+#[test]
+fn the_cost_foresees_the_actors_that_a_fold_adds() {
+    let mut document = with_text(3);
+    edit(&mut document, "a", 1_000);
+    let mut state = document.save();
+    for actor in 0..100 {
+        state.extend(edit(&mut device(&Automerge::new(), &actor.to_string()), "b", 1));
+    }
+    let foreseen = crate::limits::Size::of(&chunks(&state)).unwrap().cost();
+    let cost = chunks(&folded(&state)).document_weights().next().unwrap().cost();
+    // The columns of a document take somewhat more or fewer bytes than those of its changes.
+    assert!(cost <= foreseen + 50, "{cost}, foreseen {foreseen}");
+}

@@ -13,9 +13,9 @@ use crate::columns::{BOOLEAN, GROUP, RAW, TEXT, Table, number, signed, sized};
 use crate::contents::{self, Change, Document};
 
 /// Load costs, in units of one operation (about 9,000 units of fuel). A change costs 4 units, plus one for
-/// every 50 actors in the document. Deleting or overwriting a value costs one, and so do 64 unpacked bytes.
+/// every 100 actors in the document. Deleting or overwriting a value costs one, and so do 64 unpacked bytes.
 const OPERATIONS_PER_CHANGE: u64 = 4;
-const ACTORS_PER_OPERATION: u64 = 50;
+const ACTORS_PER_OPERATION: u64 = 100;
 const BYTES_PER_OPERATION: u64 = 64;
 
 /// The unpacked size of chunks.
@@ -32,8 +32,9 @@ pub(crate) struct Weight {
 impl Weight {
     /// Returns the cost of loading and reading, in operations of one large change.
     pub(crate) fn cost(&self) -> u64 {
-        let of_change = OPERATIONS_PER_CHANGE.saturating_add(self.actors / ACTORS_PER_OPERATION);
-        let changes = self.changes.saturating_mul(of_change);
+        // Dividing last keeps one more actor from raising the cost of a long history by a large step.
+        let of_actors = self.changes.saturating_mul(self.actors) / ACTORS_PER_OPERATION;
+        let changes = self.changes.saturating_mul(OPERATIONS_PER_CHANGE).saturating_add(of_actors);
         let operations = self.operations.saturating_add(self.replaced);
         operations.saturating_add(changes).saturating_add(self.bytes / BYTES_PER_OPERATION)
     }
