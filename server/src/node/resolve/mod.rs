@@ -261,7 +261,7 @@ impl Shared {
             }
         };
         if let Ok(answer) = &outcome {
-            self.slow_answers.lock().offer(lane.1, &job.call, answer, stats.micros);
+            self.slow_answers.lock().offer(lane.1, &job.call, Some(answer), stats.fuel);
         }
         self.lanes.done(&lane, slow, stats.micros);
         self.finish(lane, &job, outcome, stats, report)
@@ -276,10 +276,12 @@ impl Shared {
         let plugin = convert::hash(lane.1);
         // Compiling a module takes long, and a three-way conflict may take many calls.
         let is_one_call = |world| world != host::World::ThreeWay || job.conflict.is_none();
-        if self.host.world(&plugin).is_some_and(is_one_call)
-            && let Some((outcome, stats)) = self.host.call_briefly(&plugin, &job.call, BRIEF_FUEL)
-        {
-            return self.finish(lane, &job, outcome, stats, None);
+        let is_long = self.slow_answers.lock().is_long(lane.1, &job.call);
+        if !is_long && self.host.world(&plugin).is_some_and(is_one_call) {
+            if let Some((outcome, stats)) = self.host.call_briefly(&plugin, &job.call, BRIEF_FUEL) {
+                return self.finish(lane, &job, outcome, stats, None);
+            }
+            self.slow_answers.lock().offer(lane.1, &job.call, None, BRIEF_FUEL);
         }
         let subject = job.subject;
         self.lanes.put_back(lane, job, |other| other.subject == subject);
