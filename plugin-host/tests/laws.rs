@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use merganser_plugin_host::laws::{Corpus, Law, Options, Report, Verdict, check, check_staged, replay};
+use merganser_plugin_host::laws::{
+    Corpus, Law, Options, Report, Settings, Verdict, check, check_staged, replay,
+};
 use merganser_plugin_host::{Host, KeyInfo, Limits, PluginHash, TEMPLATE_CART, World, built_in};
 
 use crate::built_ins::{HOST, plugin, sibling};
@@ -36,6 +38,8 @@ fn the_built_in_plugins_obey() {
                 // Its result gets a new timestamp when it is written back; see the header of the plugin's
                 // source.
                 ("lww", Law::Settling) => matches!(finding.verdict, Verdict::Warned(_)),
+                // It takes an array as one value.
+                ("json-merge-0.1.2", Law::Lossless) => matches!(finding.verdict, Verdict::Warned(_)),
                 _ => finding.verdict == Verdict::Holds,
             };
             assert!(expected, "{}: {finding:?}\n{report}", built_in.name);
@@ -51,6 +55,16 @@ fn the_templates_obey() {
         assert!(report.findings.iter().all(|finding| finding.verdict == Verdict::Holds), "{report}");
         assert!(report.notes().is_empty(), "{report}");
     }
+}
+
+#[test]
+fn an_upload_is_checked_with_its_declared_edits() {
+    let json = r#"{"deny_warnings":true,"edits":{"/milk":"rises"}}"#;
+    let settings: Settings = serde_json::from_str(json).unwrap();
+    let host = Arc::new(Host::new(Limits::default()).unwrap());
+    let staged = host.stage(&settings.embed_in(&lattice(FIRST_STATE))).unwrap();
+    let report = check_staged(&staged, &Corpus::default(), Options::new(1, 1));
+    assert_eq!(report.settings, Settings { deny_warnings: false, ..settings });
 }
 
 #[test]

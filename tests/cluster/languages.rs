@@ -135,7 +135,7 @@ async fn assert_is_the_cart(language: &str, carts: &Keyspace) {
     }
 }
 
-fn is_installed(language: &str) -> bool {
+pub(crate) fn is_installed(language: &str) -> bool {
     let probe = match language {
         "rust" => r#"test -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)""#,
         "c" => "zig version || python-zig version || python3 -m ziglang version || (clang -v && wasm-ld -v)",
@@ -152,7 +152,7 @@ fn is_installed(language: &str) -> bool {
     is_installed
 }
 
-fn plugin_command(directory: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn plugin_command(directory: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(executable());
     command.arg("plugin").args(arguments).current_dir(directory);
     command

@@ -31,6 +31,7 @@ mod network_partition;
 mod operator;
 mod operators;
 mod pipes;
+mod plugin_checks;
 mod plugins;
 mod policy_guide;
 mod prepared;

@@ -1,7 +1,10 @@
 //! `plugin build`: compiles a project to Wasm with its language's toolchain, and loads the result with a
 //! node's engine. The command prints the module's path, size, hash and world.
 
-use super::language::{self, Language};
+use super::{
+    language::{self, Language},
+    settings,
+};
 use crate::{
     failure::{Exit, Failure},
     output::{Output, size},
@@ -76,7 +79,10 @@ pub(super) fn compile(dir: &Path, output: Output) -> Result<PathBuf> {
         Failure::new("no_project", what, "create a project with `merganser plugin new NAME`")
     })?;
     output.note(format!("building {} ({})", dir.display(), language.name));
-    (language.build)(dir, output)
+    let settings = settings::read(dir)?;
+    let artifact = (language.build)(dir, output)?;
+    settings::embed(settings.as_ref(), &artifact)?;
+    Ok(artifact)
 }
 
 #[cfg(test)]

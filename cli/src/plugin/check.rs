@@ -1,8 +1,8 @@
 //! `plugin check`: tests the plugin laws offline, with the engine and the limits of a node.
 //!
 //! The command prints one line for each law, with the smallest counterexample that it found if the law is
-//! violated. The exit code is 1 if the plugin must be rejected, if it rejects a sample, or if a law could not be
-//! tried. This is randomized testing, not a proof; the same seed tries the same cases.
+//! violated. The exit code is 1 if the plugin must be rejected, it rejects a sample, a warning is denied, or a law
+//! could not be tried. This is randomized testing, not a proof; the same seed tries the same cases.
 
 use super::{
     build::loaded_json,
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use clap::Args;
 use merganser_plugin_host::{
     Host, KeyInfo, Loaded, World,
-    laws::{self, Corpus, Options, Report},
+    laws::{self, Corpus, Law, Options, Report, SETTINGS_FILE},
 };
 use serde_json::json;
 use std::{
@@ -55,8 +55,15 @@ pub(crate) struct CheckArgs {
     /// Stop after this much time, even if not all cases were tried.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
     deadline: Duration,
+    /// Fail on a warning about a law too, such as a lost edit [default: as in the project's
+    /// merganser-plugin.toml, or else false].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    deny_warnings: Option<bool>,
+    /// Accept the warnings about these laws, such as L4, although warnings are denied.
+    #[arg(long, value_name = "LAW", value_delimiter = ',')]
+    allow: Vec<Law>,
     /// Run only the counterexamples in this file, which holds the output of `plugin check --json`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["sample", "operation", "seed", "cases", "deadline", "key"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["sample", "operation", "seed", "cases", "deadline", "key", "deny_warnings", "allow"])]
     replay: Option<PathBuf>,
 }
 
@@ -75,7 +82,9 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     let (values, operations) = (samples(&args.sample, output)?, samples(&args.operation, output)?);
     let corpus = Corpus { key, values, conflicts: Vec::new(), operations };
     let options = Options { deadline: Some(args.deadline), ..Options::new(args.seed, args.cases) };
-    let report = check(&host, &loaded, &corpus, options, output);
+    let mut report = check(&host, &loaded, &corpus, options, output);
+    report.settings.deny_warnings = args.deny_warnings.unwrap_or(report.settings.deny_warnings);
+    report.settings.allow.extend(args.allow);
     output.result(
         || format!("{} {} ({})\n{report}", loaded.description.name, loaded.description.version, loaded.world),
         || {
@@ -87,7 +96,17 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     if !report.rejected_samples.is_empty() {
         return Ok(Exit::Error);
     }
-    Ok(if report.refused() || !report.is_complete() { Exit::Error } else { Exit::Ok })
+    let denied = report.denied();
+    let is_accepted = |law| report.settings.deny_warnings || report.settings.allow.contains(&law);
+    match denied.first().map(|law| law.number()) {
+        _ if report.refused() => {}
+        Some(law) => output.note(format!(
+            "if that is intended, pass `--allow {law}`, or add \"{law}\" to `allow` in {SETTINGS_FILE}"
+        )),
+        None if report.warnings().all(|finding| is_accepted(finding.law)) => {}
+        None => output.note("these warnings can mean lost data; pass --deny-warnings to fail on them"),
+    }
+    Ok(if report.refused() || !denied.is_empty() || !report.is_complete() { Exit::Error } else { Exit::Ok })
 }
 
 /// Checks the laws, with a progress bar.
@@ -127,8 +146,8 @@ fn replay(host: &Host, loaded: &Loaded, key: &KeyInfo, file: &Path, output: Outp
     Ok(if violated.is_empty() { Exit::Ok } else { Exit::Error })
 }
 
-/// Fails if the module violates a binding law, and prints all warnings. The cluster would store such a
-/// module, and the plugin's name would then refer to it.
+/// Fails if the module violates a binding law or has a denied warning, and prints all other warnings. The cluster
+/// would store such a module, and the plugin's name would then refer to it.
 pub(super) fn before_push(
     module: &[u8],
     values: &[PathBuf],
@@ -144,7 +163,7 @@ pub(super) fn before_push(
         let hint = "make it read that value, or leave out the sample";
         return Err(Failure::new("invalid_value", what, hint).into());
     }
-    if report.refused() {
+    if report.refused() || !report.denied().is_empty() {
         let hint = "investigate with `merganser plugin check`, or upload it anyway with `--unchecked`";
         return Err(Failure::new("unlawful", format!("the plugin violates a law:\n{report}"), hint).into());
     }

@@ -18,6 +18,7 @@ mod logs;
 mod new;
 mod report_json;
 mod run;
+mod settings;
 
 pub(crate) use local::read_input;
 
@@ -103,7 +104,7 @@ struct PushArgs {
     /// The name by which keyspaces refer to the plugin [default: the name that the plugin declares].
     #[arg(long)]
     name: Option<String>,
-    /// Upload the plugin even if it violates a law. The cluster still checks it.
+    /// Upload the plugin even if it violates a law or has a denied warning. The cluster still checks it.
     #[arg(long)]
     unchecked: bool,
     /// A file with a valid sample value for the check before the upload, or a directory of such files.

@@ -154,6 +154,7 @@ mod tests {
                 let project = here.path().join(&what);
                 write(&project, "my-merge", language, world).unwrap();
                 assert_eq!(Language::of(&project).unwrap().name, language.name, "{what}");
+                assert!(crate::plugin::settings::read(&project).unwrap().unwrap().deny_warnings, "{what}");
                 let files = below(&project);
                 assert!(files.iter().any(|file| file.starts_with("conflicts/")), "{what}");
                 assert!(!files.iter().any(|file| file.ends_with(".template")), "{what}");

@@ -35,6 +35,8 @@ pub(super) fn of(report: &Report) -> Value {
     let rejected = report.rejected_samples.iter();
     json!({
         "refused": report.refused(),
+        "denied": report.denied(),
+        "settings": report.settings,
         "complete": report.is_complete(),
         "deadline_passed": report.deadline_passed,
         "timed_out": report.timed_out,
@@ -99,6 +101,8 @@ pub(super) fn of_example(example: &Counterexample) -> Value {
         "left": example.left,
         "right": example.right,
         "difference": example.difference,
+        "consequence": example.advice.consequence,
+        "remedy": example.advice.remedy,
     })
 }
 
@@ -215,8 +219,17 @@ mod tests {
         };
         let (labels, left, right, difference) =
             (vec![String::new(); 2], String::new(), String::new(), Vec::new());
-        let example =
-            Counterexample { found_under: Law::Order, case, labels, reason: "", left, right, difference };
+        let example = Counterexample {
+            found_under: Law::Order,
+            case,
+            labels,
+            reason: "",
+            left,
+            right,
+            captions: [""; 2],
+            difference,
+            advice: Default::default(),
+        };
         let mut value = of_example(&example);
         assert_eq!(read_example(&value), Some((Law::Order, example.case)));
         value["items"][0]["dots"] = Value::Null;

@@ -26,6 +26,7 @@ use crate::error::Error;
 use crate::exports::Running;
 use crate::failed_inputs::{FailedInput, FailedInputs};
 use crate::journal::{Journal, LogEntry};
+use crate::laws::Settings;
 use crate::limits::{BUDGET_MAX, BUILT_IN_BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
 use crate::plugin::{Description, Loaded, PluginHash, World};
@@ -70,6 +71,8 @@ struct Plugin {
     loaded: Loaded,
     compiled: Compiled,
     journal: Journal,
+    /// What the module tells the law checker.
+    settings: Result<Settings, String>,
 }
 
 /// What an instance is for, which decides its slot and where its log lines go.
@@ -181,7 +184,7 @@ impl Host {
             compile_ms,
         };
         tracing::info!(plugin = %hash, name = loaded.description.name, world = %loaded.world, compile_ms, "plugin_loaded");
-        Ok(Plugin { loaded, compiled, journal: Journal::default() })
+        Ok(Plugin { loaded, compiled, journal: Journal::default(), settings: Settings::of(wasm) })
     }
 
     /// Loads the plugin's native code from the cache, or compiles it.

@@ -9,6 +9,7 @@ use super::{Host, Plugin, Purpose};
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::Priority;
 use crate::error::Error;
+use crate::laws::Settings;
 use crate::limits::Limits;
 use crate::plugin::{Loaded, PluginHash};
 use crate::report::Report;
@@ -121,9 +122,12 @@ impl Trial<'_> {
         &self.host.limits
     }
 
-    pub(crate) fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats) {
-        let (answer, stats, _) = self.host.invoke(&self.plugin, call, Purpose::Trial(self.deadline));
-        (answer, stats)
+    pub(crate) fn settings(&self) -> &Result<Settings, String> {
+        &self.plugin.settings
+    }
+
+    pub(crate) fn call(&self, call: &Call) -> (Result<Answer, Failure>, Stats, Option<Report>) {
+        self.host.invoke(&self.plugin, call, Purpose::Trial(self.deadline))
     }
 
     pub(crate) fn generate(&self, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {

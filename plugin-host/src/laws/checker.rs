@@ -11,10 +11,13 @@ use bytes::Bytes;
 
 use crate::call::{Answer, Base, Call, Failure, KeyInfo, RejectionKind, Sibling, Stats};
 use crate::host::Trial;
+use crate::laws::advice::{self, Advice};
 use crate::laws::difference::{describe, difference, shown};
 use crate::laws::law::Law;
+use crate::laws::possible::Edits;
 use crate::limits::Limits;
 use crate::plugin::World;
+use crate::report::Report;
 
 /// Running out of fuel, memory or time on a larger input than this only causes a warning. The keyspace may
 /// never hold such values, and a larger budget would help.
@@ -22,13 +25,13 @@ const ORDINARY_INPUT_BYTES: u64 = 32 << 10;
 
 /// The plugin under test. The checker's own tests implement it with native functions.
 pub(super) trait Subject {
-    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats);
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats, Option<Report>);
     fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure>;
     fn generate_operation(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure>;
 }
 
 impl Subject for Trial<'_> {
-    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats, Option<Report>) {
         Trial::call(self, &call)
     }
 
@@ -49,6 +52,15 @@ pub(super) enum Stop {
     Violated(Box<Violation>),
 }
 
+impl Stop {
+    pub(super) fn warning(self) -> Stop {
+        match self {
+            Stop::Violated(violation) => violation.warning().into(),
+            Stop::Inapplicable => self,
+        }
+    }
+}
+
 pub(super) type Outcome<T = ()> = Result<T, Stop>;
 
 /// Two results that should have been equal.
@@ -61,12 +73,25 @@ pub(super) struct Violation {
     pub(super) reason: &'static str,
     pub(super) left: String,
     pub(super) right: String,
+    /// What `left` and `right` are.
+    pub(super) captions: [&'static str; 2],
     pub(super) difference: Vec<String>,
+    /// More specific advice than that of the law.
+    pub(super) advice: Option<Advice>,
 }
 
 impl Violation {
     pub(super) fn new(reason: &'static str, left: String, right: &str) -> Violation {
-        Violation { law: None, is_warning: false, reason, left, right: right.into(), difference: Vec::new() }
+        Violation {
+            law: None,
+            is_warning: false,
+            reason,
+            left,
+            right: right.into(),
+            captions: ["one side", "other side"],
+            difference: Vec::new(),
+            advice: None,
+        }
     }
 
     pub(super) fn between(reason: &'static str, left: &Answer, right: &Answer) -> Violation {
@@ -86,6 +111,10 @@ impl Violation {
 
     pub(super) fn warning(self) -> Violation {
         Violation { is_warning: true, ..self }
+    }
+
+    pub(super) fn advise(self, advice: Advice) -> Violation {
+        Violation { advice: Some(advice), ..self }
     }
 }
 
@@ -107,6 +136,8 @@ pub(super) struct Checker<'a> {
     deadline: Cell<Option<Instant>>,
     key: RefCell<KeyInfo>,
     pub(super) world: World,
+    /// The edits that clients make.
+    pub(super) edits: Edits,
     /// The key of the corpus, for which the values in the pool are valid.
     pub(super) default_key: Bytes,
     /// The values that the author vouches for: samples and generated values, but not their mutations.
@@ -144,6 +175,7 @@ impl<'a> Checker<'a> {
             default_key: key.key.clone(),
             key: RefCell::new(key),
             world,
+            edits: Edits::default(),
             originals: RefCell::default(),
             most: Cell::default(),
             fuel: Cell::new(0),
@@ -177,12 +209,16 @@ impl<'a> Checker<'a> {
     }
 
     pub(super) fn call(&self, call: impl FnOnce(KeyInfo) -> Call) -> Outcome<Answer> {
+        self.call_with_report(call).map(|(answer, _)| answer)
+    }
+
+    fn call_with_report(&self, call: impl FnOnce(KeyInfo) -> Call) -> Outcome<(Answer, Option<Report>)> {
         if self.is_past_deadline() {
             return Err(Stop::Inapplicable);
         }
         let call = call(self.key.borrow().clone());
         let (name, input_bytes) = (name_of(&call), call.input_bytes());
-        let (answer, stats) = self.subject.call(call);
+        let (answer, stats, report) = self.subject.call(call);
         // The headroom is for data that is larger than the samples, so a large input needs less of it.
         let fuel = if input_bytes > ORDINARY_INPUT_BYTES { stats.fuel / 4 } else { stats.fuel };
         let needed = self.limits.budget_for(input_bytes, &Stats { fuel, ..stats });
@@ -193,7 +229,7 @@ impl<'a> Checker<'a> {
             memory_bytes: most.memory_bytes.max(stats.memory_bytes),
             micros: most.micros.max(stats.micros),
         });
-        answer.map_err(|failure| self.failed(name, &failure, input_bytes))
+        Ok((answer.map_err(|failure| self.failed(name, &failure, input_bytes))?, report))
     }
 
     /// Returns a value and an operation from the plugin's generators, as far as it has them.
@@ -238,7 +274,21 @@ impl<'a> Checker<'a> {
     }
 
     pub(super) fn three_way(&self, base: &Base, left: &Sibling, right: &Sibling) -> Outcome<Answer> {
-        self.call(|key| Call::ThreeWay { key, base: base.clone(), left: left.clone(), right: right.clone() })
+        self.reported_three_way(base, left, right).map(|(answer, _)| answer)
+    }
+
+    pub(super) fn reported_three_way(
+        &self,
+        base: &Base,
+        left: &Sibling,
+        right: &Sibling,
+    ) -> Outcome<(Answer, Option<Report>)> {
+        self.call_with_report(|key| Call::ThreeWay {
+            key,
+            base: base.clone(),
+            left: left.clone(),
+            right: right.clone(),
+        })
     }
 
     /// Merges valid states. The plugin may reject them only because of their size (L9).
@@ -303,7 +353,8 @@ impl<'a> Checker<'a> {
             _ => false,
         };
         let violation = Violation::new(reason, failure.to_string(), "an answer");
-        Violation { law: Some(Law::Resources), is_warning, ..violation }.into()
+        let advice = (*failure == Failure::Timeout).then(advice::timeout);
+        Violation { law: Some(Law::Resources), is_warning, advice, ..violation }.into()
     }
 }
 

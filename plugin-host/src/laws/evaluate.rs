@@ -4,7 +4,7 @@ use crate::call::Answer;
 use crate::laws::case::Case;
 use crate::laws::checker::{Checker, Outcome, Stop};
 use crate::laws::law::Law;
-use crate::laws::{history, lattice, resolver, three_way};
+use crate::laws::{history, lattice, loss, resolver, three_way};
 use crate::plugin::World;
 
 /// Evaluates `law`, assuming that the plugin accepts the case's values. L8 does not assume that, because
@@ -14,10 +14,14 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, case: &Case) -> Outcome<
         if let Some(seed) = &case.generator_seed {
             return checker.generate(seed).map(|_| None);
         }
+        if !checker.edits.allow(case) {
+            return Err(Stop::Inapplicable);
+        }
         if law == Law::Resources {
             checker.assume_valid(&case.inputs())?;
         }
         match (checker.world, law) {
+            (_, Law::Lossless) => loss::evaluate(checker, case)?,
             _ if !law.applies_to(checker.world) => return Err(Stop::Inapplicable),
             (_, Law::Merges) => return result_of(checker, case).map(Some),
             (_, Law::Inflation) => history::evaluate(checker, case)?,

@@ -38,7 +38,7 @@ pub(super) fn evaluate(checker: &Checker<'_>, case: &Case) -> Outcome {
         Ok((without_ids, _)) => {
             let without_ids = checker.read(&converge(checker, &without_ids)?)?;
             same("the operations without request ids, and with them", &without_ids, &read)
-                .map_err(as_warning)?;
+                .map_err(Stop::warning)?;
         }
         Err(Stop::Inapplicable) => {}
         Err(violated) => return Err(violated),
@@ -195,12 +195,5 @@ fn keeps_concurrent_operations(checker: &Checker<'_>, state: &Bytes, body: &Byte
         return Ok(());
     }
     let reason = "the last operation repeated by two actors concurrently, and in sequence";
-    same(reason, &concurrent, &checker.read(&both)?).map_err(as_warning)
-}
-
-fn as_warning(stop: Stop) -> Stop {
-    match stop {
-        Stop::Violated(violation) => violation.warning().into(),
-        Stop::Inapplicable => stop,
-    }
+    same(reason, &concurrent, &checker.read(&both)?).map_err(Stop::warning)
 }

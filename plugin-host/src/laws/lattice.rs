@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::call::Answer;
+use crate::laws::advice;
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 use crate::laws::law::Law;
 use crate::laws::mutate::words;
@@ -36,7 +37,7 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, states: &[Bytes]) -> Out
         (Law::Associative, _) => is_associative(checker, &states),
         (Law::Canonical, [a, b, others @ ..]) => {
             checker.require_valid(&checker.merge(&states)?)?;
-            let is_original = [a, b].iter().all(|state| checker.originals.borrow().contains(**state));
+            let is_original = are_original(checker, a, b);
             has_honest_fingerprint(checker, a, b, others, is_original)?;
             has_honest_fingerprint(
                 checker,
@@ -87,9 +88,9 @@ fn is_idempotent(checker: &Checker<'_>, state: &Bytes) -> Outcome {
         && checker.are_equal(&checker.merge(&[&twice, &twice])?, &twice)?
         && checker.are_equal(&checker.merge(&[&twice, state])?, &twice)?;
     let violation = match is_normalization {
-        true => {
-            Violation::of_states("`merge` rewrites a state that `validate` accepts", &twice, state).warning()
-        }
+        true => Violation::of_states("`merge` rewrites a state that `validate` accepts", &twice, state)
+            .warning()
+            .advise(advice::rewritten()),
         false => Violation::of_states("merge(a, a) and a", &twice, state),
     };
     Err(violation.into())
@@ -109,33 +110,61 @@ fn is_associative(checker: &Checker<'_>, states: &[&Bytes]) -> Outcome {
     checker.same_state("merged with one of its inputs again, and before", &again, &from_left)
 }
 
-/// States with equal fingerprints must read alike and merge alike.
+fn are_original(checker: &Checker<'_>, a: &Bytes, b: &Bytes) -> bool {
+    [a, b].iter().all(|state| checker.originals.borrow().contains(*state))
+}
+
+/// Examines two states if they have one fingerprint. Merging them must then add nothing to either.
+pub(super) fn tells_states_apart(checker: &Checker<'_>, states: &[Bytes]) -> Outcome {
+    let [a, b] = states else { return Err(Stop::Inapplicable) };
+    if a == b || !checker.are_equal(a, b)? {
+        return Ok(());
+    }
+    let both = checker.merge(&[a, b])?;
+    let has_more =
+        |state: &Bytes| word_set(&both).is_superset(&word_set(state)) && word_set(&both) != word_set(state);
+    let are_different = are_original(checker, a, b) || has_more(a) && has_more(b);
+    has_honest_fingerprint(checker, a, b, &[a, b], are_different)
+}
+
+fn word_set(state: &[u8]) -> BTreeSet<&[u8]> {
+    let words = state.split(|byte| byte.is_ascii_punctuation() || byte.is_ascii_whitespace());
+    words.filter(|word| !word.is_empty()).collect()
+}
+
+/// States with equal fingerprints must read alike and merge alike. With `words_matter`, the states are known not to
+/// be the checker's respellings of each other.
 fn has_honest_fingerprint(
     checker: &Checker<'_>,
     a: &Bytes,
     b: &Bytes,
     others: &[&Bytes],
-    is_original: bool,
+    words_matter: bool,
 ) -> Outcome {
     if a == b || !checker.are_equal(a, b)? {
         return Ok(());
     }
+    let weak = |violation: Violation| Err(violation.advise(advice::weak_fingerprint()).into());
     for other in others {
         let (left, right) = (checker.merge(&[a, other])?, checker.merge(&[b, other])?);
-        checker.same_state("states with one fingerprint, each merged with a third", &left, &right)?;
+        if !checker.are_equal(&left, &right)? {
+            return weak(Violation::of_states(
+                "states with one fingerprint, each merged with a third",
+                &left,
+                &right,
+            ));
+        }
     }
     if checker.world == World::ReplicatedType {
-        return same("the queries of states with one fingerprint", &checker.read(a)?, &checker.read(b)?);
-    }
+        let (left, right) = (checker.read(a)?, checker.read(b)?);
+        if left != right {
+            return weak(Violation::between("the queries of states with one fingerprint", &left, &right));
+        }
     // A lattice has no query to show what a state means. Different words suggest more than a different order.
-    let [left, right] = [a, b].map(|state| {
-        let words = state.split(|byte| byte.is_ascii_punctuation() || byte.is_ascii_whitespace());
-        words.filter(|word| !word.is_empty()).collect::<BTreeSet<_>>()
-    });
-    if is_original && left != right {
-        return Err(Violation::of_states("states with different contents share a fingerprint", a, b)
-            .warning()
-            .into());
+    } else if words_matter && word_set(a) != word_set(b) {
+        return weak(
+            Violation::of_states("states with different contents share a fingerprint", a, b).warning(),
+        );
     }
     Ok(())
 }

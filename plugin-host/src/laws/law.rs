@@ -1,9 +1,14 @@
 //! The laws that plugins must satisfy, and which of them bind each world.
 
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
 use crate::plugin::World;
 
 /// A law that plugins must satisfy. [`Law::meaning`] states it for each world.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "&str")]
 pub enum Law {
     /// L0: the same input gives the same output.
     Deterministic,
@@ -25,11 +30,13 @@ pub enum Law {
     Merges,
     /// L10: if only one side of a three-way merge has changed, the result is that side.
     OneSided,
+    /// L11: a merge loses no data that it could have kept.
+    Lossless,
 }
 
 impl Law {
     /// All laws that can be checked on a single version of a plugin.
-    pub const ALL: [Law; 10] = [
+    pub const ALL: [Law; 11] = [
         Law::Deterministic,
         Law::Order,
         Law::Idempotent,
@@ -40,6 +47,7 @@ impl Law {
         Law::Resources,
         Law::Merges,
         Law::OneSided,
+        Law::Lossless,
     ];
 
     /// Returns the law's number in the documentation.
@@ -55,6 +63,7 @@ impl Law {
             Law::Resources => "L8",
             Law::Merges => "L9",
             Law::OneSided => "L10",
+            Law::Lossless => "L11",
         }
     }
 
@@ -81,6 +90,10 @@ impl Law {
             (Law::Resources, _) => "valid input is answered within the limits, and nothing traps",
             (Law::Merges, _) => "valid input is merged, and the result depends on it",
             (Law::OneSided, _) => "merge(b, b, x) = x",
+            (Law::Lossless, World::ThreeWay) => {
+                "edits that do not conflict all take effect, and nothing else changes"
+            }
+            (Law::Lossless, _) => "large and unusual data is kept as ordinary data is",
         }
     }
 
@@ -91,13 +104,37 @@ impl Law {
             Law::Settling => has_siblings(world),
             Law::OneSided => world == World::ThreeWay,
             Law::Inflation => world == World::ReplicatedType,
+            Law::Lossless => world != World::ReplicatedType,
             _ => true,
         }
     }
 
     /// Returns whether a violation rejects the plugin. Otherwise it only causes a warning.
     pub fn refuses(self, world: World) -> bool {
-        !matches!((self, world), (Law::Order, World::Resolver) | (Law::Settling, _))
+        !matches!((self, world), (Law::Order, World::Resolver) | (Law::Settling | Law::Lossless, _))
+    }
+}
+
+impl FromStr for Law {
+    type Err = String;
+
+    fn from_str(number: &str) -> Result<Law, String> {
+        let law = Law::ALL.into_iter().find(|law| law.number().eq_ignore_ascii_case(number));
+        law.ok_or_else(|| format!("expected one of the laws {}", Law::ALL.map(Law::number).join(", ")))
+    }
+}
+
+impl TryFrom<String> for Law {
+    type Error = String;
+
+    fn try_from(number: String) -> Result<Law, String> {
+        number.parse()
+    }
+}
+
+impl From<Law> for &str {
+    fn from(law: Law) -> &'static str {
+        law.number()
     }
 }
 

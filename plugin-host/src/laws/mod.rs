@@ -10,25 +10,32 @@
 //! inputs grow with the number of cases, and all laws have been tried equally often if the deadline ends the
 //! check. Without a deadline, the same seed gives the same report. This is testing rather than proof.
 //!
+//! L11 has cases of its own, in `loss`. The [`Settings`] in a module say which edits its clients make.
+//!
 //! L7 (a new version reads what the old one wrote) needs outputs recorded by a cluster. To check it, add them
 //! to the corpus and inspect [`Report::rejected_samples`].
 
+mod advice;
 mod case;
 mod checker;
 #[cfg(test)]
 mod corpus_test;
 mod difference;
+mod document;
 mod edit;
 mod evaluate;
 mod history;
 mod lattice;
 mod law;
+mod loss;
 mod merges;
 mod mutate;
 mod pool;
+mod possible;
 mod report;
 mod resolver;
 mod search;
+mod settings;
 mod shrink;
 mod three_way;
 
@@ -39,11 +46,14 @@ use bytes::Bytes;
 use crate::call::{KeyInfo, Sibling};
 use crate::host::{Host, Staged, Trial};
 use crate::plugin::PluginHash;
+pub use advice::{Advice, SETTINGS_FILE};
 pub use case::{Case, Step, canonical, fold};
 use checker::Checker;
 pub use difference::{describe, difference};
 pub use law::Law;
+pub use possible::Edits;
 pub use report::{Counterexample, Finding, Report, Results, Verdict};
+pub use settings::{Settings, without_settings};
 
 /// Inputs to test in addition to those that the plugin generates.
 #[derive(Debug, Clone, Default)]
@@ -84,18 +94,29 @@ pub fn check(host: &Host, plugin: &PluginHash, corpus: &Corpus, options: Options
         .map_or_else(|| Report::empty(*plugin, options.seed), |trial| run(trial, corpus, options))
 }
 
-/// Checks an upload that is not loaded yet.
+/// Checks an upload that is not loaded yet. A cluster refuses only for binding laws, so no warning is denied.
 pub fn check_staged(staged: &Staged, corpus: &Corpus, options: Options<'_>) -> Report {
-    run(staged.trial(), corpus, options)
+    let mut report = run(staged.trial(), corpus, options);
+    report.settings.deny_warnings = false;
+    report
 }
 
 fn run(trial: Trial<'_>, corpus: &Corpus, options: Options<'_>) -> Report {
     let deadline = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
     let trial = trial.until(deadline);
     let loaded = trial.loaded();
-    let checker = Checker::new(&trial, loaded.world, trial.limits(), &corpus.key, deadline);
+    let (checker, settings) = checker(&trial, &corpus.key, deadline);
     let budget = corpus.key.budget.unwrap_or(loaded.description.budget);
-    Report { plugin: loaded.hash, budget, ..search::run(&checker, corpus, options) }
+    let settings_error = trial.settings().as_ref().err().cloned();
+    Report { plugin: loaded.hash, budget, settings, settings_error, ..search::run(&checker, corpus, options) }
+}
+
+/// Settings that cannot be read, such as those of a later release, count as none.
+fn checker<'a>(trial: &'a Trial<'a>, key: &KeyInfo, deadline: Option<Instant>) -> (Checker<'a>, Settings) {
+    let settings = trial.settings().clone().unwrap_or_default();
+    let mut checker = Checker::new(trial, trial.loaded().world, trial.limits(), key, deadline);
+    checker.edits = settings.edits.clone();
+    (checker, settings)
 }
 
 /// Evaluates the `case` of an earlier [`Counterexample`] again, as `check` did under the law `found_under`.
@@ -108,5 +129,5 @@ pub fn replay(
     case: Case,
 ) -> Option<(Law, Counterexample)> {
     let trial = host.trial(plugin)?;
-    search::replay(&Checker::new(&trial, trial.loaded().world, host.limits(), key, None), found_under, case)
+    search::replay(&checker(&trial, key, None).0, found_under, case)
 }

@@ -3,10 +3,12 @@
 use std::fmt;
 
 use crate::call::{Base, Sibling, Stats};
+use crate::laws::advice::{self, Advice};
 use crate::laws::case::{Case, Step};
 use crate::laws::checker::Violation;
 use crate::laws::difference::shown;
 use crate::laws::law::{Law, has_siblings};
+use crate::laws::settings::Settings;
 use crate::plugin::{PluginHash, World};
 
 /// With fewer distinct values than this, the report warns that little was tested.
@@ -29,16 +31,21 @@ pub struct Counterexample {
     pub left: String,
     /// The result of the other side.
     pub right: String,
+    /// What `left` and `right` are, for display.
+    pub captions: [&'static str; 2],
     /// Where the two results differ, if both are values.
     pub difference: Vec<String>,
+    /// The consequence of the violation, and its remedy.
+    pub advice: Advice,
 }
 
 impl Counterexample {
     pub(super) fn new(world: World, found_under: Law, case: Case, violation: Violation) -> Counterexample {
         let noun = if has_siblings(world) { "sibling" } else { "state" };
         let labels = (1..=case.items.len()).map(|number| format!("{noun} {number}")).collect();
-        let Violation { reason, left, right, difference, .. } = violation;
-        Counterexample { found_under, case, labels, reason, left, right, difference }
+        let Violation { law, reason, left, right, captions, difference, advice, .. } = violation;
+        let advice = advice.unwrap_or_else(|| advice::of(law.unwrap_or(found_under), world));
+        Counterexample { found_under, case, labels, reason, left, right, captions, difference, advice }
     }
 }
 
@@ -96,12 +103,12 @@ impl fmt::Display for Counterexample {
         if inputs.len() > LINES_MAX {
             writeln!(f, "      … and {} more", inputs.len() - LINES_MAX)?;
         }
-        write!(
-            f,
-            "      {}:\n        one side:   {}\n        other side: {}",
-            self.reason, self.left, self.right
-        )?;
-        self.difference.iter().try_for_each(|line| write!(f, "\n        {line}"))
+        writeln!(f, "      {}:", self.reason)?;
+        for (caption, text) in self.captions.iter().zip([&self.left, &self.right]) {
+            writeln!(f, "        {:11} {text}", format!("{caption}:"))?;
+        }
+        self.difference.iter().try_for_each(|line| writeln!(f, "        {line}"))?;
+        write!(f, "      consequence: {}\n      remedy: {}", self.advice.consequence, self.advice.remedy)
     }
 }
 
@@ -173,6 +180,10 @@ pub struct Report {
     pub budget: u32,
     /// The budget that leaves headroom above the most demanding call (L8).
     pub budget_needed: u32,
+    /// The settings in the module. A caller may change which warnings they deny.
+    pub settings: Settings,
+    /// Why the module's settings could not be read, and were ignored.
+    pub settings_error: Option<String>,
 }
 
 impl Report {
@@ -193,14 +204,20 @@ impl Report {
             most: Stats::default(),
             budget: 1,
             budget_needed: 1,
+            settings: Settings::default(),
+            settings_error: None,
         }
     }
 
-    /// Returns whether every law was tried. If not, the absence of counterexamples means nothing.
+    /// Returns whether every law was tried. If not, the absence of counterexamples means nothing. L11 does not count,
+    /// because it can read only some formats.
     pub fn is_complete(&self) -> bool {
         self.world.is_some()
             && !self.timed_out
-            && self.findings.iter().all(|finding| finding.verdict != Verdict::NotTried)
+            && self
+                .findings
+                .iter()
+                .all(|finding| finding.verdict != Verdict::NotTried || finding.law == Law::Lossless)
     }
 
     /// Returns the warnings that are not about a law: they say why the check is weaker than it looks, or that
@@ -217,6 +234,9 @@ impl Report {
             notes.push(format!(
                 "too few distinct valid values ({values}): implement `generate`, or pass --sample"
             ));
+        }
+        if let Some(error) = &self.settings_error {
+            notes.push(format!("the settings in the module are ignored: {error}"));
         }
         if self.deadline_passed {
             notes.push("the deadline passed before all cases were tried".into());
@@ -240,6 +260,16 @@ impl Report {
         self.findings.iter().filter(|finding| matches!(finding.verdict, Verdict::Warned(_)))
     }
 
+    /// Returns the laws whose warnings fail the check. A timeout is none, because a busy machine can cause it.
+    pub fn denied(&self) -> Vec<Law> {
+        let is_denied = |finding: &&Finding| {
+            matches!(&finding.verdict, Verdict::Warned(example) if example.advice != advice::timeout())
+                && self.settings.deny_warnings
+                && !self.settings.allow.contains(&finding.law)
+        };
+        self.findings.iter().filter(is_denied).map(|finding| finding.law).collect()
+    }
+
     /// Returns the finding for `law`, if the law applies.
     pub fn finding(&self, law: Law) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.law == law)
@@ -254,16 +284,26 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(world) = self.world else { return write!(f, "plugin {} is not loaded", self.plugin) };
+        let denied = self.denied();
         for Finding { law, cases, verdict } in &self.findings {
             let (number, meaning) = (format!("{:3}", law.number()), law.meaning(world));
             match verdict {
                 Verdict::Holds => writeln!(f, "  ok      {number} {meaning}  ({cases} cases)")?,
                 Verdict::NotTried => writeln!(f, "  -       {number} {meaning}  (not tried)")?,
+                Verdict::Warned(example) if denied.contains(law) => {
+                    writeln!(f, "  DENIED  {number} {meaning}\n{example}")?
+                }
+                Verdict::Warned(example) if self.settings.allow.contains(law) => {
+                    writeln!(f, "  allowed {number} {meaning}\n{example}")?
+                }
                 Verdict::Warned(example) => writeln!(f, "  warn    {number} {meaning}\n{example}")?,
                 Verdict::Refused(example) => writeln!(f, "  BROKEN  {number} {meaning}\n{example}")?,
             }
         }
         self.notes().iter().try_for_each(|note| writeln!(f, "  warn    {note}"))?;
+        if !self.settings.edits.is_empty() {
+            writeln!(f, "  declared edits: {}", self.settings.edits)?;
+        }
         let Results { merged, deleted, unresolved } = self.results;
         write!(f, "  inputs: {} distinct values", self.values)?;
         if has_siblings(world) {
@@ -277,6 +317,14 @@ impl fmt::Display for Report {
             (true, ..) => write!(f, "  refused after {cases} cases with seed {seed}"),
             _ if !self.rejected_samples.is_empty() => {
                 write!(f, "  failed: the plugin rejects {} of the samples", self.rejected_samples.len())
+            }
+            _ if !denied.is_empty() => {
+                let laws: Vec<_> = denied.iter().map(|law| law.number()).collect();
+                write!(
+                    f,
+                    "  failed after {cases} cases with seed {seed}: warnings are denied for {}",
+                    laws.join(", ")
+                )
             }
             (_, false, _) => {
                 write!(f, "  could not be checked: some laws were not tried, for lack of valid input or time")

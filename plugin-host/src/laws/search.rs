@@ -1,12 +1,15 @@
 //! The search for counterexamples: runs the rounds, and turns their outcomes into a [`Report`].
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
-use crate::call::Answer;
+use crate::call::{Answer, Call, Sibling};
 use crate::laws::case::Case;
 use crate::laws::checker::{Checker, Stop, Violation};
 use crate::laws::evaluate::{evaluate, evaluate_if_valid};
-use crate::laws::law::Law;
+use crate::laws::law::{Law, has_siblings};
+use crate::laws::loss;
 use crate::laws::merges::{self, Tally};
 use crate::laws::pool::{Pool, Shape};
 use crate::laws::report::{Counterexample, Finding, Report, Verdict};
@@ -21,6 +24,12 @@ const LARGE_BYTES: [usize; 16] = [
 ];
 /// Once a call has used this much fuel, values stay below 20 kB, so that a slow plugin is checked in time.
 const SLOW_CALL_FUEL: u64 = 100_000_000;
+/// L11 gets several cases in each round, because they are cheap, and each tests only a few places of a value.
+const LOSS_CASES: usize = 3;
+/// The size of L11's largest cases.
+const LOSS_BYTES_MAX: usize = 70_000;
+/// How many binary cases must each lose an edit before L11 counts as violated.
+const UNCOMBINED_MIN: u32 = 10;
 
 struct Search<'a> {
     checker: &'a Checker<'a>,
@@ -28,12 +37,14 @@ struct Search<'a> {
     tally: Tally,
     /// The latest result of a three-way merge, which becomes an input of later cases.
     result: Option<Bytes>,
+    /// The first binary case of L11 that lost an edit, and the number of such cases.
+    uncombined: Option<(Case, Violation, u32)>,
 }
 
 pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) -> Report {
     let laws: Vec<Law> = Law::ALL.into_iter().filter(|law| law.applies_to(checker.world)).collect();
     let findings = laws.iter().map(|&law| Finding { law, cases: 0, verdict: Verdict::NotTried }).collect();
-    let mut search = Search { checker, findings, tally: Tally::default(), result: None };
+    let mut search = Search { checker, findings, tally: Tally::default(), result: None, uncombined: None };
 
     let mut pool = Pool::new(checker, options.seed, corpus.operations.clone());
     let samples = corpus.values.iter().enumerate();
@@ -42,17 +53,22 @@ pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) 
     for conflict in corpus.conflicts.iter().filter(|_| checker.world == World::Resolver) {
         let case = Case { key: checker.default_key.clone(), items: conflict.clone(), ..Case::default() };
         if case.values().into_iter().all(|value| pool.add_original(value).is_ok()) {
-            laws.iter().for_each(|&law| search.try_case(law, case.clone()));
+            for &law in laws.iter().filter(|law| **law != Law::Lossless) {
+                search.try_case(law, case.clone());
+            }
         }
     }
     pool.fill();
+    let mut loss_cases = loss::Cases::new(checker, options.seed, pool.models());
 
     let mut rounds = 0;
     while rounds < options.cases && !checker.is_past_deadline() && !search.has_failing_calls() {
         let shape = shape_of(rounds, checker);
         pool.grow();
         for &law in &laws {
-            if search.is_open(law)
+            if law == Law::Lossless {
+                search.try_losses(&mut loss_cases, shape);
+            } else if search.is_open(law)
                 && let Some(case) =
                     pool.case(law, if takes(law, shape, checker.world) { shape } else { Shape::Few })
             {
@@ -70,6 +86,8 @@ pub(super) fn run(checker: &Checker<'_>, corpus: &Corpus, options: Options<'_>) 
     if let Some((case, violation)) = search.tally.decide(checker, deadline_passed) {
         search.record(Law::Merges, case, violation, false);
     }
+    search.decide_uncombined();
+    search.compare_fingerprints(pool.values());
     for finding in &mut search.findings {
         if finding.verdict == Verdict::Holds && pool.len() < 2 {
             finding.verdict = Verdict::NotTried;
@@ -150,6 +168,60 @@ impl Search<'_> {
         has_timeout || !self.is_open(Law::Resources) && self.checker.most.get().fuel >= SLOW_CALL_FUEL
     }
 
+    fn try_losses(&mut self, cases: &mut loss::Cases<'_>, shape: Shape) {
+        for number in 0..LOSS_CASES {
+            let large = match shape {
+                // One case of the largest size is enough, because it is slow.
+                Shape::Large(size) if size < LOSS_BYTES_MAX || number == 0 => Some(size.min(LOSS_BYTES_MAX)),
+                _ => None,
+            };
+            if self.is_open(Law::Lossless)
+                && let Some(case) = cases.draw(large)
+            {
+                self.try_case(Law::Lossless, case);
+            }
+        }
+    }
+
+    /// Two bytes of a binary value may belong to one field, so a lost edit counts only if no case kept both.
+    fn decide_uncombined(&mut self) {
+        if let Some((case, violation, UNCOMBINED_MIN..)) = self.uncombined.take()
+            && self.finding(Law::Lossless).cases == 0
+        {
+            self.record(Law::Lossless, case, violation, false);
+        }
+    }
+
+    /// Examines the values that share a fingerprint. Two values of one case rarely do, even if it is weak.
+    fn compare_fingerprints<'v>(&mut self, values: impl Iterator<Item = &'v Bytes>) {
+        let checker = self.checker;
+        if has_siblings(checker.world) {
+            return;
+        }
+        let mut known = BTreeMap::new();
+        for value in values {
+            let Ok(Answer::Fingerprint(Some(fingerprint))) =
+                checker.call(|key| Call::Fingerprint { key, state: value.clone() })
+            else {
+                return;
+            };
+            let Some(other) = known.insert(fingerprint, value) else { continue };
+            let items = (1..).zip([other, value]).map(|(actor, state)| Sibling {
+                dots: vec![(actor, 1)],
+                millis: 0,
+                logical: 0,
+                content: Some(state.clone()),
+                content_type: None,
+            });
+            let case = Case { key: checker.default_key.clone(), items: items.collect(), ..Case::default() };
+            if let Err(Stop::Violated(violation)) = evaluate(checker, Law::Lossless, &case)
+                && violation.law == Some(Law::Canonical)
+            {
+                return self.record(Law::Lossless, case, *violation, true);
+            }
+        }
+    }
+
     fn try_case(&mut self, law: Law, mut case: Case) {
         let checker = self.checker;
         if self.has_failing_calls() {
@@ -177,6 +249,9 @@ impl Search<'_> {
                     }
                     self.tally.count(checker, case, answer);
                 }
+            }
+            Err(Stop::Violated(violation)) if violation.reason == loss::NEVER_COMBINES => {
+                self.uncombined.get_or_insert((case, *violation, 0)).2 += 1;
             }
             Err(Stop::Violated(violation)) => self.record(law, case, *violation, true),
             Err(Stop::Inapplicable) => {}

@@ -23,7 +23,9 @@ const SIMPLIFIED_BYTES_MAX: usize = 16;
 
 /// Returns the smallest case found that has the same kind of violation as `case`.
 pub(super) fn shrink(checker: &Checker<'_>, law: Law, case: Case, violation: Violation) -> (Case, Violation) {
-    let fuel_end = checker.fuel.get().saturating_add(FUEL_MAX);
+    // L11 names the place of a loss, so a large example is still clear.
+    let fuel = if law == Law::Lossless { FUEL_MAX / 10 } else { FUEL_MAX };
+    let fuel_end = checker.fuel.get().saturating_add(fuel);
     let time_kept = checker.time_left().map(|left| left / 5 * 4);
     let mut shrinker =
         Shrinker { checker, law, case, violation, attempts_left: ATTEMPTS_MAX, fuel_end, time_kept };
@@ -89,8 +91,12 @@ impl Shrinker<'_> {
             }
         }) {}
         let count = self.case.contents().len();
-        if self.case.base.is_some() && count > 0 {
+        if (self.case.base.is_some() || self.law == Law::Lossless) && count > 0 {
             self.remove_shared_elements();
+        }
+        // Changing one value alone would add edits, which hide those that are lost.
+        if self.law == Law::Lossless {
+            return;
         }
         for at in 0..count {
             self.remove_elements(at);
@@ -197,7 +203,8 @@ impl Shrinker<'_> {
         }
         match evaluate_if_valid(self.checker, self.law, &case) {
             Err(Stop::Violated(found))
-                if (found.law, found.is_warning) == (self.violation.law, self.violation.is_warning) =>
+                if (found.law, found.is_warning) == (self.violation.law, self.violation.is_warning)
+                    && (self.law != Law::Lossless || found.reason == self.violation.reason) =>
             {
                 (self.case, self.violation) = (case, *found);
                 true

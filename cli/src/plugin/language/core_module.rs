@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use anyhow::{Context as _, Result};
+use merganser_plugin_host::laws::without_settings;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -39,5 +40,10 @@ pub(super) fn prepare(project: &Path) -> Result<PathBuf> {
 
 /// Identifies a preparation by this release, its input and its result.
 fn stamp(module: &[u8], result: &[u8]) -> String {
-    format!("{} {} {}\n", env!("CARGO_PKG_VERSION"), blake3::hash(module), blake3::hash(result))
+    format!(
+        "{} {} {}\n",
+        env!("CARGO_PKG_VERSION"),
+        blake3::hash(module),
+        blake3::hash(without_settings(result))
+    )
 }

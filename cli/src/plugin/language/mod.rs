@@ -12,6 +12,7 @@ mod toolchain;
 use crate::output::Output;
 use anyhow::Result;
 use clap::{ValueEnum, builder::PossibleValue};
+use merganser_plugin_host::laws::SETTINGS_FILE;
 use std::path::{Path, PathBuf};
 
 /// A directory belongs to the first language that recognizes it.
@@ -20,6 +21,9 @@ pub(crate) const ALL: &[Language] =
 
 /// Every text file below `plugin-sdk/`, by its path from there. `cli/build.rs` makes the list.
 const EMBEDDED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/plugin_sdk.rs"));
+
+/// The settings of the law checker, which are the same in every language.
+const SETTINGS_TEMPLATE: &str = "template/merganser-plugin.toml";
 
 /// How projects of one language are created, recognized and built.
 ///
@@ -54,7 +58,8 @@ impl Language {
 
     /// Returns the path and the text of each file of a new project.
     pub(crate) fn files(&self, world: &str, name: &str) -> Vec<(PathBuf, String)> {
-        let sources = self.shared.iter().copied().chain([(self.template, "")]);
+        let sources =
+            self.shared.iter().copied().chain([(SETTINGS_TEMPLATE, SETTINGS_FILE), (self.template, "")]);
         let files = sources.flat_map(|(source, destination)| copy(source, destination, world));
         let files = files.chain([(".gitignore".into(), self.ignore)]);
         files.map(|(path, text)| (path, text.replace("{{name}}", name))).collect()

@@ -4,6 +4,7 @@
 use super::{Language, core_module, toolchain::Tool};
 use crate::{failure::Failure, output::Output, plugin::local};
 use anyhow::{Context as _, Result};
+use merganser_plugin_host::laws::{SETTINGS_FILE, without_settings};
 use serde_json::Value;
 use std::{
     fs,
@@ -68,8 +69,8 @@ const MANIFEST: &str = "package.json";
 const COMPONENT: &str = "target/plugin.wasm";
 /// Holds the [`stamp`] of the last build.
 const STAMP: &str = "target/npm.stamp";
-/// The directories of a project that hold no source.
-const NOT_SOURCES: [&str; 3] = ["conflicts", "node_modules", "target"];
+/// The entries of a project that the compiler does not read.
+const NOT_SOURCES: [&str; 4] = ["conflicts", "node_modules", "target", SETTINGS_FILE];
 
 const NODE_MAJOR_MIN: u32 = 20;
 const INSTALL: &str = "install Node.js 20 or later from https://nodejs.org, or with `brew install node` or \
@@ -138,7 +139,7 @@ fn is_installed(dir: &Path) -> Result<bool> {
 
 /// Identifies a build by its sources and its result.
 fn stamp(sources: blake3::Hash, module: &[u8]) -> String {
-    format!("{sources} {}\n", blake3::hash(module))
+    format!("{sources} {}\n", blake3::hash(without_settings(module)))
 }
 
 /// Hashes the names and contents of the project's files. Its lock file stands for its dependencies.

@@ -4,6 +4,7 @@
 //! `tests/laws.rs` checks compiled plugins.
 
 mod lattices;
+mod losses;
 mod replicated_types;
 mod resolvers;
 mod three_way;
@@ -22,6 +23,8 @@ use crate::plugin::World;
 const CASES: u32 = 300;
 /// The cases of the check at upload. Three-way cases are slow, so their tests make do with these.
 const CASES_AT_UPLOAD: u32 = 100;
+/// Most bugs show in this many cases, which saves the tests the large ones.
+const CASES_FIRST: u32 = 25;
 
 /// A plugin whose values are text. `None` is a rejection.
 #[derive(Clone, Copy)]
@@ -36,6 +39,9 @@ struct Native {
     apply: fn(Option<&str>, &Operation) -> Option<String>,
     query: fn(&str, &[u8]) -> String,
     retire: fn(&str, &[u64]) -> String,
+    report: fn() -> Option<crate::Report>,
+    /// The declared edits, as JSON.
+    edits: &'static str,
 }
 
 const NOTHING: Native = Native {
@@ -49,6 +55,8 @@ const NOTHING: Native = Native {
     apply: |_, _| None,
     query: |state, _| state.into(),
     retire: |state, _| state.into(),
+    report: || None,
+    edits: "{}",
 };
 
 fn text(bytes: &[u8]) -> &str {
@@ -56,7 +64,7 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 impl Subject for Native {
-    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats, Option<crate::Report>) {
         let rejected = || Answer::Rejected { kind: RejectionKind::Malformed, message: "malformed".into() };
         let value = |state: Option<String>| state.map_or_else(rejected, |state| Answer::Value(state.into()));
         let answer = catch_unwind(AssertUnwindSafe(|| match &call {
@@ -80,7 +88,7 @@ impl Subject for Native {
         }));
         // About what parsing costs in Wasm. The checker limits its work by fuel.
         let stats = Stats { fuel: 10_000 + 300 * call.input_bytes(), ..Stats::default() };
-        (answer.map_err(|_| Failure::Trap("panic".into())), stats)
+        (answer.map_err(|_| Failure::Trap("panic".into())), stats, (self.report)())
     }
 
     fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
@@ -95,7 +103,10 @@ impl Subject for Native {
 }
 
 fn with_checker<T>(plugin: &Native, body: impl FnOnce(&Checker<'_>) -> T) -> T {
-    body(&Checker::new(plugin, plugin.world, &Limits::default(), &KeyInfo::default(), None))
+    let limits = Limits::default();
+    let mut checker = Checker::new(plugin, plugin.world, &limits, &KeyInfo::default(), None);
+    checker.edits = serde_json::from_str(plugin.edits).unwrap();
+    body(&checker)
 }
 
 fn check(plugin: &Native, cases: u32) -> Report {
@@ -108,21 +119,33 @@ enum Expected {
     Lawful,
     Refused(Law),
     Warned(Law),
+    /// Refused or warned about under any law, so it fails the check of a new project.
+    Flagged,
     NotChecked,
 }
 
 fn assert_all(rows: &[(&str, Expected, Native)]) {
     let mut wrong = Vec::new();
     for (name, expected, plugin) in rows {
-        let report = check(plugin, if plugin.world == World::ThreeWay { CASES_AT_UPLOAD } else { CASES });
-        let verdict = |law| &report.finding(law).expect("the law applies").verdict;
-        let is_right = match *expected {
-            Expected::Lawful => report.findings.iter().all(|finding| finding.verdict == Verdict::Holds),
-            Expected::Refused(law) => matches!(verdict(law), Verdict::Refused(_)),
-            Expected::Warned(law) => matches!(verdict(law), Verdict::Warned(_)) && !report.refused(),
-            Expected::NotChecked => !report.is_complete() && !report.refused(),
+        let is_right = |report: &Report| {
+            let verdict = |law| &report.finding(law).expect("the law applies").verdict;
+            match *expected {
+                Expected::Lawful => {
+                    report.is_complete() && !report.refused() && report.warnings().count() == 0
+                }
+                Expected::Flagged => report.refused() || report.warnings().count() > 0,
+                Expected::Refused(law) => matches!(verdict(law), Verdict::Refused(_)),
+                Expected::Warned(law) => matches!(verdict(law), Verdict::Warned(_)) && !report.refused(),
+                Expected::NotChecked => !report.is_complete() && !report.refused(),
+            }
         };
-        if !is_right {
+        // A longer check starts with the same cases, so it finds all that a short one does.
+        let is_found_early =
+            matches!(expected, Expected::Flagged | Expected::Refused(_) | Expected::Warned(Law::Lossless));
+        let early = is_found_early.then(|| check(plugin, CASES_FIRST)).filter(is_right);
+        let cases = if plugin.world == World::ThreeWay { CASES_AT_UPLOAD } else { CASES };
+        let report = early.unwrap_or_else(|| check(plugin, cases));
+        if !is_right(&report) {
             wrong.push(format!("{name}: expected {expected:?}\n{report}"));
         }
         for finding in &report.findings {
@@ -160,9 +183,9 @@ fn a_check_that_is_past_its_deadline_tries_nothing_and_says_so() {
 struct Stalled(Native, std::cell::Cell<u32>);
 
 impl Subject for Stalled {
-    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats, Option<crate::Report>) {
         self.1.update(|calls| calls + 1);
-        if self.1.get() == 200 { (Err(Failure::Timeout), Stats::default()) } else { self.0.call(call) }
+        if self.1.get() == 200 { (Err(Failure::Timeout), Stats::default(), None) } else { self.0.call(call) }
     }
 
     fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
@@ -178,6 +201,8 @@ impl Subject for Stalled {
 fn a_call_that_times_out_makes_the_check_incomplete_and_refuses_nothing() {
     let (plugin, limits) = (Stalled(lattices::SET, 0.into()), Limits::default());
     let checker = Checker::new(&plugin, World::Lattice, &limits, &KeyInfo::default(), None);
-    let report = search::run(&checker, &Corpus::default(), Options::new(1, 10));
+    let mut report = search::run(&checker, &Corpus::default(), Options::new(1, 10));
     assert!(report.timed_out && !report.is_complete() && !report.refused(), "{report}");
+    report.settings.deny_warnings = true;
+    assert_eq!(report.denied(), []);
 }

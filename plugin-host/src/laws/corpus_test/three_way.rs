@@ -10,7 +10,7 @@ use super::{Answer, Base, KeyInfo, Law, NOTHING, Native, Sibling, Verdict, World
 
 type Items = BTreeMap<String, u32>;
 
-fn keep(value: impl Into<String>) -> Answer {
+pub(super) fn keep(value: impl Into<String>) -> Answer {
     Answer::Keep { value: value.into().into(), content_type: None }
 }
 
@@ -20,7 +20,12 @@ fn unresolved() -> Answer {
 
 /// Passes the three values to `merge`, with `empty` for no base. A lost base stays unresolved, and an edit
 /// beats a delete.
-fn values(base: &Base, sides: [&Sibling; 2], empty: &str, merge: impl Fn([&str; 3]) -> Answer) -> Answer {
+pub(super) fn values(
+    base: &Base,
+    sides: [&Sibling; 2],
+    empty: &str,
+    merge: impl Fn([&str; 3]) -> Answer,
+) -> Answer {
     match (base, sides.map(|side| side.content.as_deref().map(text))) {
         (_, [None, None]) => Answer::Delete,
         (_, [Some(only), None] | [None, Some(only)]) => keep(only),
@@ -31,7 +36,7 @@ fn values(base: &Base, sides: [&Sibling; 2], empty: &str, merge: impl Fn([&str; 
 }
 
 /// Takes the side that changed, and calls `conflict` if both did in different ways.
-fn changed<T: PartialEq>([base, left, right]: [T; 3], conflict: impl FnOnce(T, T) -> T) -> T {
+pub(super) fn changed<T: PartialEq>([base, left, right]: [T; 3], conflict: impl FnOnce(T, T) -> T) -> T {
     match (left == base, right == base || left == right) {
         (true, _) => right,
         (_, true) => left,
@@ -67,11 +72,11 @@ fn shortcut(base: &Base, sides: [&Sibling; 2], conflict: impl Fn([&str; 3]) -> A
     values(base, sides, "{}", |texts| changed(texts.map(keep), |_, _| conflict(texts)))
 }
 
-fn later<'a>(left: &'a Sibling, right: &'a Sibling) -> &'a Sibling {
+pub(super) fn later<'a>(left: &'a Sibling, right: &'a Sibling) -> &'a Sibling {
     [left, right].into_iter().max_by_key(|side| (side.millis, side.logical, side.dots.last())).unwrap()
 }
 
-fn as_answer(side: &Sibling) -> Answer {
+pub(super) fn as_answer(side: &Sibling) -> Answer {
     side.content.as_deref().map_or(Answer::Delete, |value| keep(text(value)))
 }
 
@@ -120,11 +125,14 @@ fn greatest(value: &Value) -> (usize, String) {
 
 fn document_with(three_way: fn(&KeyInfo, &Base, &Sibling, &Sibling) -> Answer) -> Native {
     Native {
-        validate: |value| serde_json::from_str::<Value>(value).is_ok_and(|json| json.is_object()),
+        // These merges would take an array as one value, and so lose edits.
+        validate: |value| {
+            !value.contains('[') && serde_json::from_str::<Value>(value).is_ok_and(|json| json.is_object())
+        },
         generate: |seed| {
             let [a, b, c, ..] = *seed else { return None };
             Some(
-                json!({ "name": format!("ada{a}"), "home": { "city": "rome", "zip": b }, "tags": [c] })
+                json!({ "name": format!("ada{a}"), "home": { "city": "rome", "zip": b }, "age": c })
                     .to_string(),
             )
         },
@@ -141,7 +149,7 @@ fn tags(texts: [&str; 3]) -> Answer {
 }
 
 /// Merges texts if the lines that each side changed are apart, and otherwise calls `conflict`.
-fn lines(texts: [&str; 3], conflict: fn([&str; 3]) -> Answer) -> Answer {
+pub(super) fn lines(texts: [&str; 3], conflict: fn([&str; 3]) -> Answer) -> Answer {
     let [base, left, right] = texts.map(|text| text.split('\n').collect::<Vec<_>>());
     let mut hunks = [&left, &right].map(|side| {
         let start = base.iter().zip(side).take_while(|(a, b)| a == b).count();
@@ -227,27 +235,27 @@ fn three_way_merges_that_lose_edits_are_found() {
         ),
         (
             "latest wins if both changed",
-            Warned(Law::Merges),
+            Warned(Law::Lossless),
             cart_with(|_, b, l, r| shortcut(b, [l, r], |_| as_answer(later(l, r)))),
         ),
         (
             "ignores the base if both changed",
-            Warned(Law::Merges),
+            Warned(Law::Lossless),
             cart_with(|_, b, l, r| shortcut(b, [l, r], |all| written(by_item(all, |[_, l, r]| l.max(r))))),
         ),
         (
             "does not descend",
-            Warned(Law::Merges),
+            Warned(Law::Lossless),
             document_with(|_, b, l, r| document(b, [l, r], 1, greatest)),
         ),
         (
             "stops at depth 8",
-            Warned(Law::Merges),
+            Warned(Law::Lossless),
             document_with(|_, b, l, r| document(b, [l, r], 8, greatest)),
         ),
         (
             "greatest text wins if both changed",
-            Warned(Law::Merges),
+            Warned(Law::Lossless),
             text_with(|_, b, l, r| shortcut(b, [l, r], |[_, l, r]| keep(l.max(r)))),
         ),
         ("never merges", Refused(Law::Merges), cart_with(|_, _, _, _| unresolved())),

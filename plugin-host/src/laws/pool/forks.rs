@@ -29,7 +29,7 @@ impl Pool<'_> {
                 break;
             }
             let side = match (self.rng.below(12), sides.last()) {
-                // L9 looks for edits that conflict with no other.
+                // L9 counts how many conflicts are merged, so it gets those that are easiest to merge.
                 _ if law == Law::Merges => self.edit(&base),
                 (0..=2, Some(other)) => self.near(other),
                 (3, Some(other)) => self.edit(other),
@@ -40,7 +40,11 @@ impl Pool<'_> {
                 _ => self.edit(&base),
             };
             // An unrelated value is the only edit of a format that mutations break.
-            sides.extend(side.or_else(|| self.any()).filter(|side| !sides.contains(side)));
+            let side = side.or_else(|| self.any()).and_then(|side| self.possible(&base, side));
+            sides.extend(side.filter(|side| !sides.contains(side)));
+        }
+        if sides.is_empty() {
+            return None;
         }
         let mut case = self.case_of(sides);
         case.base = Some(Base::Value { value: base, content_type: None });
@@ -49,6 +53,12 @@ impl Pool<'_> {
             self.vary_base(&mut case, law);
         }
         Some(case)
+    }
+
+    /// Undoes the edits that clients never make.
+    fn possible(&mut self, base: &Bytes, side: Bytes) -> Option<Bytes> {
+        let possible = self.checker.edits.conform(base, &side);
+        if possible == side { Some(side) } else { self.add_derived(possible) }
     }
 
     fn edit(&mut self, value: &Bytes) -> Option<Bytes> {

@@ -13,6 +13,7 @@ use crate::call::{Answer, Base, Sibling};
 use crate::laws::case::{Case, canonical};
 use crate::laws::checker::{Checker, Stop};
 use crate::laws::difference::describe;
+use crate::laws::document::is_binary;
 use crate::laws::history;
 use crate::laws::law::{Law, has_siblings};
 use crate::laws::mutate::{Rng, enlarged, near_copy};
@@ -105,6 +106,20 @@ impl<'a> Pool<'a> {
     /// Returns the number of distinct valid values.
     pub(super) fn len(&self) -> usize {
         self.originals.len() + self.derived.len()
+    }
+
+    /// Returns the values, with those that the author vouches for first.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Bytes> {
+        self.originals.iter().chain(&self.derived)
+    }
+
+    /// Returns the values that are most like real ones: the author's, or else the common ones that are valid.
+    pub(super) fn models(&self) -> Vec<Bytes> {
+        if !self.originals.is_empty() {
+            return self.originals.clone();
+        }
+        let common = self.derived.iter().filter(|value| COMMON.contains(&&value[..]) && !is_binary(value));
+        common.cloned().collect()
     }
 
     /// Adds a value that the author vouches for. The error says why it is not valid.

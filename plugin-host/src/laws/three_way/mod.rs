@@ -3,12 +3,12 @@
 //! The siblings of a case are edits of its base. `unresolved` is a lawful answer to any one call; L9 requires
 //! that it is not the only one.
 
-mod parts;
 mod spelling;
 
 use bytes::Bytes;
 
 use crate::call::{Answer, Base, Sibling};
+use crate::laws::advice;
 use crate::laws::case::{Case, fold, folded};
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 use crate::laws::law::Law;
@@ -47,30 +47,17 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, case: &Case) -> Outcome 
     }
 }
 
-/// Merges all siblings of a case as a node does, and warns if an edit that conflicts with no other is lost.
+/// Merges all siblings of a case as a node does.
 pub(super) fn result_of(checker: &Checker<'_>, case: &Case) -> Outcome<Answer> {
     let (Some(base), [first, others @ ..]) = (&case.base, &case.items[..]) else {
         return Err(Stop::Inapplicable);
     };
     let merger = Merger { checker, base };
-    let answer = match others {
-        [] => return Err(Stop::Inapplicable),
-        [second] => merger.merge(first, second)?,
-        _ => fold(first, others, |left, right| merger.merge_to_valid(left, right))?,
-    };
-    if let (Base::Value { value: ancestor, .. }, Answer::Keep { value: result, .. }) = (base, &answer) {
-        let sides = case.values();
-        for (side, edit) in parts::lost_edits(ancestor, &sides, result).into_iter().take(2) {
-            // The plugin may not regard the edit as a change.
-            if merger.replace(ancestor, side)?.is_some_and(|alone| edit.is_in(&alone))
-                && merger.rewrite(ancestor)?.iter().all(|unchanged| !edit.is_in(unchanged))
-            {
-                let reason = "an edit that conflicts with no other is lost; the result, and that sibling";
-                return Err(Violation::of_states(reason, result, side).warning().into());
-            }
-        }
+    match others {
+        [] => Err(Stop::Inapplicable),
+        [second] => merger.merge(first, second),
+        _ => fold(first, others, |left, right| merger.merge_to_valid(left, right)),
     }
-    Ok(answer)
 }
 
 /// Returns a sibling of another actor with this value, which is later or earlier than `other`.
@@ -137,8 +124,18 @@ impl Merger<'_> {
         let stored = Sibling { dots: vec![(100, 1)], millis: result.millis.saturating_add(1), ..result };
         match self.merge(&stored, right)? {
             Answer::Unresolved(_) => Ok(()),
+            Answer::Keep { value, .. }
+                if stored.content.as_ref().is_some_and(|old| self.differ_only_in_derived(old, &value)) =>
+            {
+                Ok(())
+            }
             again => self.must_agree("merged with the last sibling again, and before", &again, &answer),
         }
+    }
+
+    fn differ_only_in_derived(&self, one: &Bytes, other: &Bytes) -> bool {
+        let edits = &self.checker.edits;
+        !edits.is_empty() && is_same(&edits.without_derived(one), &edits.without_derived(other))
     }
 
     /// Requires two answers to mean the same, apart from their content types.
@@ -170,6 +167,9 @@ impl Merger<'_> {
             Answer::Delete => return Err(violation(reason).into()),
             _ => return Ok(()),
         };
+        if self.differ_only_in_derived(result, value) {
+            return Ok(());
+        }
         match self.compare(result, value)? {
             Likeness::Same => return Ok(()),
             Likeness::Rearranged => return Err(violation(reason).warning().into()),
@@ -181,7 +181,10 @@ impl Merger<'_> {
             && !is_truncated(value, result)
             && self.rewrite(value)?.iter().any(|normal| is_same(normal, result));
         Err(match is_normalization {
-            true => violation("`merge` rewrites a value that `validate` accepts").warning().into(),
+            true => violation("`merge` rewrites a value that `validate` accepts")
+                .warning()
+                .advise(advice::rewritten())
+                .into(),
             false => violation(reason).into(),
         })
     }

@@ -19,7 +19,7 @@ pub(super) fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// The recursion is bounded, because the JSON parser rejects deep nesting.
-pub(super) fn is_same_json(one: &Value, other: &Value) -> bool {
+fn is_same_json(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => a.as_f64() == b.as_f64(),
         (Value::Array(a), Value::Array(b)) => {
