@@ -45,7 +45,7 @@ pub enum Error {
     #[error("malformed plugin: {0}")]
     Malformed(String),
     /// The plugin imports something other than the log.
-    #[error("plugin imports {0}, but the only allowed import is merganser:plugin/log")]
+    #[error("plugin imports {0}, but the only allowed import is merganser:plugin/log. {advice}", advice = crate::imports::advice(.0))]
     ForbiddenImport(String),
     /// The upload is valid WebAssembly, but implements none of the three worlds.
     #[error("not a merganser plugin: {0}")]

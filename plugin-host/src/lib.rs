@@ -28,6 +28,7 @@ mod error;
 mod exports;
 mod failed_inputs;
 mod host;
+mod imports;
 mod journal;
 pub mod laws;
 mod limits;

@@ -18,6 +18,7 @@ use wit_component::StringEncoding;
 
 use crate::error::Error;
 use crate::exports::{Exports, REPORTING, interface_name, world_of};
+use crate::imports;
 use crate::log_rate::LogRate;
 use crate::plugin::World;
 use crate::revision::{REPORT_WIT, Revision, THREE_WAY_WIT};
@@ -165,11 +166,11 @@ fn strip_module(module: &[u8]) -> Result<(Vec<u8>, Vec<String>), Error> {
         let payload = payload.map_err(malformed)?;
         match &payload {
             Payload::ImportSection(imports) => {
-                for import in imports.clone().into_imports() {
-                    let import = import.map_err(malformed)?;
-                    if import_allowed(import.module).is_err() {
-                        return Err(forbidden(&format!("{}::{}", import.module, import.name)));
-                    }
+                let all: Vec<_> =
+                    imports.clone().into_imports().collect::<Result<_, _>>().map_err(malformed)?;
+                let others = all.iter().filter(|import| import_allowed(import.module).is_err());
+                if let Some(import) = others.min_by_key(|import| imports::is_glue(import.name)) {
+                    return Err(forbidden(&format!("{}::{}", import.module, import.name)));
                 }
             }
             Payload::ExportSection(section) => {

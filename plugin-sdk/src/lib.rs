@@ -144,3 +144,7 @@ pub trait ReplicatedType {
         None
     }
 }
+
+// Declared last, because the line numbers above are part of the built-in plugins' bytes.
+#[cfg(all(feature = "fixed-random", target_arch = "wasm32"))]
+mod random;

@@ -3,7 +3,7 @@
 
 use super::{
     language::{self, Language},
-    settings,
+    local, settings,
 };
 use crate::{
     failure::{Exit, Failure},
@@ -50,11 +50,7 @@ pub(super) fn run(args: BuildArgs, output: Output) -> Result<Exit> {
 
 /// Loads a module as a node would, and fails if a node would reject it.
 pub(super) fn load(module: &[u8]) -> Result<Loaded> {
-    let loaded = super::local::host()?.load(module).map_err(|error| {
-        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would reject the module: {error}"), hint)
-    });
-    Ok(loaded?)
+    Ok(local::host()?.load(module).map_err(|error| local::refusal("the module", &error))?)
 }
 
 pub(super) fn loaded_json(loaded: &Loaded) -> Value {

@@ -4,7 +4,9 @@ use crate::{failure::Failure, output::Output};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
-use merganser_plugin_host::{BUDGET_MAX, Cache, Compiler, Host, KeyInfo, Limits, Loaded, Revision, built_in};
+use merganser_plugin_host::{
+    BUDGET_MAX, Cache, Compiler, Error, Host, KeyInfo, Limits, Loaded, Revision, built_in,
+};
 use std::path::{Path, PathBuf};
 
 /// What a keyspace would pass to each call.
@@ -63,12 +65,19 @@ pub(super) fn open(path: &Path, output: Output) -> Result<(Host, Loaded)> {
 /// Loads a module as a node would. `name` is what an error calls it.
 pub(super) fn load(name: impl std::fmt::Display, module: &[u8], output: Output) -> Result<(Host, Loaded)> {
     let host = host()?;
-    let loaded = host.load(module).map_err(|error| {
-        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would reject {name}: {error}"), hint)
-    })?;
+    let loaded = host.load(module).map_err(|error| refusal(name, &error))?;
     note_revision(&loaded, output);
     Ok((host, loaded))
+}
+
+/// Explains why a module is not admitted.
+pub(super) fn refusal(name: impl std::fmt::Display, error: &Error) -> Failure {
+    let hint = match error {
+        // The error itself has the remedy.
+        Error::ForbiddenImport(_) => "see \"Libraries\" in docs/reference/plugins.md",
+        _ => "start from `merganser plugin new`, or read docs/reference/plugins.md",
+    };
+    Failure::new("refused", format!("a node would reject {name}: {error}"), hint)
 }
 
 fn note_revision(loaded: &Loaded, output: Output) {

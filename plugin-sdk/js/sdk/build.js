@@ -1,46 +1,46 @@
 // Builds target/plugin.wasm: a QuickJS component in which the module "#plugin" is already loaded.
 
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 
 import { componentize } from "componentize-qjs";
 
+import { BUNDLE, bundle } from "./bundle.js";
+
 const ENTRY = "target/entry.mjs";
 const BUDGET_MAX = 200;
 
-/** @type {(plugin: Record<string, unknown>) => string} */
-function worldOf(plugin) {
-  const merges = typeof plugin.merge === "function";
-  if (merges === (typeof plugin.resolve === "function")) {
+/** @type {(exported: string[]) => string} */
+function worldOf(exported) {
+  const merges = exported.includes("merge");
+  if (merges === exported.includes("resolve")) {
     throw new Error("the plugin must export one function `merge` or `resolve`, and not both");
   }
   return merges ? "merganser:report/reporting-three-way@1.0.0" : "merganser:plugin/resolver@1.0.0";
 }
 
-/** @type {(plugin: Record<string, unknown>) => string} */
-function entryOf({ budget = 1 }) {
-  if (typeof budget !== "number" || !Number.isInteger(budget) || budget < 1 || budget > BUDGET_MAX) {
-    throw new Error(`the plugin's \`budget\` must be an integer from 1 to ${BUDGET_MAX}`);
-  }
+/** @returns {string} */
+function entry() {
   const manifest = JSON.parse(readFileSync("package.json", "utf8").replace(/^\ufeff/, ""));
   const { name = "", version = "", description: summary = "" } = manifest;
-  const description = JSON.stringify({ name, version, summary, budget });
   return `import log from "merganser:plugin/log@1.0.0";
-import { connectLog } from "../sdk/globals.js";
-import { adapt, warmUp } from "../sdk/adapter.js";
-import * as functions from "#plugin";
+import { adapt, connectLog, functions, warmUp } from "../${BUNDLE}";
 
+const { budget = 1 } = functions;
+if (!Number.isInteger(budget) || budget < 1 || budget > ${BUDGET_MAX}) {
+  throw new Error("the plugin's budget must be an integer from 1 to ${BUDGET_MAX}");
+}
 warmUp();
 connectLog(log.write);
-export const { plugin, merge, reporting, resolve } = adapt(functions, ${description});
+const description = { ...${JSON.stringify({ name, version, summary })}, budget };
+export const { plugin, merge, reporting, resolve } = adapt(functions, description);
 `;
 }
 
-/** @type {(plugin: Record<string, unknown>) => Promise<void>} */
-async function build(plugin) {
-  const world = worldOf(plugin);
-  const jsSource = entryOf(plugin);
-  mkdirSync("target", { recursive: true });
+/** @returns {Promise<void>} */
+async function build() {
+  const world = worldOf(await bundle());
+  const jsSource = entry();
   writeFileSync(ENTRY, jsSource);
   const { component } = await componentize({
     witPath: "sdk/wit",
@@ -56,9 +56,14 @@ async function build(plugin) {
   writeFileSync("target/plugin.wasm", component);
 }
 
-// Node.js reports an error in the plugin's source with its line, so that one is not caught.
-const plugin = await import(import.meta.resolve("#plugin"));
-await build(plugin).catch((error) => {
-  console.error(`error: ${error.message.replace(/^: /, "")}`);
+await build().catch((error) => {
+  // esbuild has printed its errors, each with its source line.
+  if (!error.errors) console.error(`error: ${error.message.replace(/^: /, "")}`);
+  if (/\bis not defined\b/.test(error.message)) {
+    console.error(
+      `A plugin lacks most globals of Node.js and browsers. ${BUNDLE} names the package above that line. ` +
+        "Replace the package, or set the global on `globalThis` in a module that you import before it.",
+    );
+  }
   process.exitCode = 1;
 });

@@ -1,6 +1,7 @@
-// Gives QuickJS a `console`, text encoding, and clocks that explain why they cannot tell the time.
+// Gives QuickJS a `console`, text encoding, and the environment that npm packages expect.
 
 import { TextDecoder, TextEncoder } from "./encoding.js";
+import { environment, now, random } from "./environment.js";
 
 /** @typedef {(level: string, message: string) => void} Write */
 
@@ -34,12 +35,8 @@ function logger(level) {
   return (...parts) => write?.(level, parts.map(format).join(" ").toWellFormed());
 }
 
-/** @returns {never} */
-function noClock() {
-  throw new Error("a plugin has no clock; use a sibling's timestamp, `at`");
-}
-
-Date.now = noClock;
+Date.now = now;
+Math.random = random;
 
 Object.assign(globalThis, {
   console: {
@@ -51,10 +48,7 @@ Object.assign(globalThis, {
   },
   TextDecoder,
   TextEncoder,
-  performance: { now: noClock },
-  Date: new Proxy(Date, {
-    apply: noClock,
-    construct: (date, parts, target) =>
-      parts.length > 0 ? Reflect.construct(date, parts, target) : noClock(),
-  }),
+  ...environment,
+  global: globalThis,
+  self: globalThis,
 });

@@ -2,8 +2,8 @@
 //
 // A plugin is a module that exports `merge` or `resolve`, and optionally `validate`, `generate` and `budget`.
 // Nodes run it in QuickJS, in a fresh instance for each call. It has the standard library of the language,
-// `console`, `TextEncoder` and `TextDecoder`, but no clock and no other API of Node.js or the web.
-// `Math.random` gives every call the same numbers.
+// `console`, `TextEncoder` and `TextDecoder`. For npm packages there is also a clock that stands still, timers that
+// never fire, and `crypto` and `Math.random`, which give every call the same numbers.
 
 export { parseJson, stringifyJson } from "./json.js";
 export { Rejection } from "./rejection.js";

@@ -5,3 +5,6 @@ declare const console: Record<"debug" | "log" | "info" | "warn" | "error", (...p
 
 declare const TextEncoder: typeof import("./encoding.js").TextEncoder;
 declare const TextDecoder: typeof import("./encoding.js").TextDecoder;
+
+/** It gives every call the same numbers. */
+declare const crypto: typeof import("./environment.js").crypto;

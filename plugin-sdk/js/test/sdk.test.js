@@ -126,10 +126,14 @@ test("validate and generate are optional", () => {
   assert.equal(adapt({}).plugin.generate(encodeText("")), null);
 });
 
-test("a plugin has a console and no clock", async (context) => {
-  const native = { console, Date, TextDecoder, TextEncoder, performance };
-  const now = Date.now;
-  context.after(() => Object.assign(Object.assign(globalThis, native).Date, { now }));
+test("a plugin has a console, and a clock that stands still", async (context) => {
+  const [native, now, random] = [Object.getOwnPropertyDescriptors(globalThis), Date.now, Math.random];
+  context.after(() => {
+    Object.defineProperties(globalThis, native);
+    [Date.now, Math.random] = [now, random];
+  });
+  // In Node.js it is read-only.
+  delete globalThis.crypto;
   const { connectLog } = await import("../sdk/globals.js");
   const lines = [];
   console.log("during the build");
@@ -137,6 +141,6 @@ test("a plugin has a console and no clock", async (context) => {
   console.log("a", 1, { b: 2n }, null);
   console.warn(Object.assign(new Error("bad"), { stack: "    at f (a.js:1)\n" }));
   assert.deepEqual(lines, ['info: a 1 {"b":"2"} null', "warn: Error: bad at f (a.js:1)"]);
-  for (const clock of [Date.now, performance.now, Date, () => new Date()]) assert.throws(clock, /no clock/);
+  assert.equal(new Date().toISOString(), "2000-01-01T00:00:00.000Z");
   assert.equal(new Date(1000).toISOString(), "1970-01-01T00:00:01.000Z");
 });

@@ -1,8 +1,9 @@
 //! Rust, compiled by cargo. The SDK embeds the WIT metadata, so cargo's output needs no further step.
 
 use super::{Language, toolchain::Tool};
-use crate::{failure::Failure, output::Output};
+use crate::{failure::Failure, output::Output, plugin::local};
 use anyhow::{Context as _, Result};
+use merganser_plugin_host::Error;
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -15,6 +16,7 @@ pub(super) const LANGUAGE: Language = Language {
     shared: &[
         ("Cargo.toml", "sdk/Cargo.toml"),
         ("causal", "sdk/causal"),
+        ("getrandom", "sdk/getrandom"),
         ("src", "sdk/src"),
         ("wit", "sdk/wit"),
         ("wit-report", "sdk/wit-report"),
@@ -27,16 +29,37 @@ pub(super) const LANGUAGE: Language = Language {
 
 const CARGO: Tool = Tool { program: "cargo", install: "install Rust from https://rustup.rs" };
 const TARGET: &str = "wasm32-unknown-unknown";
+/// The start of the modules from which wasm-bindgen imports.
+const BINDINGS: &[u8] = b"__wbindgen_";
 
 fn build(dir: &Path, output: Output) -> Result<PathBuf> {
     check_target(dir)?;
     let arguments = ["build", "--release", "--target", TARGET, "--message-format", "json-render-diagnostics"];
     let messages = CARGO.run(CARGO.command(dir).args(arguments), output)?;
     let manifest = dir.join("Cargo.toml").canonicalize().context("failed to find the project")?;
-    artifact(&messages, &manifest).ok_or_else(|| {
+    let artifact = artifact(&messages, &manifest).ok_or_else(|| {
         let what = "the project does not build a Wasm module".to_owned();
-        Failure::new("no_module", what, "its Cargo.toml needs crate-type = [\"cdylib\"] under [lib]").into()
-    })
+        Failure::new("no_module", what, "its Cargo.toml needs crate-type = [\"cdylib\"] under [lib]")
+    })?;
+    check_bindings(dir, &artifact, output)?;
+    Ok(artifact)
+}
+
+/// Fails if the module calls JavaScript, and names the crates that cause it, which only cargo knows.
+fn check_bindings(dir: &Path, artifact: &Path, output: Output) -> Result<()> {
+    let module = std::fs::read(artifact).with_context(|| format!("failed to read {}", artifact.display()))?;
+    if !module.windows(BINDINGS.len()).any(|window| window == BINDINGS) {
+        return Ok(());
+    }
+    let Err(error @ Error::ForbiddenImport(_)) = local::host()?.load(&module) else { return Ok(()) };
+    let arguments = ["tree", "--target", TARGET, "--invert", "wasm-bindgen", "--edges", "normal"];
+    let tree = CARGO.run(CARGO.command(dir).args(arguments).args(["--format", "{p} [{f}]"]), output);
+    // Without the tree, loading the module reports the import alone.
+    let Ok(tree) = tree else { return Ok(()) };
+    let tree = String::from_utf8_lossy(&tree);
+    let cause = format!("{error}.\nThese crates use wasm-bindgen, with these features:\n{}", tree.trim_end());
+    let hint = "turn the feature off in Cargo.toml, usually with `default-features = false`";
+    Err(Failure::new("refused", format!("a node would reject the module: {cause}"), hint).into())
 }
 
 /// Fails if the Wasm target is missing. Cargo's own error for that is much longer.
