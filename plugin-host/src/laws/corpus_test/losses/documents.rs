@@ -245,10 +245,10 @@ fn altered_values_are_found() {
             with!(|_, p| rewritten(p, |json| Some(json.as_f64().map_or(json, Value::from)))),
         ),
         (
-            "text is read as Latin-1",
+            "text is written as ASCII",
             LOSES,
             with!(|_, p| rewritten(p, |json| Some(match json.as_str() {
-                Some(text) => text.bytes().map(char::from).collect::<String>().into(),
+                Some(text) => text.replace(|c: char| !c.is_ascii(), "?").into(),
                 None => json,
             }))),
         ),
