@@ -170,7 +170,7 @@ function checkBasis({ context, ifUnchangedSince, blind, ifAbsent }: Basis): void
   }
 }
 
-export function targetOf(write: Write): Target {
+export function targetOf(write: Write): Omit<Target, "mayBeRetry"> {
   if ("patch" in write) return write.patch;
   return "put" in write ? write.put : "delete" in write ? write.delete : write.apply;
 }

@@ -384,24 +384,25 @@ fn an_operation_with_a_context_is_applied_to_a_state_that_covers_it_or_not_at_al
     assert_eq!(joined(&cluster.get(2, Level::One)), ["a x"], "it was applied to what its client saw");
 }
 
-/// The error must blame the stored state, not the reader's input.
+/// The server reports a state that the plugin cannot read as `Unresolved`, so a rejection is about the path.
 #[test]
-fn a_query_that_the_plugin_refuses_speaks_of_the_state_and_not_of_the_reader() {
+fn a_refused_query_blames_the_state_or_the_path() {
     let mut cluster = lattice();
     wrote(put_now(&mut cluster, 0, "a"));
     cluster.plugin_override = |call| {
-        let rejected = || PluginAnswer::Rejected {
-            kind: "malformed".into(),
-            message: "not a state of this plugin".into(),
-        };
+        let unreadable = || PluginAnswer::Unresolved("not a state of this plugin".into());
+        matches!(call, PluginCall::Query { .. }).then(|| MockReply::Answer(unreadable()))
+    };
+    let unresolved = Problem::Unresolved { reason: "not a state of this plugin".into() };
+    assert_eq!(query(&mut cluster, 1, Level::One, None), Outcome::Failed(unresolved));
+
+    cluster.plugin_override = |call| {
+        let rejected =
+            || PluginAnswer::Rejected { kind: "malformed".into(), message: "no such query".into() };
         matches!(call, PluginCall::Query { .. }).then(|| MockReply::Answer(rejected()))
     };
-    match query(&mut cluster, 1, Level::One, None) {
-        Outcome::Failed(Problem::Unresolved { reason }) => {
-            assert_eq!(reason, "malformed: not a state of this plugin");
-        }
-        other => panic!("{other:?}"),
-    }
+    let invalid = Problem::InvalidArgument { field: "path", reason: "no such query".into() };
+    assert_eq!(query(&mut cluster, 1, Level::One, None), Outcome::Failed(invalid));
 }
 
 /// An oversized result must be reported as too large, not as an unresolved conflict.

@@ -246,7 +246,7 @@ fn altered_values_are_found() {
         ),
         (
             "text is written as ASCII",
-            LOSES,
+            Expected::Flagged,
             with!(|_, p| rewritten(p, |json| Some(match json.as_str() {
                 Some(text) => text.replace(|c: char| !c.is_ascii(), "?").into(),
                 None => json,
@@ -254,7 +254,7 @@ fn altered_values_are_found() {
         ),
         (
             "text is cut at 255 characters",
-            LOSES,
+            Expected::Flagged,
             with!(|_, p| rewritten(p, |json| Some(match json.as_str() {
                 Some(text) => text.chars().take(255).collect::<String>().into(),
                 None => json,
