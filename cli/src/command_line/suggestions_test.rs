@@ -32,12 +32,13 @@ fn suggestions(source: &str) -> Vec<String> {
 /// Returns the error with which the program would reject the command. A command without any argument is only
 /// a reference to that command, so it may lack required arguments.
 fn refusal(suggestion: &str) -> Option<String> {
+    let suggestion = suggestion.replace("--id {id}", "--id NUMBER").replace("--id {}", "--id NUMBER");
     let words = suggestion.split_whitespace().map(|word| match word {
         "TIME" => "1h",
         "N" | "NUMBER" => "1",
         "OLD=NEW" | "KEY=VALUE" => word,
         "NAME" => "name",
-        word if word.contains("}:{") => "name:a=1",
+        word if word.contains("}:{") || word.contains("}:DATACENTER=") => "name:a=1",
         word if word.contains('{') && word.contains('=') => "a=b",
         word if word.contains('{') => "name",
         word => word,

@@ -60,7 +60,7 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     deny_warnings: Option<bool>,
     /// Accept the warnings about these laws, such as L4, although warnings are denied.
-    #[arg(long, value_name = "LAW", value_delimiter = ',')]
+    #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = |law: &str| law.trim().parse::<Law>())]
     allow: Vec<Law>,
     /// Run only the counterexamples in this file, which holds the output of `plugin check --json`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["sample", "operation", "seed", "cases", "deadline", "key", "deny_warnings", "allow"])]
