@@ -402,7 +402,8 @@ fn a_refused_query_blames_the_state_or_the_path() {
         matches!(call, PluginCall::Query { .. }).then(|| MockReply::Answer(rejected()))
     };
     let invalid = Problem::InvalidArgument { field: "path", reason: "no such query".into() };
-    assert_eq!(query(&mut cluster, 1, Level::One, None), Outcome::Failed(invalid));
+    // The first node has cached its answer.
+    assert_eq!(query(&mut cluster, 2, Level::One, None), Outcome::Failed(invalid));
 }
 
 /// An oversized result must be reported as too large, not as an unresolved conflict.
