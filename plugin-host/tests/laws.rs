@@ -40,6 +40,10 @@ fn the_built_in_plugins_obey() {
                 ("lww", Law::Settling) => matches!(finding.verdict, Verdict::Warned(_)),
                 // It takes an array as one value.
                 ("json-merge-0.1.2", Law::Lossless) => matches!(finding.verdict, Verdict::Warned(_)),
+                // That law reads only JSON and text.
+                (name, Law::Lossless) if !name.contains("-merge") => {
+                    matches!(finding.verdict, Verdict::Holds | Verdict::NotTried)
+                }
                 _ => finding.verdict == Verdict::Holds,
             };
             assert!(expected, "{}: {finding:?}\n{report}", built_in.name);
