@@ -42,6 +42,15 @@ impl Options {
         if self.calm == 1 {
             (self.round_loss_permille, self.round_delay_permille) = (0, 0);
         }
+        if self.replicas == 1 {
+            // One disk is then a majority, whose loss voids the guarantee (limitations.md, P9).
+            self.faults &= !mask(&[
+                FaultKind::DiskLoss,
+                FaultKind::AnothersDisk,
+                FaultKind::BitRot,
+                FaultKind::LongAbsence,
+            ]);
+        }
         (self.keyspaces, self.watchers, self.conflict_log) = (ATOMIC | LWW, 0, 0);
     }
 
