@@ -367,7 +367,7 @@ type KeyspaceSettings struct {
 	// this.
 	Quorums Quorums `protobuf:"varint,11,opt,name=quorums,proto3,enum=merganser.v1.Quorums" json:"quorums,omitempty"`
 	// The default time to live of values, which a put can override. 0 = no expiry. Absent = no expiry on
-	// create, unchanged on update. Not supported in lattice keyspaces.
+	// create, unchanged on update. In lattice keyspaces, it needs protocol 8.
 	TtlMs *uint64 `protobuf:"varint,12,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	// The limit on requests per second for any one key at one node. Excess requests are rejected. 0 = no limit.
 	KeyRateMax uint32 `protobuf:"varint,13,opt,name=key_rate_max,json=keyRateMax,proto3" json:"key_rate_max,omitempty"`
