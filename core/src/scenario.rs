@@ -53,6 +53,8 @@ pub(crate) struct Cluster {
     pub(crate) damage: Vec<Vec<(Bytes, Bytes)>>,
     /// Nodes whose disk fails all writes.
     pub(crate) full: BTreeSet<usize>,
+    /// Nodes whose disk finishes no write.
+    pub(crate) hung_disks: BTreeSet<usize>,
     /// Undelivered events, each with the index of its node.
     pub(crate) queue: VecDeque<(usize, Event)>,
     pub(crate) blocked_links: BTreeSet<(usize, usize)>,
@@ -157,6 +159,7 @@ impl Cluster {
             holds: |_, _| false,
             held: Vec::new(),
             mutant: None,
+            hung_disks: BTreeSet::new(),
             stopped: BTreeSet::new(),
             members,
             boots: 0,
@@ -498,6 +501,7 @@ impl Cluster {
                 }
                 self.queue.push_back((at, Event::ScanDone { ticket, result: Ok(page) }));
             }
+            Effect::Write { .. } if self.hung_disks.contains(&at) => {}
             Effect::Write { ticket, .. } if self.full.contains(&at) => {
                 let result = Err(StorageFailure::Failed("no space".into()));
                 self.queue.push_back((at, Event::WritesDone { tickets: vec![ticket], result }));

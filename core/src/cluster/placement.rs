@@ -27,6 +27,12 @@ pub(crate) trait Copies {
 
     /// Returns a key's state, if it is in memory.
     fn state(&self, storage_key: &Bytes) -> Option<&KeyState>;
+
+    /// Returns the join of the `lww` writes of a key that are on their way to the disk. They are made without a read, so
+    /// the key has no state in memory.
+    fn unstored_register(&self, _storage_key: &Bytes) -> Option<KeyState> {
+        None
+    }
 }
 
 /// The status of the members as this node sees it, including its own.

@@ -51,6 +51,13 @@ impl Reads {
         if let Some(state) = copies.state(&read.target.storage_key) {
             return self.on_local_copy(ctx, cluster_view, op, Ok(state.clone()));
         }
+        // Other replicas may have acknowledged a write of this node that its own disk still lacks. A condition must see
+        // it, whatever R is.
+        if matches!((&read.goal, &read.merged), (Goal::PreRead { .. }, KeyState::Lww(_)))
+            && let Some(register) = copies.unstored_register(&read.target.storage_key)
+        {
+            read.merged = register;
+        }
         let ticket = self.tasks.ticket(ctx, Task(op));
         ctx.effects.push(Effect::Read { ticket, key: read.target.storage_key.clone() });
     }
@@ -65,7 +72,13 @@ impl Reads {
     ) {
         let Some(Task(op)) = self.tasks.remove(ticket) else { return };
         let Some(read) = self.reads.get(&op) else { return };
-        let state = ctx.state_of(read.target.entry.settings.policy.kind(), &read.target.storage_key, result);
+        let mut state =
+            ctx.state_of(read.target.entry.settings.policy.kind(), &read.target.storage_key, result);
+        if let Ok(state) = &mut state
+            && !read.merged.is_empty()
+        {
+            ctx.dots_reused(state.sync(&read.merged), &read.target.storage_key);
+        }
         self.on_local_copy(ctx, cluster_view, op, state);
     }
 

@@ -43,7 +43,7 @@ use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Copies;
 use crate::model::target::Target;
-use crate::model::version::{KeyState, Stamp};
+use crate::model::version::{KeyState, Register, Stamp, codec};
 use crate::runtime::draft::{Applied, Destination, Draft, Phase};
 use crate::runtime::step::{Actions, Component, StepContext, Tasks};
 use crate::services::handoff::{Recipient, fallback_key};
@@ -108,6 +108,16 @@ impl Copies for Replica {
 
     fn state(&self, storage_key: &Bytes) -> Option<&KeyState> {
         self.active.get(storage_key)?.draft.state()
+    }
+
+    fn unstored_register(&self, storage_key: &Bytes) -> Option<KeyState> {
+        let mut newest: Option<Register> = None;
+        for (_, record) in self.register_writes().filter(|(key, _)| *key == storage_key) {
+            if let Ok(KeyState::Lww(register)) = codec::state(record) {
+                newest.get_or_insert_default().sync(&register);
+            }
+        }
+        newest.map(KeyState::Lww)
     }
 }
 

@@ -31,8 +31,8 @@ pub(super) struct Batch {
 enum BusyKey {
     /// The named active key.
     Active(Bytes),
-    /// The `lww` key with this storage key, which was not read.
-    Unread(Bytes),
+    /// The `lww` key with this storage key, which was not read, and the record that is merged into it.
+    Unread(Bytes, Box<Record>),
     /// No key, but the copy at this storage key is replaced.
     Replaced(Bytes),
     Nobody,
@@ -101,6 +101,13 @@ impl Replica {
         record: Record,
         markers: &[NodeId],
     ) {
+        let busy_key = match (active.share, &active.draft.destination) {
+            (Some(_), _) => BusyKey::Active(active.name.clone()),
+            (None, Destination::Object) => {
+                BusyKey::Unread(active.draft.target.storage_key.clone(), Box::new(record.clone()))
+            }
+            (None, Destination::Hints(_)) => BusyKey::Nobody,
+        };
         let (ops, kept, leaf) = match &active.draft.destination {
             Destination::Object => {
                 let (mut ops, leaf) = active.ops_of_object(ctx, components, record);
@@ -122,11 +129,6 @@ impl Replica {
         };
         let mut completions = std::mem::take(&mut active.completions);
         completions.extend(kept.into_iter().map(Completion::HintStored));
-        let busy_key = match (active.share, &active.draft.destination) {
-            (Some(_), _) => BusyKey::Active(active.name.clone()),
-            (None, Destination::Object) => BusyKey::Unread(active.draft.target.storage_key.clone()),
-            (None, Destination::Hints(_)) => BusyKey::Nobody,
-        };
         if mutant!(ctx, AckBeforeDurable) && !matches!(busy_key, BusyKey::Nobody) {
             components.complete(ctx, std::mem::take(&mut completions), Ok(()));
         }
@@ -199,7 +201,7 @@ impl Replica {
         components.membership().state_stored();
         if let Some(leaf) = leaf {
             components.leaf_written(leaf, is_ok);
-            if let BusyKey::Active(key) | BusyKey::Unread(key) | BusyKey::Replaced(key) = &busy_key
+            if let BusyKey::Active(key) | BusyKey::Unread(key, _) | BusyKey::Replaced(key) = &busy_key
                 && !is_promise
                 && !mutant!(ctx, WatchNotifiesEarly)
             {
@@ -256,8 +258,13 @@ impl Replica {
 
     /// Returns the storage keys of the `lww` keys that are being written.
     pub(super) fn registers(&self) -> impl Iterator<Item = &Bytes> {
+        self.register_writes().map(|(key, _)| key)
+    }
+
+    /// Returns the storage key and record of each `lww` write in flight.
+    pub(super) fn register_writes(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
         self.tasks.iter().filter_map(|task| match task {
-            Task::Store(Batch { busy_key: BusyKey::Unread(key), .. }) => Some(key),
+            Task::Store(Batch { busy_key: BusyKey::Unread(key, record), .. }) => Some((key, &**record)),
             _ => None,
         })
     }

@@ -1,8 +1,9 @@
 //! Scenario tests of conditional writes, their races and their retries.
 
 use crate::base::id::{ClientTicket, RequestId};
-use crate::model::catalog::Policy;
+use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness};
+use crate::model::target::Target;
 use crate::protocol::event::Event;
 use crate::scenario::{Cluster, named, values};
 use bytes::Bytes;
@@ -174,6 +175,20 @@ fn of_two_that_meet_at_one_node_one_is_refused() {
         assert_eq!(values(&cluster.get(1, Level::All)), ["b"], "{policy:?}");
         cluster.wrote(0, Level::Quorum, "d", Basis::Unchanged(context));
     }
+}
+
+#[test]
+fn a_condition_sees_a_write_before_its_own_disk_does() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("k", Settings { r: 1, ..Settings::new(Policy::Lww) });
+    cluster.advance(50);
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    let first = cluster.index(cluster_view.primaries(&target)[0]);
+    let read = Basis::Unchanged(cluster.wrote(first, Level::All, "a", Basis::Blind).context);
+    cluster.hung_disks.insert(first);
+    cluster.wrote(first, Level::Quorum, "b", read.clone());
+    refused(cluster.put(first, Level::Quorum, "c", read));
 }
 
 #[test]
