@@ -214,6 +214,8 @@ pub enum Mutant {
     QuorumOfOwnView,
     /// A conditional write reports only the siblings that its coordinator held when it issued the dot.
     RaceUnreported,
+    /// An operation without a context is applied to its coordinator's copy, without a read of other replicas.
+    OperationOnOwnCopy,
     /// An outdated data directory is set aside whatever the other replicas hold.
     SetsAsideLastCopy,
     /// An older common ancestor serves as the base if the latest is no longer kept.
@@ -341,7 +343,8 @@ impl Mutant {
     /// `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` in `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
-    /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`, and
+    /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
+    /// `OperationOnOwnCopy` in `writes/lattice_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, and `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here.

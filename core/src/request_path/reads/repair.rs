@@ -5,9 +5,10 @@
 use super::{Action, Reads};
 use crate::base::id::{NodeId, OpId};
 use crate::base::limits::RECORD_BYTES_MAX;
-use crate::model::version::codec;
+use crate::model::version::{KeyState, codec};
 use crate::protocol::event::{Effect, Notice, Record};
 use crate::protocol::message::Message;
+use crate::request_path::admitted::Goal;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 
@@ -19,6 +20,10 @@ impl Reads {
             true => Vec::new(),
             false => read.quorum.lagging(read.merged.digest()).collect(),
         };
+        // The operation that waits for this read sends its whole result to the others anyway.
+        if matches!((&read.goal, &read.merged), (Goal::PreRead { .. }, KeyState::Lattice(_))) {
+            lagging.retain(|node| *node == ctx.config.node);
+        }
         let Some(&first) = lagging.first() else { return self.conclude(ctx, cluster_view, op) };
         let record = codec::record(&read.merged);
         let size_bytes = record.head.len() + record.body.len();

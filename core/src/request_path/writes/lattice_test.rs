@@ -14,6 +14,7 @@ use crate::model::target::Target;
 use crate::model::version::{KeyState, codec};
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
 use crate::protocol::event::{Effect, Event};
+use crate::protocol::message::Message;
 use crate::scenario::*;
 use bytes::Bytes;
 use std::cell::Cell;
@@ -122,6 +123,49 @@ fn a_dead_coordinator_is_replaced() {
     add(&mut cluster, third, "a");
     cluster.crash(first, true);
     assert_eq!(add(&mut cluster, third, "b").result, "a b");
+}
+
+#[test]
+fn an_operation_sees_what_its_coordinator_missed() {
+    let answer = |mutant| {
+        let (mut cluster, [first, second, _]) = cluster_with(settings(None));
+        cluster.set_mutant(mutant);
+        set_connected(&mut cluster, first, false);
+        add(&mut cluster, second, "missed");
+        // Hints and read repairs do not arrive.
+        cluster.holds = |_, message| matches!(message, Message::Replicate { .. } | Message::Hint { .. });
+        set_connected(&mut cluster, first, true);
+        add(&mut cluster, first, "next").result
+    };
+    assert_eq!(answer(None), "missed next");
+    assert_eq!(answer(Some(Mutant::OperationOnOwnCopy)), "next");
+}
+
+#[test]
+fn operations_share_reads_and_keep_their_order() {
+    let (mut cluster, [first, ..]) = cluster_with(settings(None));
+    add(&mut cluster, first, "a");
+    let reads_before = cluster.nodes[first].node_services.counters.reads;
+    cluster.holds = |_, message| matches!(message, Message::Read { .. });
+    let tickets = ["b", "c", "d", "e"].map(|word| {
+        let operation = operation(&cluster, word, with_query());
+        cluster.send(first, Request::strict("k".into(), cluster.key.clone(), Level::Quorum, operation))
+    });
+    cluster.release();
+    let answers = tickets.map(|it| wrote(cluster.outcomes.remove(&it).unwrap()).answer.unwrap().result);
+    assert_eq!(answers, ["a b", "a b c", "a b c d", "a b c d e"]);
+    assert_eq!(cluster.nodes[first].node_services.counters.reads - reads_before, 2);
+}
+
+#[test]
+fn an_operation_goes_on_without_its_read() {
+    let (mut cluster, [first, ..]) = cluster_with(settings(None));
+    cluster.holds = |_, message| matches!(message, Message::Read { .. });
+    let operation = operation(&cluster, "a", with_query());
+    let ticket =
+        cluster.send(first, Request::strict("k".into(), cluster.key.clone(), Level::Quorum, operation));
+    cluster.run_for(5_000);
+    assert_eq!(wrote(cluster.outcomes.remove(&ticket).unwrap()).answer.unwrap().result, "a");
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod issue;
 mod lattice_test;
 mod merge;
 mod operation;
+mod operation_reads;
 mod outcome;
 mod pins;
 mod pre_read;
@@ -56,6 +57,7 @@ use change::Change;
 use condition::Condition;
 use issue::LastDots;
 use merge::{Merge, MergeQueues};
+use operation_reads::OperationReads;
 use race::LocalRegisters;
 use replication::Replication;
 use shown_values::ShownValues;
@@ -68,7 +70,7 @@ const RETRY_AFTER_MS: u32 = 50;
 pub(crate) enum Action {
     /// Read a key until its state covers `at_least`, then call [`Writes::on_pre_read`].
     PreRead { write: OpId, admitted: Admitted, at_least: Context },
-    /// This node is a fallback replica: merge the result of a pre-read into its draft of the key.
+    /// Merge the result of a pre-read into the key's draft.
     Learn { target: Target, destination: Destination, state: KeyState },
     /// Pass the key's draft to [`Writes::apply`], then store it. Only a new `lww` write does not need the
     /// stored state.
@@ -109,6 +111,7 @@ pub(crate) struct Writes {
     last_dots: LastDots,
     local_registers: LocalRegisters,
     merge_queues: MergeQueues,
+    operation_reads: OperationReads,
     tasks: Tasks<Task>,
     pub(crate) shown_values: ShownValues,
     pub(crate) write_backs: WriteBacks,
