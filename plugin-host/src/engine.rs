@@ -22,8 +22,9 @@ const TICKS_PER_LIMIT: u32 = 20;
 
 /// How much of an instance's memory stays mapped between calls. With a 64 KiB guest stack (the linker flag in
 /// `plugins/.cargo/config.toml`), a small guest then causes no page faults, which cuts a call from 74 µs to
-/// 20 µs.
-const KEEP_RESIDENT_BYTES: usize = 256 << 10;
+/// 20 µs. The size also covers the input and result of an operation on a set of 10,000 elements. A call clears only
+/// the memory that it has grown to, so small guests pay nothing for that.
+const KEEP_RESIDENT_BYTES: usize = 2 << 20;
 /// The same for a large module, of which only pages that a call wrote count.
 const LARGE_KEEP_RESIDENT_BYTES: usize = 1 << 20;
 
