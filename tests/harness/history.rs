@@ -252,6 +252,8 @@ pub struct History {
     named_dead: BTreeSet<Dot>,
     /// For each actor, its highest counter and the time it was reached, in ascending order.
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
+    /// For each write that a disk refused, the last dot that its node had issued by then.
+    pub refused_after: BTreeSet<Dot>,
     /// The contents of the states of built-in types.
     pub models: Models,
     /// When those states expire.

@@ -6,7 +6,8 @@
 //!   so one of two racing writes at one coordinator is rejected.
 //! - If two conditional writes succeed without seeing each other, at least one reply reports a sibling.
 //!
-//! Exemption: writes whose quorums included fallback replicas (api.md, "Conditional writes").
+//! Exemptions (api.md, "Conditional writes"): writes whose quorums included fallback replicas and, for the second rule,
+//! a coordinator whose disk refused a write between the two.
 
 use super::{Check, c8_freshness, c28_listings, violated};
 use crate::history::{Acknowledgement, END, History, OpIndex};
@@ -55,6 +56,7 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
             && ack.op != op
             && ack.dot.actor == dot.actor
             && ack.dot.counter < dot.counter
+            && history.refused_after.range(ack.dot..dot).next().is_none()
     });
     // The manual promises this for writes that "race on one condition" (api.md, "Conditional writes"). Only `lww`
     // can miss another kind, because it writes without a read; `on_unchanged` checks those if R + W > N.

@@ -403,6 +403,7 @@ impl World {
         // A sync that nobody waits for may have failed, too.
         let mut poisoned =
             matches!(process.db.get_head(&storage_key::identity()), Err(Error::Poisoned { .. }));
+        let last_dot = process.node.last_dot();
         for (tickets, result) in process.done.take() {
             poisoned |= matches!(result, Err(Error::Poisoned { .. } | Error::Io { .. }));
             let (first, count) = (tickets.first().copied().unwrap_or_default(), tickets.len() as u64);
@@ -416,6 +417,7 @@ impl World {
             if let Err(error) = &result {
                 let kind = format!("write failed: {}", if poisoned { "poisoned" } else { error_kind(error) });
                 self.count(&kind);
+                self.history.refused_after.insert(last_dot);
                 // The disk does not hold what the node last wrote.
                 self.last_seen.retain(|(whose, _), _| *whose != node);
             }
