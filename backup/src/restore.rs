@@ -100,6 +100,15 @@ impl<S: Store> Repository<S> {
         Ok(Some(restored))
     }
 
+    /// Counts the live keys of a keyspace whose restore was finished earlier. The backup does not tell, because that
+    /// restore may have been a salvage.
+    pub async fn count_restored(&self, cluster: &impl Cluster, restore: &Restore<'_>) -> Result<u64, Error> {
+        self.progress.begin("counting", restore.name, None);
+        let mut keys = 0;
+        self.list_restored(cluster, restore, |_| keys += 1).await?;
+        Ok(keys)
+    }
+
     /// Imports each segment from the batch that it had `reached`, then compares the keyspace with the backup.
     async fn import(
         &self,

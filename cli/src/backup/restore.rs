@@ -166,16 +166,24 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         let (name, losses) = (restore.name, RefCell::new(Losses::default()));
         let on_loss = |loss: Loss| losses.borrow_mut().add(name, loss, output);
         let salvage: Salvage = if args.salvage { Some(&on_loss) } else { None };
-        match with_progress(output, &repository.progress, repository.restore(&nodes, restore, salvage)).await
-        {
-            Ok(restored) => {
-                let mut losses = losses.take();
-                if let Some(restored) = restored {
-                    losses.count_unnamed(restore.saved.keys(), restored.keys);
+        let work = async {
+            match repository.restore(&nodes, restore, salvage).await? {
+                Some(restored) => Ok(Outcome::Now(restored)),
+                None => {
+                    repository.count_restored(&nodes, restore).await.map(|keys| Outcome::Earlier { keys })
                 }
-                let mut json = show(restore, restored, output);
+            }
+        };
+        match with_progress(output, &repository.progress, work).await {
+            Ok(outcome) => {
+                let (mut losses, mut json) = (losses.take(), show(restore, outcome, output));
                 json["copies"] = copies_json(&nodes.copies[name]);
-                json["lost"] = losses.json();
+                // What an earlier restore lost is not known any more.
+                json["lost"] = Value::Null;
+                if let Outcome::Now(restored) = outcome {
+                    losses.count_unnamed(restore.saved.keys(), restored.keys);
+                    json["lost"] = losses.json();
+                }
                 keyspaces.push(json);
                 let failure = losses.failure("the keyspace is open, but");
                 failures.extend(failure.map(|failure| (name.to_owned(), failure.into())));
@@ -197,14 +205,30 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
     Ok(exit)
 }
 
+/// When a keyspace was restored.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Now(Restored),
+    /// An earlier run of the command finished it, and it now has this many keys.
+    Earlier {
+        keys: u64,
+    },
+}
+
 /// Prints the outcome for one keyspace, and returns it as JSON.
-fn show(restore: &Restore<'_>, restored: Option<Restored>, output: Output) -> Value {
-    let (name, earlier) = (restore.name, Restored { keys: restore.saved.keys(), ..Restored::default() });
-    let Restored { keys, imported_keys, expired_keys } = restored.unwrap_or(earlier);
-    output.note(match (restored, expired_keys) {
-        (None, _) => format!("{name}: restored earlier, and left as it is"),
-        (_, 0) => format!("{name}: {}", counted(keys, "key")),
-        _ => format!("{name}: {}, of which {expired_keys} expired; see --extend-ttl", counted(keys, "key")),
+fn show(restore: &Restore<'_>, outcome: Outcome, output: Output) -> Value {
+    let (Restored { keys, imported_keys, expired_keys }, is_earlier) = match outcome {
+        Outcome::Now(restored) => (restored, false),
+        Outcome::Earlier { keys } => (Restored { keys, ..Restored::default() }, true),
+    };
+    let (name, count) = (restore.name, counted(keys, "key"));
+    output.note(if is_earlier {
+        let saved = restore.saved.keys();
+        format!("{name}: restored earlier, and left as it is; it has {count}, and the backup lists {saved}")
+    } else if expired_keys == 0 {
+        format!("{name}: {count}")
+    } else {
+        format!("{name}: {count}, of which {expired_keys} expired; see --extend-ttl")
     });
     json!({
         "name": name,
@@ -212,6 +236,6 @@ fn show(restore: &Restore<'_>, restored: Option<Restored>, output: Output) -> Va
         "keys": keys,
         "imported_keys": imported_keys,
         "expired_keys": expired_keys,
-        "restored_earlier": restored.is_none(),
+        "restored_earlier": is_earlier,
     })
 }

@@ -56,6 +56,11 @@ async fn damage_is_healed_and_salvaged() {
         let is_absent = values(&site.client.keyspace("carts"), &key).await.is_empty();
         assert_eq!(is_absent, missing.contains(&key.as_str()), "{key}");
     }
+
+    site.run("keyspace drop orders --yes orders --keep 0").await;
+    let carts = &site.run("backup restore saved --id 1").await["keyspaces"][0];
+    assert_eq!((&carts["restored_earlier"], &carts["lost"]), (&json!(true), &Value::Null));
+    assert_eq!(carts["keys"], 41 - missing.len());
 }
 
 #[tokio::test]
