@@ -108,6 +108,7 @@ async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_me
     cluster.console("kill a").await.unwrap();
     cluster.console("kill b").await.unwrap();
     expect_output(&cluster, "keyspace create after", "cluster recover --help").await;
+    expect_output(&cluster, "cluster status", "run `merganser cluster recover --lost a,b`").await;
     expect_output(&cluster, "get before key --read one", "value").await;
     for wanted in ["add --yes", "only on a, b are lost; that can be any write to before"] {
         expect_output(&cluster, "cluster recover --lost a,b", wanted).await;

@@ -93,7 +93,43 @@ pub(super) fn text(chain: &Chain) -> String {
     text
 }
 
+/// Returns a paragraph of advice if so many voters are `down` that the metadata cannot be changed.
+pub(super) fn lost_majority(chain: &Chain, down: &[&str]) -> Option<String> {
+    let (stopped, running): (Vec<&str>, Vec<&str>) =
+        chain.voters.iter().map(String::as_str).partition(|voter| down.contains(voter));
+    let voting = running.iter().filter(|voter| !chain.unlisted.iter().any(|name| name == *voter)).count();
+    if stopped.is_empty() || 2 * voting > chain.voters.len() {
+        return None;
+    }
+    Some(format!(
+        "\n\nNO MAJORITY: keyspaces, members and users cannot be changed while these voters are down: {}\n\
+         next: start them, or repair the network; only if their disks are permanently lost, run \
+         `merganser cluster recover --lost {}`",
+        stopped.join(", "),
+        stopped.join(",")
+    ))
+}
+
 pub(super) fn to_json(chain: &Chain) -> Value {
     let Chain { generation, version, voters, unlisted, forked } = chain;
     json!({ "generation": generation, "version": version, "voters": voters, "unlisted": unlisted, "forked": forked })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_is_advised_only_without_a_majority() {
+        let advice = |unlisted: &[&str], down: &[&str]| {
+            let (voters, unlisted) =
+                (["a", "b", "c"].map(String::from), unlisted.iter().map(|it| it.to_string()));
+            let chain = Chain { voters: voters.into(), unlisted: unlisted.collect(), ..Chain::default() };
+            lost_majority(&chain, down)
+        };
+        assert_eq!(advice(&[], &["a", "d"]), None);
+        assert_eq!(advice(&["a"], &["a"]), None);
+        assert!(advice(&[], &["a", "b", "d"]).unwrap().ends_with("--lost a,b`"));
+        assert!(advice(&["a"], &["b"]).unwrap().ends_with("--lost b`"));
+    }
 }

@@ -192,7 +192,12 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         let lines = foreign
             .iter()
             .map(|Foreign { what, advice }| format!("\n\nANOTHER CLUSTER: {what}\nnext: {advice}"));
-        status_text(&first, &statuses, metrics) + &disks::text(&statuses) + &lines.collect::<String>()
+        // This command may be unable to reach a node that the cluster reaches.
+        let down = statuses.iter().filter(|(node, own)| own.is_err() && node.link() == Link::Down);
+        let down = Vec::from_iter(down.map(|(node, _)| node.name.as_str()));
+        let mut text = status_text(&first, &statuses, metrics) + &disks::text(&statuses);
+        text.extend(first.chain.as_ref().and_then(|chain| metadata::lost_majority(chain, &down)));
+        text + &lines.collect::<String>()
     };
     output.result(text, || {
         let mut value = status_json(&first, &statuses);
