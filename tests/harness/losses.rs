@@ -27,7 +27,7 @@ pub struct Losses {
     /// The disks that came back stale or corrupted. Their nodes cannot detect that before they read.
     aged: Vec<Aged>,
     /// When more machines were destroyed than N and W tolerate.
-    disaster_us: Option<u64>,
+    pub(crate) disaster_us: Option<u64>,
 }
 
 /// A stale or corrupted disk.

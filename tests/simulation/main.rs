@@ -227,7 +227,13 @@ fn the_advice_leads_out_of_every_disaster() {
 fn all_actions_combine_with_all_faults() {
     let actions = ["Put", "Truncate", "Drop", "Restore", "ChangeUser"];
     let actions = actions.map(|action| format!("action {action} served during a change"));
-    let outcomes = actions.iter().map(String::as_str).chain(["most disks full", "datacenter destroyed"]);
+    let outcomes = actions.iter().map(String::as_str).chain([
+        "most disks full",
+        "datacenter destroyed",
+        "backup before a loss was declared",
+        "backup after a loss was declared",
+        "restore after a disaster",
+    ]);
     assert_profile_holds(Profile::Administration, 60, &Vec::from_iter(outcomes.map(|what| (what, 0))));
 }
 

@@ -76,6 +76,7 @@ impl Options {
         // The key that signs context tokens is rotated.
         self.upgrade = 2;
         (self.faults, self.disk_full_permille) = (self.faults | FaultKind::FullDisk.bit(), 0);
+        self.disaster_backup_period_us = self.disaster * rng.between(200_000, 1_000_000);
     }
 }
 

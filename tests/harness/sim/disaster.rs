@@ -6,8 +6,10 @@
 //! ```
 //!
 //! A disaster loses more than N and W tolerate, so it follows the checks of the other properties. Clients work during
-//! it only in `--profile administration`, where the operator may also find all disks full.
+//! it only in `--profile administration`, where the operator may also find all disks full, and backups are taken
+//! throughout (`backups/disaster.rs`).
 
+use super::backups::Timeline;
 use super::bug::Bug;
 use super::faults::FaultKind;
 use super::machine::Machine;
@@ -16,7 +18,7 @@ use super::rng::SeededRng;
 use super::settle::LULL_US;
 use super::world::{Due, World};
 use crate::history::{KeyIndex, OpIndex};
-use crate::properties::{Check, c47_way_out};
+use crate::properties::{Check, Violation, c47_way_out};
 use merganser_core::base::id::{ClientTicket, NodeId};
 use merganser_core::base::mutant::Mutant;
 use merganser_core::base::ring::Arcs;
@@ -47,6 +49,8 @@ const CLIENT_SLOWDOWN: u64 = 4;
 pub(super) struct Disaster {
     /// The machines that never start again.
     pub(super) destroyed: BTreeSet<usize>,
+    /// Whether a member has been declared lost since then.
+    pub(super) is_declared: bool,
     /// The keys that must keep a primary that is not lost.
     intact: Vec<KeyIndex>,
     /// The outcome of the last read.
@@ -81,26 +85,64 @@ impl Options {
     }
 }
 
+impl Timeline<'_, '_> {
+    /// Destroys machines in a random phase of a change. The operator reacts while faults go on.
+    fn strike(&mut self) -> Check {
+        let phases = [Phase::Copy, Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
+        let phase = self.world().moves.rng.pick(&phases).copied();
+        let until_us = self.world().now_us + STRIKE_US_MAX;
+        while self.world().moves.layout.phase() != phase && self.world().now_us < until_us {
+            self.step()?;
+        }
+        self.world().destroy_machines();
+        let steps = self.world().moves.rng.below(TROUBLED_STEPS_MAX);
+        for _ in 0..steps {
+            self.run_for(STEP_US)?;
+            // The operator may notice only some of the losses at first.
+            let noticed_permille = self.world().moves.rng.between(300, 1_500);
+            self.world().take_advised_step(noticed_permille)?;
+        }
+        Ok(())
+    }
+
+    /// Follows the advice until the cluster has recovered.
+    fn follow_advice(&mut self) -> Check {
+        for _ in 0..STEPS_MAX {
+            if self.world().is_recovered() {
+                return Ok(());
+            }
+            self.world().may_free_disks();
+            self.world().take_advised_step(1_000)?;
+            self.run_for(STEP_US)?;
+        }
+        let world = self.world();
+        c47_way_out::on_dead_end(&world.moves.layout, &world.describe_transfers())
+    }
+}
+
 impl World {
     /// Destroys machines during a change, and checks C47.
     pub(super) fn check_disaster(&mut self) -> Check {
         self.trace.note(self.now_us, "==", [5, 0, 0], || "disaster".into());
         self.resume_faults_and_changes();
-        let phases = [Phase::Copy, Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
-        let phase = self.moves.rng.pick(&phases).copied();
-        let until_us = self.now_us + STRIKE_US_MAX;
-        while self.moves.layout.phase() != phase && self.now_us < until_us {
-            self.step()?;
+        let survived = self.beside_backups(|timeline| {
+            timeline.strike()?;
+            let survived = timeline.world().end_disaster()?;
+            timeline.follow_advice()?;
+            Ok(survived)
+        })?;
+        if self.is_administered() {
+            self.check_work_goes_on()?;
         }
-        self.destroy_machines();
-        for _ in 0..self.moves.rng.below(TROUBLED_STEPS_MAX) {
-            self.run_for(STEP_US)?;
-            // The operator may notice only some of the losses at first.
-            let noticed_permille = self.moves.rng.between(300, 1_500);
-            if let Some(request) = self.advised_request(noticed_permille) {
-                self.send_to_any_member(request)?;
-            }
+        (0..self.history.keys.len()).try_for_each(|key| self.check_served(key))?;
+        for (key, state) in survived {
+            c47_way_out::at_end(&self.history, key, &state, &self.final_state(key).joined)?;
         }
+        self.check_backups_after_disaster()
+    }
+
+    /// Ends the faults, except that all disks may be full. Returns the states that have survived.
+    fn end_disaster(&mut self) -> Result<Vec<(KeyIndex, KeyState)>, Violation> {
         self.end_faults()?;
         // Keepalives close the links to destroyed machines, even those that failed silently.
         for destroyed in self.disaster.destroyed.clone() {
@@ -112,15 +154,7 @@ impl World {
         if self.is_administered() && self.administration.rng.chance(400) {
             (0..self.machines.len()).for_each(|node| self.fill_disk(node));
         }
-        self.follow_advice()?;
-        if self.is_administered() {
-            self.check_work_goes_on()?;
-        }
-        (0..self.history.keys.len()).try_for_each(|key| self.check_served(key))?;
-        for (key, state) in survived {
-            c47_way_out::at_end(&self.history, key, &state, &self.final_state(key).joined)?;
-        }
-        Ok(())
+        Ok(survived)
     }
 
     fn is_administered(&self) -> bool {
@@ -242,25 +276,29 @@ impl World {
         }
     }
 
-    /// Follows the advice until no destroyed machine is a member, and no change is pending.
-    fn follow_advice(&mut self) -> Check {
-        for _ in 0..STEPS_MAX {
-            let layout = &self.moves.layout;
-            let is_gone = |node: NodeId| self.is_destroyed(node) && !layout.is_invited(node);
-            if layout.pending().next().is_none() && !layout.nodes().any(is_gone) {
-                return Ok(());
-            }
-            // Declaring a loss must work on full disks. Moving keys needs the space that the advice asks for.
-            let is_declared = layout.nodes().filter(|node| is_gone(*node)).all(|node| layout.is_absent(node));
-            if self.is_administered() && is_declared && self.administration.rng.chance(200) {
-                (0..self.machines.len()).for_each(|node| self.free_disk(node));
-            }
-            if let Some(request) = self.advised_request(1_000) {
-                self.send_to_any_member(request)?;
-            }
-            self.run_for(STEP_US)?;
+    /// Returns whether no destroyed machine is a member, and no change is pending.
+    fn is_recovered(&self) -> bool {
+        self.moves.layout.pending().next().is_none() && self.destroyed_members().next().is_none()
+    }
+
+    fn destroyed_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let layout = &self.moves.layout;
+        layout.nodes().filter(|node| self.is_destroyed(*node) && !layout.is_invited(*node))
+    }
+
+    fn take_advised_step(&mut self, noticed_permille: u64) -> Check {
+        match self.advised_request(noticed_permille) {
+            Some(request) => self.send_to_any_member(request),
+            None => Ok(()),
         }
-        c47_way_out::on_dead_end(&self.moves.layout, &self.describe_transfers())
+    }
+
+    /// Declaring a loss must work on full disks. Moving keys needs the space that the advice asks for.
+    fn may_free_disks(&mut self) {
+        let is_declared = self.destroyed_members().all(|node| self.moves.layout.is_absent(node));
+        if self.is_administered() && is_declared && self.administration.rng.chance(200) {
+            (0..self.machines.len()).for_each(|node| self.free_disk(node));
+        }
     }
 
     /// Returns every state of a key that is on a surviving disk.
@@ -295,6 +333,7 @@ impl World {
     pub(super) fn follow_disaster(&mut self, before: &Layout, primaries_before: &[Vec<NodeId>]) -> Check {
         let layout = self.moves.layout.clone();
         if layout.nodes().any(|node| layout.is_absent(node) && !before.is_absent(node)) {
+            self.disaster.is_declared = true;
             // Once arcs have moved, both directions may lead some keys to lost members.
             let has_moved =
                 before.moving.as_ref().is_some_and(|it| it.moved != Arcs::NONE || it.phase == Phase::Switch);

@@ -202,6 +202,8 @@ options! {
     delete_permille,
     /// If 1, the run ends with a stage in which machines are destroyed during a change (C47).
     disaster,
+    /// Like `backup_period_us`, but for the stage of the disaster.
+    disaster_backup_period_us,
     /// The mean time between two steps of the operator of `administration`; 0 disables it. It also gives the disks
     /// a ballast, and keeps clients and operators at work during a disaster.
     administration_period_us,

@@ -66,7 +66,7 @@ pub fn catch_panic(body: impl FnOnce() -> Check) -> Check {
 /// Executes a run. `lines` selects whether the trace's lines are kept.
 pub fn run(options: Options, lines: bool) -> Report {
     assert!(cfg!(debug_assertions) || options.bug.is_none(), "mutants need a build with debug assertions");
-    let mut world = World::new(options, lines);
+    let mut world = World::new(options.clone(), lines);
     let violation = catch_panic(|| world.run()).err();
     Report {
         violation,
@@ -75,6 +75,7 @@ pub fn run(options: Options, lines: bool) -> Report {
         coverage: std::mem::take(&mut world.coverage),
         events: world.events,
         virtual_us: world.now_us,
-        options: world.options,
+        // Later stages of a run change the world's copy.
+        options,
     }
 }

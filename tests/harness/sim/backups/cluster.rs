@@ -104,9 +104,12 @@ pub(super) struct Connection<'a, 'w> {
 
 impl Connection<'_, '_> {
     fn any_node(&self) -> Option<usize> {
-        let machines = &self.stage.world().machines;
+        let world = self.stage.world();
+        let (machines, destroyed) = (&world.machines, &world.disaster.destroyed);
         let is_usable = |node: &usize| {
-            !machines[*node].is_outside && self.local.is_none_or(|local| local == machines[*node].datacenter)
+            !machines[*node].is_outside
+                && !destroyed.contains(node)
+                && self.local.is_none_or(|local| local == machines[*node].datacenter)
         };
         let nodes = Vec::from_iter((0..machines.len()).filter(is_usable));
         (!nodes.is_empty()).then(|| nodes[self.stage.below(nodes.len() as u64) as usize])

@@ -8,9 +8,12 @@
 mod cluster;
 #[path = "../../../../cli/src/backup/codec.rs"]
 mod codec;
+mod disaster;
 mod restore;
 mod restore_atomic;
 mod store;
+
+pub(super) use disaster::Timeline;
 
 use super::bug::Bug;
 use super::faults::FaultKind;
@@ -123,9 +126,9 @@ impl World {
 
     /// Runs until the clients are done, with backups and prunes beside them.
     pub(super) fn run_with_backups(&mut self) -> Check {
+        let period_us = self.options.backup_period_us;
         let stage = Stage::new(self);
-        let operators =
-            join4(stage.keep_creating(), stage.keep_creating(), stage.keep_pruning(), stage.keep_pruning());
+        let operators = stage.keep_operating(period_us);
         let clients =
             stage.until(|world| world.clients_are_done() || c14_progress::on_clients(world.now_us).is_err());
         stage.run(select(pin!(operators), pin!(clients))).map(drop)
@@ -210,8 +213,12 @@ impl<'w> Stage<'w> {
         repository
     }
 
-    async fn keep_creating(&self) {
-        let period_us = self.world().options.backup_period_us;
+    async fn keep_operating(&self, period_us: u64) {
+        let (create, prune) = (|| self.keep_creating(period_us), || self.keep_pruning(period_us));
+        join4(create(), create(), prune(), prune()).await;
+    }
+
+    async fn keep_creating(&self, period_us: u64) {
         let has_datacenters = self.world().options.datacenters > 1;
         loop {
             self.pause(2 * period_us).await;
@@ -236,8 +243,8 @@ impl<'w> Stage<'w> {
         }
     }
 
-    async fn keep_pruning(&self) {
-        let (repository, period_us) = (self.repository(), self.world().options.backup_period_us);
+    async fn keep_pruning(&self, period_us: u64) {
+        let repository = self.repository();
         loop {
             self.pause(4 * period_us).await;
             let retention = Retention { count: 1 + self.below(3) as usize, since_ms: None };

@@ -15,7 +15,7 @@ use crate::sim::workload::{ATOMIC_NAME, KEYSPACES};
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
 use merganser_backup::{Cause, Cluster as _, CreateOptions, Error, Replicas, Restore};
-use merganser_core::model::catalog::{Change, Policy};
+use merganser_core::model::catalog::{Change, KeyspaceEntry, Policy};
 use merganser_core::model::request::{
     Basis, Level, MergeOptions, Operation, Outcome, Request, Sloppiness, Want,
 };
@@ -113,22 +113,25 @@ impl Stage<'_> {
         Ok(left[self.below(left.len() as u64) as usize].1.clone())
     }
 
+    /// Returns any keyspace that C39 understands.
+    pub(super) fn choose_source(&self) -> Option<KeyspaceEntry> {
+        let sources = Vec::from_iter(KEYSPACE_BITS.iter().filter_map(|bit| self.entry(KEYSPACES[*bit])));
+        sources.get(self.below(sources.len() as u64) as usize).cloned()
+    }
+
+    pub(super) fn keys_of(&self, keyspace: &KeyspaceEntry) -> Vec<Bytes> {
+        let keys = &self.world().history.keys;
+        keys.iter().filter(|it| it.keyspace_id == keyspace.id).map(|it| it.key.clone()).collect()
+    }
+
     async fn restore_and_use(&self) -> Check {
         if self.world().options.is_atomic() {
             return self.restore_atomic_keys().await;
         }
-        let sources = Vec::from_iter(KEYSPACE_BITS.iter().filter_map(|bit| self.entry(KEYSPACES[*bit])));
-        let Some(source) = sources.get(self.below(sources.len() as u64) as usize) else { return Ok(()) };
+        let Some(source) = self.choose_source() else { return Ok(()) };
         let contents @ Contents { manifest, states } = &self.choose_backup(&source.name).await?;
         let saved = contents.keyspace(&source.name).expect("the chosen backup has it");
-        let keys = Vec::from_iter(
-            self.world()
-                .history
-                .keys
-                .iter()
-                .filter(|it| it.keyspace_id == source.id)
-                .map(|it| it.key.clone()),
-        );
+        let keys = self.keys_of(&source);
         let state_of = |key: &Bytes| states.get(&(source.name.clone(), key.clone()));
 
         self.world().resume_faults();
@@ -239,7 +242,7 @@ impl Stage<'_> {
         world.history.ops.len() + world.backups.requests as usize
     }
 
-    async fn read(&self, key: &Bytes) -> Result<Option<KeyState>, Violation> {
+    pub(super) async fn read(&self, key: &Bytes) -> Result<Option<KeyState>, Violation> {
         let states = self
             .insist("a read", async || {
                 self.connect(None).get(RESTORED, std::slice::from_ref(key), Replicas::All).await

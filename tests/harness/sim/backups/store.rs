@@ -165,6 +165,7 @@ impl World {
             }
         }
         new.iter().try_for_each(|(_, contents)| self.note_saved_atomic_keys(contents))?;
+        new.iter().try_for_each(|(_, contents)| self.check_saved_in_disaster(contents))?;
         self.backups.bucket.committed.extend(new);
         Ok(())
     }
@@ -181,7 +182,7 @@ impl World {
         })
     }
 
-    fn check_saved(&self, contents: &Contents) -> Check {
+    pub(super) fn check_saved(&self, contents: &Contents) -> Check {
         let begun_us = (contents.manifest.began_ms - unix_ms(0)) * 1_000;
         let local = contents.manifest.datacenter.as_ref().map(|name| name.parse().expect("a valid name"));
         let read = local.map_or(Quorum::Backup, Quorum::LocalMajority);
