@@ -7,7 +7,7 @@ use crate::{
     check::{self, CheckParams, Findings, Violation},
     cluster::{Cluster, tool},
     faults::{self, CLOCK_SKEW_US_MAX, Kind, Plan, inflict, rebuild::Rebuild},
-    history::{Clock, History, Micros, locked},
+    history::{Clock, History, Micros, Write, locked},
     load::{
         self, keyspaces,
         watchers::{self, Watchers},
@@ -85,6 +85,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     cluster.start().await?;
     let client = cluster.client().await.context("the new cluster does not answer")?;
     keyspaces::create(&client).await?;
+    cluster.add_first_user().await?;
 
     let clock = Clock::start();
     let stop = Arc::new(AtomicBool::new(false));
@@ -149,6 +150,11 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
         let nemesis = Arc::clone(&nemesis);
         async move { nemesis.administer(seed).await }
     });
+    let mut users = JoinSet::new();
+    users.spawn({
+        let (nemesis, duration) = (Arc::clone(&nemesis), options.duration);
+        async move { nemesis.change_users(seed, duration).await }
+    });
     let end = options.duration.as_micros() as Micros;
     let mut printed = Printed::default();
     while clock.now() < end {
@@ -164,6 +170,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     while let Some(done) = faults.join_next().await {
         done.context("the nemesis panicked")?;
     }
+    let issued = users.join_all().await.pop().unwrap_or_default();
     if let Err(error) = cluster.heal().await {
         log.violate("C14", "the end", format!("{error:#}"));
     }
@@ -193,6 +200,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
 
     bar.set_message("checking");
     nemesis.check_administration().await;
+    nemesis.check_users(&issued).await;
     let mut findings = Findings::default();
     watchers.check(&mut findings, options.settle).await;
     check_conflict_log(&mut findings, &client, &history, &settled).await;
@@ -206,7 +214,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     background.shutdown().await;
     let clock_skew_max = if kinds.contains(&Kind::Clock) { CLOCK_SKEW_US_MAX } else { 1_000_000 };
     let rules = CheckParams { stale: rebuild.stale(), clock_skew_max, end: load_end };
-    check_histories(&mut findings, &history, &settled, &rules);
+    check_histories(&mut findings, &history, &settled, &rules, &locked(&log.entries));
     violations.extend(findings.violations.clone());
     bar.finish_and_clear();
 
@@ -259,13 +267,25 @@ fn check_histories(
     history: &History,
     settled: &settle::Settled,
     rules: &CheckParams,
+    faults: &[inflict::Entry],
 ) {
     for (name, key, history) in history.keys() {
         let Some(space) = keyspaces::find(name) else { continue };
         // Keys that could not be read at the end are already reported.
         let Some(end) = settled.end.get(&(name, key.clone())) else { continue };
-        findings.check(space.kind, &format!("{name}/{key}"), &locked(&history), end, rules);
+        let history = locked(&history);
+        // Exemption: limitations.md, P9, "A majority of a key's replicas lose their disks". The earlier writes
+        // had been repaired, and are checked.
+        if space.is_atomic() && history.writes.iter().any(|write| meets_lost_voters(write, faults)) {
+            continue;
+        }
+        findings.check(space.kind, &format!("{name}/{key}"), &history, end, rules);
     }
+}
+
+fn meets_lost_voters(write: &Write, faults: &[inflict::Entry]) -> bool {
+    let mut losses = faults.iter().filter(|fault| fault.kind == Kind::LostVoters.name());
+    losses.any(|fault| write.end >= fault.begin_us && fault.end_us.is_none_or(|end| write.begin <= end))
 }
 
 /// Adds violations for panics in the logs, and for metrics that must stay zero.

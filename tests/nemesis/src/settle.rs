@@ -148,6 +148,11 @@ async fn compare(
     space: &Space,
     key: &str,
 ) -> Result<Saw, String> {
+    if space.is_atomic() {
+        // Such a key cannot be read from one replica.
+        let read = load::read_key(client, space, key, Quorum::Keyspace).await;
+        return read.map(|read| read.saw).map_err(|error| error.what());
+    }
     let topology = client.topology();
     let primaries = topology.primaries(space.name, key.as_bytes());
     let mut first: Option<(String, KeyRead)> = None;

@@ -81,28 +81,22 @@ impl Disk {
         self.kind != Disks::Plain
     }
 
-    /// Fills the disk completely.
+    /// Takes the space that is free now. A node may give up its own ballast meanwhile, and must keep that space.
     pub(crate) fn fill(&self) -> anyhow::Result<()> {
         let file = File::create(self.mount().join(BALLAST))?;
-        let mut size = 0;
-        loop {
-            let free = statvfs(self.mount())?;
-            // The file's own metadata sometimes needs a block, so finish in small steps.
-            let mut step = (free.f_bavail * free.f_frsize).max(4096);
-            while step >= 4096 {
-                match fallocate(&file, FallocateFlags::empty(), size, step) {
-                    Ok(()) => {
-                        size += step;
-                        break;
-                    }
-                    Err(rustix::io::Errno::NOSPC) => step /= 2,
-                    Err(errno) => return Err(errno).context("failed to fill a disk"),
-                }
+        let free = statvfs(self.mount())?;
+        let free_bytes = free.f_bavail * free.f_frsize;
+        let (mut size, mut step) = (0, free_bytes);
+        while step >= free.f_frsize {
+            match fallocate(&file, FallocateFlags::empty(), size, step) {
+                Ok(()) => size += step,
+                // The node has taken some space, or the file's own metadata needs a block.
+                Err(rustix::io::Errno::NOSPC) => step /= 2,
+                Err(errno) => return Err(errno).context("failed to fill a disk"),
             }
-            if step < 4096 {
-                return Ok(());
-            }
+            step = step.min(free_bytes - size);
         }
+        Ok(())
     }
 
     /// Frees the space that `fill` took.

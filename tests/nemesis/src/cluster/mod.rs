@@ -21,7 +21,7 @@ use crate::{
 };
 use anyhow::{Context as _, bail};
 use disk::Disk;
-use merganser_client::{Client, Tls};
+use merganser_client::{Builder, Client, Tls, Token};
 use network::Network;
 use rustix::process::Signal;
 use std::{
@@ -186,10 +186,22 @@ impl Cluster {
 
     /// Connects a client that uses only one node and never retries.
     pub(crate) async fn direct(&self, address: &str) -> Result<Client, merganser_client::Error> {
+        self.direct_builder().connect([address]).await
+    }
+
+    /// Like `direct`, but as the user who has this access token.
+    pub(crate) async fn direct_as(
+        &self,
+        node: usize,
+        token: Token,
+    ) -> Result<Client, merganser_client::Error> {
+        self.direct_builder().token(token).connect([self.network.client_address(node)]).await
+    }
+
+    fn direct_builder(&self) -> Builder {
         let builder = Client::builder().tls(self.tls.clone()).follow_topology(false).attempts_max(1);
         let second = Duration::from_secs(1);
-        let builder = builder.timeout(second * 2).attempt_timeout(second * 2).connect_timeout(second);
-        builder.connect([address]).await
+        builder.timeout(second * 2).attempt_timeout(second * 2).connect_timeout(second)
     }
 
     /// Checks that a node answers.
@@ -288,6 +300,7 @@ fn make_disks(
                 if kind == Disks::Plain {
                     let why = last.map(|error: anyhow::Error| format!(": {error:#}")).unwrap_or_default();
                     capabilities.missing.push((Kind::FullDisk, format!("no full disks{why}")));
+                    capabilities.missing.push((Kind::FullDisks, "no full cluster".to_owned()));
                 }
                 return Ok((disks, kind));
             }

@@ -64,9 +64,7 @@ impl Nemesis {
 
     /// Takes the step that `cluster status` advises. Succeeds only once the `lost` node has left.
     async fn follow_advice(&self, member: usize, lost: usize, entry: usize) -> anyhow::Result<()> {
-        // The command fails while a member does not answer, but prints the status all the same.
-        let status: Value =
-            serde_json::from_slice(&self.cluster.attempt(member, "cluster status").await?.stdout)?;
+        let status = self.cluster.status(member).await?;
         let (members, name) = (&status["members"], Value::from(network::name(lost)));
         let nodes = status["nodes"].as_array().with_context(|| format!("no status: {status}"))?;
         let is_member = nodes.iter().any(|node| node["name"] == name);

@@ -134,7 +134,8 @@ impl Nemesis {
         // started.
         let mut knows_members = true;
         for fault in plan {
-            if fault.kind.loses_data() && !self.may_lose_data().await {
+            let needs_all_copies = fault.kind.loses_data() || fault.kind == Kind::LostVoters;
+            if needs_all_copies && !self.may_lose_data().await {
                 // An earlier loss is not repaired or there are too few members, so another loss could
                 // legitimately lose data.
                 self.quiet(fault.pause).await;
@@ -221,6 +222,12 @@ impl Nemesis {
             }
             Action::FailedSync => self.fail_syncs(fault, entry).await?,
             Action::FullDisk => self.fill(fault, entry).await?,
+            Action::FullDisks { spares_one } => self.fill_disks(fault, *spares_one).await?,
+            Action::LostVoters { restarts_first } => {
+                if let Err(error) = self.lose_voters(fault, *restarts_first, entry).await {
+                    self.log.violate("C47", "lost voters", format!("{error:#}"));
+                }
+            }
             Action::LostDisk => {
                 self.rebuild.lost(node, entry, begin);
                 self.kill(node).await?;
@@ -268,7 +275,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn start(&self, node: usize, entry: usize) -> anyhow::Result<()> {
+    pub(super) async fn start(&self, node: usize, entry: usize) -> anyhow::Result<()> {
         self.cluster.node(node).lock().await.start()?;
         self.ready(node, entry).await
     }
@@ -468,6 +475,13 @@ fn describe(fault: &Fault) -> String {
             format!("fsync and fdatasync fail with EIO; started again {length} after it exits")
         }
         Action::FullDisk => format!("disk full for {length}"),
+        Action::FullDisks { spares_one } => {
+            format!("all {}disks full for at least {length}", if *spares_one { "other " } else { "" })
+        }
+        Action::LostVoters { restarts_first } => {
+            let when = if *restarts_first { "before" } else { "after" };
+            format!("two voters lose their disks, and are started again {when} the recovery")
+        }
         Action::LostDisk => format!("kill -9, data directory removed, started again after {length}"),
         Action::OldDisk { clean } => {
             let how = if *clean { "a clean stop" } else { "a kill -9" };

@@ -6,14 +6,18 @@
 //! fault at a time, so it affects one node, or a minority that stays connected internally. No disk is lost or
 //! rolled back until the previous one is rebuilt, although other faults continue during the rebuild. A
 //! membership change does not count as a node fault, so one other fault may accompany it. The same goes for the
-//! loss of a second datacenter. `administration` runs other commands beside all of them.
+//! loss of a second datacenter. `full_disks` and `voters` affect most members, but cost no acknowledged write.
+//! `administration` and `users` run other commands beside all of them.
 
 mod administration;
 mod datacenter;
+mod full_disks;
 pub(crate) mod inflict;
 mod members;
 mod operator;
 pub(crate) mod rebuild;
+mod users;
+mod voters;
 
 use crate::{
     cluster::{Capabilities, network::Direction},
@@ -40,6 +44,8 @@ pub(crate) enum Kind {
     FailedSync,
     /// The node's disk is filled completely.
     FullDisk,
+    /// The disks of all members, or of all but one, are filled at once.
+    FullDisks,
     /// The data directory is removed while the node is stopped.
     LostDisk,
     /// The data directory is restored from an old copy.
@@ -51,24 +57,28 @@ pub(crate) enum Kind {
     /// A second datacenter is added and destroyed, and the operator follows the cluster's advice, usually during
     /// another fault.
     LostDatacenter,
+    /// Two of three voters lose their disks, and the operator follows the cluster's advice.
+    LostVoters,
     /// A member joins, leaves, is replaced or changes its weight, usually together with another fault, an
     /// abort or a competing change.
     Members,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 12] = [
+    pub(crate) const ALL: [Kind; 14] = [
         Kind::Kill,
         Kind::Pause,
         Kind::Cut,
         Kind::Part,
         Kind::FailedSync,
         Kind::FullDisk,
+        Kind::FullDisks,
         Kind::LostDisk,
         Kind::OldDisk,
         Kind::Rot,
         Kind::Clock,
         Kind::LostDatacenter,
+        Kind::LostVoters,
         Kind::Members,
     ];
 
@@ -81,11 +91,13 @@ impl Kind {
             Kind::Part => "part",
             Kind::FailedSync => "failed-sync",
             Kind::FullDisk => "full-disk",
+            Kind::FullDisks => "full-disks",
             Kind::LostDisk => "lost-disk",
             Kind::OldDisk => "old-disk",
             Kind::Rot => "rot",
             Kind::Clock => "clock",
             Kind::LostDatacenter => "lost-datacenter",
+            Kind::LostVoters => "lost-voters",
             Kind::Members => "members",
         }
     }
@@ -100,13 +112,18 @@ impl Kind {
         matches!(self, Kind::LostDatacenter | Kind::Members)
     }
 
+    /// Returns whether this kind may occur during a membership change.
+    fn may_accompany(self) -> bool {
+        !self.changes_members() && self != Kind::LostVoters
+    }
+
     fn possible(self, capabilities: &Capabilities) -> bool {
         match self {
             Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot => true,
-            Kind::LostDatacenter | Kind::Members => true,
+            Kind::LostDatacenter | Kind::LostVoters | Kind::Members => true,
             Kind::Cut | Kind::Part => capabilities.partition,
             Kind::FailedSync => capabilities.trace,
-            Kind::FullDisk => capabilities.fill,
+            Kind::FullDisk | Kind::FullDisks => capabilities.fill,
             Kind::Clock => capabilities.clock.is_some(),
         }
     }
@@ -136,6 +153,9 @@ pub(crate) enum Action {
     },
     FailedSync,
     FullDisk,
+    FullDisks {
+        spares_one: bool,
+    },
     LostDisk,
     /// The copy is taken after a clean shutdown, or after a kill.
     OldDisk {
@@ -152,6 +172,10 @@ pub(crate) enum Action {
     LostDatacenter {
         phase: Phase,
         beside: Option<Box<Fault>>,
+    },
+    /// The victims restart on empty disks before the recovery, or else after it.
+    LostVoters {
+        restarts_first: bool,
     },
     Members(Change),
 }
@@ -227,7 +251,7 @@ impl Plan {
                 }
                 let (role, phase) = self.targets.swap_remove(0);
                 let others: Vec<Kind> =
-                    self.kinds.iter().copied().filter(|kind| !kind.changes_members()).collect();
+                    self.kinds.iter().copied().filter(|kind| kind.may_accompany()).collect();
                 let kind = others.choose(&mut self.rng).copied().unwrap_or(Kind::Kill);
                 Disturbance::Fault(role, phase, Box::new(self.fault(kind)))
             }
@@ -243,10 +267,10 @@ impl Plan {
             // Some restarts are too quick for the failure detector.
             (Kind::Kill, _) => (0, 12_000),
             (Kind::Pause, _) => (500, 15_000),
-            (Kind::Cut | Kind::Part | Kind::FullDisk, _) => (3_000, 25_000),
+            (Kind::Cut | Kind::Part | Kind::FullDisk | Kind::FullDisks, _) => (3_000, 25_000),
             (Kind::Clock, _) => (10_000, 25_000),
             (Kind::FailedSync | Kind::Rot | Kind::LostDatacenter | Kind::Members, _) => (0, 5_000),
-            (Kind::LostDisk | Kind::OldDisk, _) => (2_000, 12_000),
+            (Kind::LostDisk | Kind::OldDisk | Kind::LostVoters, _) => (2_000, 12_000),
         };
         let length = Duration::from_millis(self.rng.random_range(shortest..=longest));
         let pauses = if self.short_run { 500..=2_000 } else { 2_000..=10_000 };
@@ -262,7 +286,7 @@ impl Plan {
                 let phase = PHASES[rng.random_range(0..PHASES.len())];
                 // A second lost disk could be the last voter's.
                 let mut kinds = self.kinds.clone();
-                kinds.retain(|kind| !kind.changes_members() && !kind.loses_data());
+                kinds.retain(|kind| kind.may_accompany() && !kind.loses_data());
                 let beside = kinds.choose(rng).copied().map(|kind| Box::new(self.fault(kind)));
                 Action::LostDatacenter { phase, beside }
             }
@@ -270,6 +294,8 @@ impl Plan {
             Kind::Pause => Action::Pause,
             Kind::FailedSync => Action::FailedSync,
             Kind::FullDisk => Action::FullDisk,
+            Kind::FullDisks => Action::FullDisks { spares_one: rng.random() },
+            Kind::LostVoters => Action::LostVoters { restarts_first: rng.random() },
             Kind::LostDisk => Action::LostDisk,
             Kind::OldDisk => Action::OldDisk { clean: rng.random() },
             Kind::Rot => Action::Rot { random: rng.random() },
@@ -327,11 +353,11 @@ mod tests {
 
     #[test]
     fn each_round_has_each_kind_and_victims_are_nodes() {
-        let plan: Vec<Fault> = Plan::new(1, Kind::ALL.to_vec(), 5, false).take(102).collect();
-        for round in plan.chunks(17) {
+        let plan: Vec<Fault> = Plan::new(1, Kind::ALL.to_vec(), 5, false).take(120).collect();
+        for round in plan.chunks(20) {
             let mut kinds: Vec<Kind> = round.iter().map(|fault| fault.kind).collect();
             kinds.sort();
-            assert_eq!((&kinds[..12], &kinds[11..]), (&Kind::ALL[..], &[Kind::Members; 6][..]));
+            assert_eq!((&kinds[..14], &kinds[13..]), (&Kind::ALL[..], &[Kind::Members; 7][..]));
         }
         for fault in plan {
             assert!(fault.node < 5);
@@ -356,6 +382,7 @@ mod tests {
                 Kind::OldDisk,
                 Kind::Rot,
                 Kind::LostDatacenter,
+                Kind::LostVoters,
                 Kind::Members
             ]
         );

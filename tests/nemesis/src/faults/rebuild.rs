@@ -105,6 +105,28 @@ impl Rebuild {
         false
     }
 
+    /// Waits until each of these nodes alone returns everything that has been acknowledged so far.
+    pub(super) async fn wait_until_complete(&self, nodes: &[usize]) -> anyhow::Result<()> {
+        let began = self.clock.now();
+        for node in nodes {
+            let mut due = self.due(began);
+            while let Some((space, key, _)) = due.first() {
+                let name = network::name(*node);
+                anyhow::ensure!(
+                    !self.overdue(began),
+                    "{name} lacks {} keys, such as {}/{key}",
+                    due.len(),
+                    space.name
+                );
+                sleep(PAUSE).await;
+                if let Ok(client) = self.cluster.direct(&self.cluster.network.client_address(*node)).await {
+                    due = self.missing(&client, *node, due, began).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn overdue(&self, back: Micros) -> bool {
         self.clock.now() > back + self.timeout.as_micros() as Micros
     }
@@ -158,11 +180,12 @@ impl Rebuild {
         }
     }
 
-    /// Returns the keys with a write that was acknowledged before `back`.
+    /// Returns the keys with a write that was acknowledged before `back`. An atomic key cannot be read from one
+    /// replica, so those are left out.
     fn due(&self, back: Micros) -> Vec<Due> {
         let keys = self.history.keys().into_iter();
         let due = keys.filter_map(|(keyspace, key, history)| {
-            let space = load::keyspaces::find(keyspace)?;
+            let space = load::keyspaces::find(keyspace).filter(|space| !space.is_atomic())?;
             let any = locked(&history).writes.iter().any(|write| is_due(write, back));
             any.then_some((space, key, history))
         });

@@ -28,10 +28,14 @@ pub(crate) struct Space {
 }
 
 impl Space {
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.policy == "atomic"
+    }
+
     /// Returns the keyspace's weight under this kind of load.
     pub(crate) fn weight_in(&self, load: Load) -> u32 {
         match (load, self.kind) {
-            (Load::Exact, Kind::Set | Kind::Counter) => 1,
+            (Load::Exact, Kind::Set | Kind::Counter) if !self.is_atomic() => 1,
             (Load::Exact, _) => 0,
             (Load::Mixed, _) => self.weight,
         }
@@ -67,6 +71,7 @@ pub(crate) const SPACES: &[Space] = &[
         hot_keys: 4,
         expires: false,
     },
+    Space { name: "atomic", policy: "atomic", kind: Kind::Counter, weight: 8, hot_keys: 0, expires: false },
     CANARY,
 ];
 

@@ -9,6 +9,7 @@
 //! Each client waits for a reply before it sends its next request, and does not catch up on requests that it
 //! missed.
 
+mod atomic;
 pub(crate) mod canary;
 mod causal;
 pub(crate) mod keyspaces;
@@ -39,6 +40,8 @@ use tokio::time::sleep;
 const EPOCH: Duration = Duration::from_secs(30);
 /// The number of keys per keyspace in one epoch.
 const EPOCH_KEYS: u32 = 24;
+/// The number of atomic keys in one epoch: few, so that writes race.
+const ATOMIC_KEYS: u32 = 3;
 /// The number of keys per keyspace under `Load::Exact`.
 const EXACT_KEYS: u32 = 3;
 
@@ -70,6 +73,9 @@ pub(crate) async fn read_key(
     key: &str,
     read: Quorum,
 ) -> Result<KeyRead, Error> {
+    if space.is_atomic() {
+        return atomic::read_key(client, space, key).await;
+    }
     let keys = client.keyspace(space.name).with_read(read);
     match space.kind {
         Kind::Causal | Kind::Resolved | Kind::Lww => {
@@ -155,6 +161,7 @@ impl Worker {
         match space.kind {
             Kind::Causal | Kind::Resolved | Kind::Lww => self.versioned(space, &key).await,
             Kind::Set => self.set(space, &key).await,
+            Kind::Counter if space.is_atomic() => self.atomic(space, &key).await,
             Kind::Counter => self.counter(space, &key).await,
         }
     }
@@ -170,7 +177,8 @@ impl Worker {
         if self.rng.random_bool(0.02) {
             epoch = self.rng.random_range(0..=epoch);
         }
-        format!("{epoch}-{}", self.rng.random_range(0..EPOCH_KEYS))
+        let keys = if space.is_atomic() { ATOMIC_KEYS } else { EPOCH_KEYS };
+        format!("{epoch}-{}", self.rng.random_range(0..keys))
     }
 
     fn keys(&self, space: &Space, ttl: Option<Micros>) -> Keyspace {

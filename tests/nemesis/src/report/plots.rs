@@ -53,6 +53,8 @@ pub(super) fn fault_color(kind: &str) -> RGBColor {
         Some(Kind::Part) => RGBColor(0, 70, 120),
         Some(Kind::FailedSync) => RGBColor(140, 86, 75),
         Some(Kind::FullDisk) => RGBColor(227, 119, 194),
+        Some(Kind::FullDisks) => RGBColor(160, 30, 120),
+        Some(Kind::LostVoters) => RGBColor(170, 70, 0),
         Some(Kind::LostDisk) => RGBColor(255, 127, 14),
         Some(Kind::OldDisk) => RGBColor(188, 189, 34),
         Some(Kind::Rot) => RGBColor(23, 190, 207),
