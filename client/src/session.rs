@@ -73,8 +73,8 @@ impl Session {
             // Too many concurrent writes: drop the oldest, which the next read then need not cover.
             known.remove(0);
         }
-        // A clone would keep the base in memory.
-        known.push(Context::from_bytes(context.to_wire()));
+        // A clone would keep the base in memory, and the whole reply of which the token is a slice.
+        known.push(Context::from_bytes(context.as_bytes().to_vec()));
         if young.len() == KEYS_MIN {
             *old = mem::take(young);
         }
@@ -85,6 +85,13 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replies_are_not_kept_in_memory() {
+        let (session, reply) = (Session::default(), Bytes::from(vec![1; 1_000]));
+        session.record(&"key".into(), &[], &Context::from_bytes(reply.slice(..10)));
+        assert!(reply.is_unique());
+    }
 
     fn context(text: &'static str) -> Context {
         Context::from_bytes(text)
