@@ -13,7 +13,7 @@ use crate::{
     basis::{Basis, basis_of},
     client::with_timeout,
     context::Context,
-    entry::{Entry, Written},
+    entry::{Entry, Expiry, Written},
     error::Error,
     keyspace::Keyspace,
     limits::check_key,
@@ -113,9 +113,25 @@ impl Keyspace {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Vec<Result<Entry, Error>> {
+        self.batch_get_as(keys, v1::Want::Resolved).await
+    }
+
+    /// Like [`Keyspace::batch_get`], with all versions of each key; see [`Keyspace::get_siblings`].
+    pub async fn batch_get_siblings<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Vec<Result<Entry, Error>> {
+        self.batch_get_as(keys, v1::Want::Siblings).await
+    }
+
+    async fn batch_get_as<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        want: v1::Want,
+    ) -> Vec<Result<Entry, Error>> {
         let get = |key: &[u8]| {
             check_key(key)?;
-            Ok(Request::Get(self.get_request(key, v1::Want::Resolved)))
+            Ok(Request::Get(self.get_request(key, want)))
         };
         let requests: Vec<_> = keys.into_iter().map(|key| get(key.as_ref())).collect();
         let asked: Vec<Option<Request>> = requests.iter().map(|request| request.clone().ok()).collect();
@@ -155,6 +171,19 @@ impl Keyspace {
         let requests =
             writes.into_iter().map(|(id, write)| self.with_request_id(id).write_request(write)).collect();
         self.send_batch(requests).await
+    }
+
+    /// Like [`Keyspace::batch_write`], with a content type and an expiry for each write; see
+    /// [`Keyspace::with_content_type`] and [`Keyspace::with_expiry`].
+    pub async fn batch_write_with_metadata(
+        &self,
+        writes: impl IntoIterator<Item = (Write, String, Expiry)>,
+    ) -> Vec<Result<Written, Error>> {
+        let request = |(write, content_type, expiry): (Write, String, Expiry)| {
+            self.refuse_request_id("a batch")?;
+            self.with_content_type(content_type).with_expiry(expiry).write_request(write)
+        };
+        self.send_batch(writes.into_iter().map(request).collect()).await
     }
 
     async fn send_batch(&self, requests: Vec<Result<Request, Error>>) -> Vec<Result<Written, Error>> {
