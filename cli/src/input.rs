@@ -11,7 +11,10 @@ use std::{
     path::Path,
     sync::Arc,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::{
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+};
 
 /// The maximum number of lines that are read ahead.
 pub(crate) const LINES_AHEAD: usize = 500;
@@ -30,21 +33,42 @@ pub(crate) fn is_dash(path: &Path) -> bool {
     path == Path::new("-")
 }
 
-/// Starts reading `path`, or standard input for `-`. A read error is the last item.
-pub(crate) fn lines(path: &Path, line_bytes_max: usize) -> Result<mpsc::Receiver<io::Result<InputLine>>> {
-    let source: Box<dyn Read + Send> = match is_dash(path) {
+/// Opens `path`, or standard input for `-`.
+pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>> {
+    Ok(match is_dash(path) {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(path).with_context(|| format!("failed to open {}", path.display()))?),
-    };
+    })
+}
+
+/// Limits the bytes that a reading thread is ahead of the command.
+pub(crate) struct ReadAhead {
+    memory: Arc<Semaphore>,
+    runtime: Handle,
+}
+
+impl ReadAhead {
+    pub(crate) fn new() -> ReadAhead {
+        ReadAhead { memory: Arc::new(Semaphore::new(BYTES_AHEAD)), runtime: Handle::current() }
+    }
+
+    /// Blocks the thread until there is room for `bytes`. Dropping the permit frees it.
+    pub(crate) fn reserve(&self, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.memory).acquire_many_owned(bytes.min(BYTES_AHEAD) as u32);
+        self.runtime.block_on(permit).map_err(io::Error::other)
+    }
+}
+
+/// Starts reading `path`, or standard input for `-`. A read error is the last item.
+pub(crate) fn lines(path: &Path, line_bytes_max: usize) -> Result<mpsc::Receiver<io::Result<InputLine>>> {
+    let source = open(path)?;
     let (sender, receiver) = mpsc::channel(LINES_AHEAD);
-    let memory = Arc::new(Semaphore::new(BYTES_AHEAD));
-    let runtime = tokio::runtime::Handle::current();
+    let ahead = ReadAhead::new();
     std::thread::Builder::new().name("input".into()).spawn(move || {
         for line in Lines::new(source, line_bytes_max) {
             let line = line.and_then(|line| {
-                let bytes = line.text.as_ref().map_or(0, String::len).min(BYTES_AHEAD);
-                let permit = runtime.block_on(Arc::clone(&memory).acquire_many_owned(bytes as u32));
-                Ok(InputLine { line, _memory: permit.map_err(io::Error::other)? })
+                let memory = ahead.reserve(line.text.as_ref().map_or(0, String::len))?;
+                Ok(InputLine { line, _memory: memory })
             });
             let is_last = line.is_err();
             if sender.blocking_send(line).is_err() || is_last {

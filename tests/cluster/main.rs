@@ -21,6 +21,7 @@ mod first_use;
 mod full_disks;
 mod hostile;
 mod import_directory;
+mod import_records;
 mod inspect;
 mod languages;
 mod linearizable;

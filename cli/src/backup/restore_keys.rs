@@ -10,13 +10,12 @@ use super::{codec, nodes, open};
 use crate::args::Global;
 use crate::failure::{Exit, Failure, describe};
 use crate::import_export::connect_with_retries;
-use crate::import_export::jsonl::{self, Failures, Outcome, Record, Store, Version};
+use crate::import_export::jsonl::{self, Failures, Mode, Outcome, Record, Store, Version};
 use crate::key;
 use crate::output::{Output, time};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use futures::future::join_all;
 use merganser_backup::{Loss, Salvage, Selection};
 use merganser_client::proto::KeyspaceSettings;
 use merganser_client::{Level, Strictness};
@@ -147,7 +146,8 @@ impl Writer {
     /// Writes the pending records and counts each. Fails if there is no point in going on.
     async fn flush(&mut self) -> Result<()> {
         let (records, mut result) = (std::mem::take(&mut self.pending), Ok(()));
-        let outcomes = join_all(records.iter().map(|record| self.store.store(record.clone()))).await;
+        let outcomes =
+            self.store.store(records.iter().map(|record| (record.clone(), Mode::Checked)).collect()).await;
         for (Record { key, .. }, outcome) in records.iter().zip(outcomes) {
             match outcome {
                 Ok(Outcome::Stored) => {
@@ -160,6 +160,7 @@ impl Writer {
                 }
                 Ok(Outcome::Unchanged | Outcome::Superseded) => self.unchanged += 1,
                 Ok(Outcome::Expired) => self.expired += 1,
+                Ok(Outcome::Differs) => result = result.and(self.fail(key, jsonl::differs())),
                 Err(error) => result = result.and(self.fail(key, error)),
             }
         }
@@ -223,7 +224,14 @@ pub(super) async fn run(args: RestoreKeysArgs, global: &Global, output: Output) 
     let keys = client.keyspace(name).with_strictness(Strictness::Strict);
     let keys = keys.with_read_level(Level::Quorum).with_write_level(Level::Quorum);
     let mut writer = Writer {
-        store: Store { keys, settings, overwrite: args.overwrite, merges: false, is_preview: !args.yes },
+        store: Store {
+            keys,
+            settings,
+            overwrite: args.overwrite,
+            merges: false,
+            is_preview: !args.yes,
+            sets_expiry: true,
+        },
         output,
         pending: Vec::new(),
         created: 0,

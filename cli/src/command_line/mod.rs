@@ -79,7 +79,7 @@ pub(crate) enum Command {
     Cert(crate::cert::CertArgs),
     /// Inspect a node's data files offline.
     Inspect(crate::inspect::InspectArgs),
-    /// Store every file of a directory, with its path as the key.
+    /// Load CSV, JSON, another system's export, a file that `export` wrote, or a directory of files.
     Import(crate::import_export::ImportArgs),
     /// Write the keys of a keyspace to a directory as files.
     Export(crate::import_export::ExportArgs),

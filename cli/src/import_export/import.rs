@@ -84,7 +84,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
             let outcome = store(&keys, file, how, args.by_directory);
             async move { (file, outcome.await) }
         })
-        .buffer_unordered(args.concurrency.into());
+        .buffer_unordered(args.concurrency.unwrap_or(super::CONCURRENCY_DEFAULT).into());
     while let Some((file, outcome)) = outcomes.next().await {
         bar.inc(file.size_bytes);
         bar.set_message(file.key.clone());

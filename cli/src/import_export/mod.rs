@@ -1,6 +1,7 @@
-//! `import` and `export`, in two formats.
+//! `import` and `export`, in several formats.
 //!
-//! The lossless JSON Lines format is in `jsonl`. The other modules implement the file tree format, which
+//! The lossless JSON Lines format is in `jsonl`, and `records` reads CSV, JSON and the exports of other systems.
+//! Both read a `source`, and `load` stores what they find. The other modules implement the file tree format, which
 //! copies a directory tree into a keyspace and back, and can verify it byte for byte:
 //!
 //! ```text
@@ -18,8 +19,11 @@ mod import;
 mod index;
 pub(crate) mod jsonl;
 mod lattice;
+mod load;
 mod manifest;
 mod paths;
+mod records;
+mod source;
 
 use crate::{
     args::{Global, Write},
@@ -42,13 +46,14 @@ const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// A directory of files, or a JSON Lines file that `export` wrote; `-` is standard input.
+    /// A directory of files; a JSON Lines file that `export` wrote; or, with --key or --format, a file of records.
+    /// A file may be compressed with gzip, and `-` is standard input.
     #[arg(value_name = "PATH")]
     dir: PathBuf,
     /// The keyspace to import into.
     #[arg(long)]
     keyspace: String,
-    /// A prefix for each key, placed before the file's path within the directory.
+    /// A prefix for each key, placed before the file's path within the directory, or before a record's key.
     #[arg(long, default_value = "")]
     prefix: String,
     /// Use each file's directory as the key and its name as the sort key, so that `scan KEYSPACE DIRECTORY`
@@ -65,18 +70,23 @@ pub(crate) struct ImportArgs {
     #[arg(long, hide = true)]
     no_index: bool,
     /// Do not read each key before writing it. This is faster, but a second import creates siblings in a
-    /// keyspace that keeps them.
+    /// keyspace that keeps them, and an lww or atomic keyspace loses the values that its keys had.
     #[arg(long)]
     blind: bool,
-    /// JSON Lines: replace keys that hold a different value [default: keep them, and fail; merge into a
+    /// For a file: replace keys that hold a different value [default: keep them, and fail; merge into a
     /// replicated type]. An import of a directory always replaces them, or merges.
     #[arg(long, conflicts_with = "blind")]
     overwrite: bool,
-    /// Number of keys to import concurrently.
-    #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    concurrency: u16,
+    /// For a file: write nothing, but show the first records and count what an import would do.
+    #[arg(long)]
+    dry_run: bool,
+    /// Number of keys to import concurrently [default: 32 for a directory, 2000 for a file].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=4096))]
+    concurrency: Option<u16>,
     #[command(flatten)]
     write: Write,
+    #[command(flatten)]
+    records: records::RecordArgs,
 }
 
 #[derive(Debug, Args)]
@@ -132,16 +142,26 @@ pub(crate) async fn import(args: ImportArgs, global: &Global, output: Output) ->
     if !is_dash(&args.dir) {
         let found = std::fs::metadata(&args.dir);
         if found.with_context(|| format!("failed to read {}", args.dir.display()))?.is_dir() {
+            refuse_flags(&[("--dry-run", args.dry_run)], "is for a file, not for a directory")?;
+            refuse_flags(&args.records.flags(), "is for a file of records, not for a directory")?;
             return import::run(args, global, output).await;
         }
     }
-    refuse_tree_flags(&[
-        ("--prefix", !args.prefix.is_empty()),
-        ("--by-directory", args.by_directory),
-        ("--manifest", args.manifest.is_some()),
-        ("--name", args.name.is_some()),
-        ("--blind", args.blind),
-    ])?;
+    refuse_flags(
+        &[
+            ("--by-directory", args.by_directory),
+            ("--manifest", args.manifest.is_some()),
+            ("--name", args.name.is_some()),
+        ],
+        "is for a directory, not for a file",
+    )?;
+    if args.records.flags().iter().any(|(_, is_given)| *is_given) {
+        return records::run(args, global, output).await;
+    }
+    refuse_flags(
+        &[("--prefix", !args.prefix.is_empty()), ("--blind", args.blind)],
+        "is for a directory or a file of records, not for an export of Merganser",
+    )?;
     jsonl::import::run(args, global, output).await
 }
 
@@ -149,12 +169,15 @@ pub(crate) async fn export(args: ExportArgs, global: &Global, output: Output) ->
     if args.format.unwrap_or_else(|| format_of(&args.dir)) == Format::Tree {
         return export::run(args, global, output).await;
     }
-    refuse_tree_flags(&[
-        ("--by-directory", args.by_directory),
-        ("--manifest", args.manifest.is_some()),
-        ("--name", args.name.is_some()),
-        ("--lossy", args.lossy),
-    ])?;
+    refuse_flags(
+        &[
+            ("--by-directory", args.by_directory),
+            ("--manifest", args.manifest.is_some()),
+            ("--name", args.name.is_some()),
+            ("--lossy", args.lossy),
+        ],
+        "is for a directory, not for JSON Lines",
+    )?;
     jsonl::export::run(args, global, output).await
 }
 
@@ -165,11 +188,9 @@ fn format_of(path: &Path) -> Format {
     if is_dash(path) || is_stream || (is_named && !path.is_dir()) { Format::Jsonl } else { Format::Tree }
 }
 
-fn refuse_tree_flags(flags: &[(&str, bool)]) -> Result<(), Failure> {
+fn refuse_flags(flags: &[(&str, bool)], why: &str) -> Result<(), Failure> {
     match flags.iter().find(|(_, is_given)| *is_given) {
-        Some((flag, _)) => {
-            Err(Failure::usage(format!("{flag} is for a directory, not for JSON Lines"), "leave it out"))
-        }
+        Some((flag, _)) => Err(Failure::usage(format!("{flag} {why}"), "leave it out")),
         None => Ok(()),
     }
 }

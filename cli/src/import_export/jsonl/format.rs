@@ -40,6 +40,19 @@ pub(crate) struct Record {
     pub(crate) resolved: Option<Version>,
 }
 
+impl Record {
+    /// Returns about how much memory the versions take.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let mut bytes = 0;
+        for version in self.versions.iter().chain(&self.resolved) {
+            bytes += size_of::<Version>()
+                + version.content_type.len()
+                + version.value.as_ref().map_or(0, Bytes::len);
+        }
+        bytes
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Version {
     /// `None` for a concurrent delete.

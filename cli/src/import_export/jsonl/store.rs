@@ -1,4 +1,6 @@
-//! Stores one record of an export idempotently.
+//! Stores records idempotently.
+//!
+//! They are read and written in batches, which takes the nodes about a third of the work of single requests.
 //!
 //! A key that holds a different value is replaced only with `--overwrite`. Without it, an import merges the
 //! states of a replicated type, which is idempotent by nature.
@@ -15,20 +17,33 @@ use crate::{
     },
 };
 use anyhow::Result;
-use bytes::Bytes;
+use futures::{StreamExt as _, future::join_all, stream};
 use merganser_client::{
-    Context, Error, Expiry, Keyspace, Written,
+    Context, Entry, Error, Expiry, Keyspace, Write, Written,
     proto::{DeleteSemantics, KeyspaceSettings},
 };
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-/// How far two expiry times may differ and still count as equal. A put takes a time to live, so the stored
-/// expiry is off by the put's latency and the clock skew.
+/// How far two expiry times may differ and still count as equal. A node converts the time to a time to live, so
+/// the stored expiry is off by the put's latency and the clock skew.
 const EXPIRY_TOLERANCE_MS: u64 = 300_000;
-const DIFFERS: &str = "the key holds a different value, which was kept";
+/// How many of the records that need several requests each are stored at a time.
+const SINGLES_MAX: usize = 32;
+
+/// How a record is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The key is compared with the record first.
+    Checked,
+    /// The key is not read, if the record has a single version.
+    Blind,
+    /// The key holds an earlier record of the same input, which is replaced even without `overwrite`. A replicated
+    /// type is merged as usual, because its key may also hold the changes of others.
+    OverEarlier,
+}
 
 /// The outcome of storing one record.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The key had no value, or the record was merged into it.
     Stored,
@@ -40,6 +55,8 @@ pub(crate) enum Outcome {
     Unchanged,
     /// All of its values have expired.
     Expired,
+    /// The key holds another value, which was kept. Callers report that with [`differs`].
+    Differs,
 }
 
 /// Writes records to a keyspace.
@@ -51,73 +68,176 @@ pub(crate) struct Store {
     pub(crate) merges: bool,
     /// Whether to write nothing, and return what the outcome would be.
     pub(crate) is_preview: bool,
+    /// Whether the records say when they expire. If not, they get the keyspace's time to live.
+    pub(crate) sets_expiry: bool,
+}
+
+/// A record on its way.
+struct Task {
+    record: Record,
+    replaces_earlier: bool,
+    next: Result<Step>,
+}
+
+/// What a record needs next.
+enum Step {
+    Read,
+    Put(Write, Outcome),
+    PutSiblings(Context, Outcome),
+    Merge,
+    /// The record has expired, but the earlier one in its key has not.
+    Delete,
+    Done(Outcome),
 }
 
 impl Store {
-    pub(crate) async fn store(&self, mut record: Record) -> Result<Outcome> {
+    /// Stores records with distinct keys, and returns their outcomes in the same order.
+    pub(crate) async fn store(&self, records: Vec<(Record, Mode)>) -> Vec<Result<Outcome>> {
+        let mut tasks = Vec::new();
+        for (mut record, mode) in records {
+            let may_replace = self.overwrite || !is_lattice(&self.settings.policy);
+            let replaces_earlier = mode == Mode::OverEarlier && may_replace;
+            let next = self.first_step(&mut record, mode == Mode::Blind, replaces_earlier);
+            tasks.push(Task { record, replaces_earlier, next });
+        }
+        self.put_all(&mut tasks).await;
+        self.read_all(&mut tasks).await;
+        self.put_all(&mut tasks).await;
+        stream::iter(tasks).map(|task| self.finish(task)).buffered(SINGLES_MAX).collect().await
+    }
+
+    /// Reduces the record to the versions that are to be written, and returns what it needs first.
+    fn first_step(&self, record: &mut Record, is_blind: bool, replaces_earlier: bool) -> Result<Step> {
         let now_ms = now_ms();
         record.versions.retain(|version| !version.has_expired(now_ms));
         record.resolved.take_if(|version| version.has_expired(now_ms));
-        let Some(any_value) = record.versions.iter().find(|version| version.value.is_some()) else {
-            return Ok(Outcome::Expired);
-        };
-        let key = &record.key;
+        if record.versions.iter().all(|version| version.value.is_none()) {
+            return Ok(if replaces_earlier && !self.is_preview {
+                Step::Delete
+            } else {
+                Step::Done(Outcome::Expired)
+            });
+        }
         if is_lattice(&self.settings.policy) {
-            return self.store_lattice(&record).await;
+            return Ok(Step::Merge);
         }
-        let wanted = wanted(&record, &self.settings)?;
-        let is_lww = self.settings.policy == "lww";
-        if is_lww && !self.overwrite && !self.is_preview {
-            // An `lww` keyspace keeps no siblings, so a plain put would replace a write that arrives between
-            // the read and the put.
-            let (keys, value) = self.prepare(&wanted[0]);
-            match confirmed(keys.put_if_absent(key, value).await).await {
-                Err(Error::Changed { .. }) => {}
-                written => return Ok(written.map(|_| Outcome::Stored)?),
-            }
+        record.versions = wanted(record, &self.settings)?.to_vec();
+        if is_blind {
+            return Ok(self.write_step(record, &Context::default(), Outcome::Stored));
         }
+        if holds_one_value(&self.settings) && !self.overwrite && !replaces_earlier && !self.is_preview {
+            // Without siblings, a plain put would replace a write that arrives between the read and the put.
+            let (key, value) = (record.key.clone(), record.versions[0].value.clone().unwrap_or_default());
+            return Ok(Step::Put(Write::PutIfAbsent { key, value }, Outcome::Stored));
+        }
+        Ok(Step::Read)
+    }
 
-        let entry = self.keys.get_siblings(key).await?;
-        let held = Version::all_of(&entry).map(|held| visible(held, &self.settings));
-        let is_held = |versions: &[Version]| held.as_ref().is_some_and(|held| are_same(held, versions));
+    async fn read_all(&self, tasks: &mut [Task]) {
+        let tasks = Vec::from_iter(tasks.iter_mut().filter(|task| matches!(task.next, Ok(Step::Read))));
+        let entries = self.keys.batch_get_siblings(tasks.iter().map(|task| &task.record.key)).await;
+        for (task, entry) in tasks.into_iter().zip(entries) {
+            task.next = entry.map_err(Into::into).and_then(|entry| self.compare(task, &entry));
+        }
+    }
+
+    fn compare(&self, Task { record, replaces_earlier, .. }: &Task, entry: &Entry) -> Result<Step> {
+        let held = Version::all_of(entry).map(|held| visible(held, &self.settings));
+        let tolerance_ms =
+            self.sets_expiry.then_some(if *replaces_earlier { 0 } else { EXPIRY_TOLERANCE_MS });
+        let is_held =
+            |versions: &[Version]| held.as_ref().is_some_and(|held| are_same(held, versions, tolerance_ms));
         // The keyspace may have stored its resolution of the siblings since an earlier import.
-        if is_held(wanted) || (record.resolved.is_some() && is_held(record.resolved.as_slice())) {
-            return Ok(Outcome::Unchanged);
+        if is_held(&record.versions) || (record.resolved.is_some() && is_held(record.resolved.as_slice())) {
+            return Ok(Step::Done(Outcome::Unchanged));
         }
         let is_absent = match &held {
             Some(held) => held.is_empty(),
             None => entry.siblings().iter().all(|sibling| sibling.value().is_none()),
         };
-        if !is_absent && !self.overwrite {
-            let what = match held {
-                Some(_) => DIFFERS,
-                None => {
+        if !is_absent && !self.overwrite && !replaces_earlier {
+            return match held {
+                Some(_) => Ok(Step::Done(Outcome::Differs)),
+                None => Err(key_exists(
                     "the key holds a value, and a node that runs an earlier release cannot report \
-                     whether it is the same"
-                }
+                     whether it is the same",
+                )),
             };
-            return Err(key_exists(what));
         }
-        let outcome = if is_absent { Outcome::Stored } else { Outcome::Replaced };
-        if self.is_preview {
-            return Ok(outcome);
+        Ok(self.write_step(
+            record,
+            entry.context(),
+            if is_absent { Outcome::Stored } else { Outcome::Replaced },
+        ))
+    }
+
+    /// Returns the step that replaces what the context covers with the record.
+    fn write_step(&self, record: &Record, context: &Context, outcome: Outcome) -> Step {
+        let (key, context) = (record.key.clone(), context.clone());
+        match record.versions.as_slice() {
+            _ if self.is_preview => Step::Done(outcome),
+            [Version { value: Some(value), .. }] if context.is_empty() => {
+                Step::Put(Write::PutBlind { key, value: value.clone() }, outcome)
+            }
+            [Version { value: Some(value), .. }] => {
+                Step::Put(Write::Put { key, value: value.clone(), context }, outcome)
+            }
+            _ => Step::PutSiblings(context, outcome),
         }
+    }
+
+    async fn put_all(&self, tasks: &mut [Task]) {
+        let (mut writes, mut sent) = (Vec::new(), Vec::new());
+        for task in tasks {
+            if let Ok(Step::Put(write, outcome)) = &task.next {
+                let version = &task.record.versions[0];
+                writes.push((write.clone(), version.content_type.clone(), self.expiry(version)));
+                let is_conditional = matches!(write, Write::PutIfAbsent { .. });
+                task.next = Ok(Step::Done(*outcome));
+                sent.push((task, is_conditional));
+            }
+        }
+        let results = self.keys.batch_write_with_metadata(writes).await;
+        let failed = sent.into_iter().zip(results).filter(|(_, result)| result.is_err());
+        join_all(failed.map(async |((task, is_conditional), result)| match confirmed(result).await {
+            Ok(_) => {}
+            Err(Error::Changed { .. }) if is_conditional => task.next = Ok(Step::Read),
+            Err(error) => task.next = Err(error.into()),
+        }))
+        .await;
+    }
+
+    /// Takes the steps that need several requests. Their futures are boxed, because few records need them.
+    async fn finish(&self, Task { record, next, .. }: Task) -> Result<Outcome> {
+        match next? {
+            Step::Done(outcome) => Ok(outcome),
+            Step::Merge => Box::pin(self.store_lattice(&record)).await,
+            Step::Delete => Box::pin(self.delete(&record.key)).await.map(|()| Outcome::Expired),
+            Step::PutSiblings(context, outcome) => {
+                Box::pin(self.put_siblings(&record, &context)).await.map(|()| outcome)
+            }
+            Step::Read | Step::Put(..) => unreachable!("the batches take these steps"),
+        }
+    }
+
+    async fn put_siblings(&self, Record { key, versions, .. }: &Record, context: &Context) -> Result<()> {
+        let any_value = versions.iter().find(|version| version.value.is_some());
         // Each write replaces what was read and none of the others, so they become siblings, in this order.
-        for version in wanted {
+        for version in versions {
             if version.value.is_some() {
-                self.put(key, version, entry.context()).await?;
-            } else {
+                self.put(key, version, context).await?;
+            } else if let Some(any_value) = any_value {
                 // A delete needs its own version to supersede, or it would supersede the siblings.
-                let covered = self.put(key, any_value, entry.context()).await?;
+                let covered = self.put(key, any_value, context).await?;
                 confirmed(self.keys.delete(key, &covered.context).await).await?;
             }
         }
-        Ok(outcome)
+        Ok(())
     }
 
     async fn store_lattice(&self, record: &Record) -> Result<Outcome> {
         let saved = |version: &Version| {
-            let expiry = version.expires_at_ms.map_or(Expiry::Never, Expiry::AtMs);
+            let expiry = self.expiry(version);
             Some(SavedState { value: version.value.clone()?, expiry })
         };
         let states = Vec::from_iter(record.versions.iter().filter_map(saved));
@@ -130,14 +250,23 @@ impl Store {
             return Ok(if has_changed { Outcome::Replaced } else { Outcome::Unchanged });
         }
         if !key.is_absent() && !self.merges {
-            return Err(key_exists(DIFFERS));
+            return Ok(Outcome::Differs);
         }
         let has_changed = self.is_preview || key.merge(&states).await?;
         Ok(if has_changed { Outcome::Stored } else { Outcome::Superseded })
     }
 
+    async fn delete(&self, key: &[u8]) -> Result<()> {
+        let entry = self.keys.get_siblings(key).await?;
+        if entry.siblings().iter().any(|sibling| sibling.value().is_some()) {
+            confirmed(self.keys.delete(key, entry.context()).await).await?;
+        }
+        Ok(())
+    }
+
     async fn put(&self, key: &[u8], version: &Version, context: &Context) -> Result<Written, Error> {
-        let (keys, value) = self.prepare(version);
+        let keys = self.keys.with_content_type(&version.content_type).with_expiry(self.expiry(version));
+        let value = version.value.clone().unwrap_or_default();
         confirmed(match context.is_empty() {
             true => keys.put_blind(key, value).await,
             false => keys.put(key, value, context).await,
@@ -145,12 +274,12 @@ impl Store {
         .await
     }
 
-    /// Returns a handle that writes with the version's content type and expiry, and the value to write.
-    fn prepare(&self, version: &Version) -> (Keyspace, Bytes) {
-        // Zero means "never", and overrides the keyspace's time to live.
-        let ttl_ms = version.expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms()).max(1));
-        let keys = self.keys.with_content_type(&version.content_type).with_ttl(Duration::from_millis(ttl_ms));
-        (keys, version.value.clone().unwrap_or_default())
+    fn expiry(&self, version: &Version) -> Expiry {
+        match version.expires_at_ms {
+            Some(at_ms) => Expiry::AtMs(at_ms),
+            None if self.sets_expiry => Expiry::Never,
+            None => Expiry::Unknown,
+        }
     }
 }
 
@@ -159,13 +288,24 @@ impl Version {
         self.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)
     }
 
-    fn is_same(&self, other: &Version) -> bool {
-        let same_expiry = match (self.expires_at_ms, other.expires_at_ms) {
-            (Some(one), Some(other)) => one.abs_diff(other) <= EXPIRY_TOLERANCE_MS,
-            (one, other) => one == other,
+    /// Without a tolerance, the times of expiry are not compared.
+    fn is_same(&self, other: &Version, tolerance_ms: Option<u64>) -> bool {
+        let same_expiry = match (self.expires_at_ms, other.expires_at_ms, tolerance_ms) {
+            (_, _, None) => true,
+            (Some(one), Some(other), Some(tolerance_ms)) => one.abs_diff(other) <= tolerance_ms,
+            (one, other, Some(_)) => one == other,
         };
         same_expiry && self.value == other.value && self.content_type == other.content_type
     }
+}
+
+/// Returns the error for [`Outcome::Differs`].
+pub(crate) fn differs() -> anyhow::Error {
+    key_exists("the key holds a different value, which was kept")
+}
+
+fn holds_one_value(settings: &KeyspaceSettings) -> bool {
+    matches!(settings.policy.as_str(), "lww" | "atomic")
 }
 
 fn key_exists(what: &str) -> anyhow::Error {
@@ -176,7 +316,7 @@ fn key_exists(what: &str) -> anyhow::Error {
 /// siblings.
 fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Version], Failure> {
     let has_delete = record.versions.iter().any(|version| version.value.is_none());
-    let (what, hint) = if matches!(settings.policy.as_str(), "lww" | "atomic") && record.versions.len() > 1 {
+    let (what, hint) = if holds_one_value(settings) && record.versions.len() > 1 {
         (
             "the key has siblings, and an lww or atomic keyspace holds one value",
             "import into a keyspace that keeps siblings",
@@ -211,13 +351,14 @@ pub(crate) fn visible(mut versions: Vec<Version>, settings: &KeyspaceSettings) -
     versions
 }
 
-fn are_same(one: &[Version], other: &[Version]) -> bool {
-    let covers =
-        |all: &[Version], some: &[Version]| some.iter().all(|it| all.iter().any(|one| one.is_same(it)));
+fn are_same(one: &[Version], other: &[Version], tolerance_ms: Option<u64>) -> bool {
+    let covers = |all: &[Version], some: &[Version]| {
+        some.iter().all(|it| all.iter().any(|one| one.is_same(it, tolerance_ms)))
+    };
     covers(one, other) && covers(other, one)
 }
 
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
@@ -263,6 +404,9 @@ mod tests {
     #[test]
     fn versions_are_the_same_in_any_order_and_differ_by_type_or_expiry() {
         let expiring = |at_ms| [Version { expires_at_ms: Some(at_ms), ..value("a") }];
+        assert!(are_same(&expiring(1_000), &[value("a")], None));
+        assert!(!are_same(&expiring(1_000), &expiring(1_001), Some(0)));
+        let are_same = |one: &[Version], other: &[Version]| are_same(one, other, Some(EXPIRY_TOLERANCE_MS));
         assert!(are_same(&[value("a"), value("b")], &[value("b"), value("a")]));
         assert!(are_same(&expiring(1_000), &expiring(3_000)));
         assert!(!are_same(&[value("a")], &[value("a"), value("b")]));

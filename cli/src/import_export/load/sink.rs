@@ -1,0 +1,67 @@
+//! What the reader of a format hands to the import: records, failures and warnings, each with its place.
+
+use crate::import_export::jsonl::Record;
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Where a record begins in the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) line: u64,
+    /// Its position in a JSON array, counted from 1, because a whole array can be on one line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) element: Option<u64>,
+}
+
+impl Place {
+    pub(crate) fn line(line: u64) -> Place {
+        Place { line, element: None }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.element {
+            Some(element) => write!(f, "line {}, element {element}", self.line),
+            None => write!(f, "line {}", self.line),
+        }
+    }
+}
+
+/// Something that the import skipped or converted, and how often.
+#[derive(Debug, Serialize)]
+pub(crate) struct Note {
+    pub(crate) message: String,
+    pub(crate) count: u64,
+    #[serde(flatten)]
+    pub(crate) first: Place,
+}
+
+pub(super) type Notes = Vec<Note>;
+
+/// Receives what a reader finds.
+pub(crate) struct Sink<'a> {
+    deliver: &'a mut dyn FnMut(Place, Result<Record>) -> Result<()>,
+    pub(crate) notes: Notes,
+}
+
+impl<'a> Sink<'a> {
+    pub(crate) fn new(deliver: &'a mut dyn FnMut(Place, Result<Record>) -> Result<()>) -> Sink<'a> {
+        Sink { deliver, notes: Vec::new() }
+    }
+
+    /// Passes on a record, or the reason why it cannot be read. Waits while the queue is full, and fails if the
+    /// import has stopped.
+    pub(crate) fn send(&mut self, place: Place, record: Result<Record>) -> Result<()> {
+        (self.deliver)(place, record)
+    }
+
+    /// Adds a warning to the summary. Equal messages are counted, so a message must not quote its record.
+    pub(crate) fn note(&mut self, place: Place, message: &str) {
+        match self.notes.iter_mut().find(|note| note.message == message) {
+            Some(note) => note.count += 1,
+            None => self.notes.push(Note { message: message.into(), count: 1, first: place }),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads CSV, JSON and the exports of other systems for `import`.
+//!
+//! ```text
+//!                    ┌─▶ table ─────────────────┐
+//!   source ─▶ text ──┤                          ├─▶ a JSON object ─▶ mapping ─▶ key, value and expiry
+//!                    └─▶ json_stream ─▶ systems ┘
+//! ```
+//!
+//! A record stays JSON text all the way, and no number is ever parsed for a value, so none can be rounded.
+
+mod args;
+mod dynamodb;
+mod expiry;
+mod json;
+mod json_stream;
+mod mapping;
+mod systems;
+mod table;
+mod table_header;
+mod text;
+
+pub(super) use args::RecordArgs;
+
+use super::{
+    ImportArgs, connect_with_retries,
+    load::{Load, Sink},
+    refuse_flags,
+    source::{self, Source},
+};
+use crate::{
+    args::Global,
+    failure::{Exit, Failure},
+    output::Output,
+};
+use anyhow::{Context as _, Result};
+use args::Format;
+use mapping::Mapping;
+use std::path::Path;
+
+/// The maximum size of a record in the input. Indentation, escapes and base64 make it larger than its value.
+const RECORD_BYTES_MAX: usize = 8 * merganser_client::VALUE_BYTES_MAX;
+/// So many failures in a row mean a wrong option or a cluster that is down, and the rest would fail too.
+const FAILURES_IN_ROW_MAX: u64 = 1_000;
+/// The longest part of the input that a message quotes.
+const QUOTED_CHARS_MAX: usize = 120;
+
+/// An input whose format is known, and whose header has been read.
+enum Input {
+    Table(Box<table::Table>),
+    Json(Source, Format, Box<Mapping>),
+}
+
+pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Result<Exit> {
+    let mapping = Mapping::new(&args.records, &args.prefix)?;
+    let (source, bar) = source::open(&args.dir, output)?;
+    let input = Input::open(source, &args.dir, mapping)?;
+    let client = connect_with_retries(global).await?;
+    let settings = client.admin().keyspace(&args.keyspace).await?.settings.unwrap_or_default();
+    let mut load = Load::new(&args, &client, settings);
+    load.store.sets_expiry = args.records.expires.is_some();
+    load.failures_in_row_max = FAILURES_IN_ROW_MAX;
+    load.run(Box::new(|sink| input.read(sink)), bar, output).await
+}
+
+impl Input {
+    fn open(source: Source, path: &Path, mapping: Mapping) -> Result<Input> {
+        let args = &mapping.args;
+        let (text, first) = text::decode(source, args.encoding)
+            .with_context(|| format!("failed to read {}", path.display()))?;
+        let format = args.format.unwrap_or_else(|| guess_format(path, first));
+        if matches!(format, Format::Csv | Format::Tsv) {
+            refuse_flags(&[("--array", args.array.is_some())], "is for JSON, not for CSV")?;
+            return Ok(Input::Table(Box::new(table::Table::open(text, mapping)?)));
+        }
+        refuse_flags(&args.table_flags(), "is for CSV, not for JSON")?;
+        Ok(Input::Json(text, format, Box::new(mapping)))
+    }
+
+    fn read(self, sink: &mut Sink) -> Result<()> {
+        match self {
+            Input::Table(table) => table.read(sink),
+            Input::Json(text, format, mapping) => systems::read(text, format, &mapping, sink),
+        }
+    }
+}
+
+/// Tells CSV from JSON by the file's name, or else by its first character.
+fn guess_format(path: &Path, first: u8) -> Format {
+    let name = path.to_string_lossy().to_lowercase();
+    match name.trim_end_matches(".gz").rsplit_once('.') {
+        Some((_, "csv" | "tsv")) => Format::Csv,
+        Some((_, "json" | "jsonl" | "ndjson")) => Format::Json,
+        _ if matches!(first, b'{' | b'[') => Format::Json,
+        _ => Format::Csv,
+    }
+}
+
+/// Returns the error for a record that cannot be read.
+fn bad_record(what: impl Into<String>, hint: impl Into<String>) -> anyhow::Error {
+    Failure::new("invalid_record", what, hint).into()
+}
+
+/// Returns the error for an input that cannot be read any further.
+fn bad_input(what: impl Into<String>, hint: impl Into<String>) -> anyhow::Error {
+    Failure::new("invalid_input", what, hint).into()
+}
+
+/// Quotes the start of a text for a message.
+fn quoted(text: &str) -> String {
+    let text = text.lines().next().unwrap_or_default();
+    match text.char_indices().nth(QUOTED_CHARS_MAX) {
+        Some((end, _)) => format!("`{}…`", &text[..end]),
+        None => format!("`{text}`"),
+    }
+}
+
+#[cfg(test)]
+mod records_test;
