@@ -1,4 +1,4 @@
-"""The retry rules against the tables that all clients share."""
+"""The retry rules and the ring against the tables that all clients share."""
 
 import json
 from pathlib import Path
@@ -8,7 +8,9 @@ import pytest
 from merganser import Unavailable, Uncertain
 from merganser._decode import from_problem
 from merganser._retry import may_have_had_effect, next_step, write_outcome
+from merganser._ring import Ring
 from merganser.v1 import kv_pb2 as kv
+from merganser.v1.cluster_pb2 import TopologyReply
 
 
 def table(name):
@@ -71,3 +73,22 @@ def test_jitter_takes_off_at_most_half():
 def test_every_detail_of_the_protocol_has_its_own_error():
     for field in kv.Problem.DESCRIPTOR.oneofs_by_name["detail"].fields:
         assert from_problem(kv.Problem(**{field.name: {}})).code == field.name
+
+
+@pytest.mark.parametrize("row", table("rings"))
+def test_primaries(row):
+    topology = TopologyReply(keyspaces=[{"name": "k", "id": row["keyspace_id"], "n": row["n"]}])
+    for node in row["nodes"]:
+        seed = {"seed": int(node["seed"])} if "seed" in node else {}
+        topology.nodes.add(**{**node, **seed}, client_address=node["name"], up=True)
+    ring = Ring(topology)
+    assert [" ".join(ring.primaries("k", b"key-%d" % i)) for i in range(len(row["primaries"]))] == row[
+        "primaries"
+    ]
+    assert ring.primaries("unknown", b"key") == []
+
+
+@pytest.mark.parametrize("weight", [float("nan"), float("inf"), -1, 100_000])
+def test_an_absurd_ring_is_empty(weight):
+    nodes = [{"name": "a", "client_address": "a", "up": True, "weight": weight, "vnodes": 256}]
+    assert Ring(TopologyReply(nodes=nodes, keyspaces=[{"name": "k", "n": 1}])).primaries("k", b"key") == []

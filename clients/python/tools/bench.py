@@ -1,8 +1,8 @@
 """Compares the client's throughput with that of the bare stubs, on a running `merganser dev`.
 
-The stubs send what docs/how-to/use-grpc-stubs.md asks for: a deadline and a request id. Short rounds of the
-two alternate, so that a change in the machine's load affects both. The ratio of their CPU times shows what
-the ratio of throughputs would be if the cluster were never the bottleneck.
+The stubs make unary calls, with what docs/how-to/use-grpc-stubs.md asks for: a deadline and a request id.
+Short rounds of the two alternate, so that a change in the machine's load affects both. The ratio of their CPU
+times shows what the ratio of throughputs would be if the cluster were never the bottleneck.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import itertools
 import os
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -21,9 +22,10 @@ import merganser
 from merganser.v1 import kv_pb2, kv_pb2_grpc
 
 KEYSPACE = "python-bench"
-KEYS = [f"key-{number}".encode() for number in range(200)]
+KEYS = [f"key-{number}".encode() for number in range(640)]
 VALUE = os.urandom(1024)
-TASKS = 20
+TASKS = 64
+THREADS = ThreadPoolExecutor(TASKS)
 
 Call = Callable[[bytes], Any]
 
@@ -51,6 +53,14 @@ async def one_at_a_time(call: Call) -> None:
         call(key)
 
 
+async def in_threads(call: Call) -> None:
+    def thread(start: int) -> None:
+        for key in KEYS[start::TASKS]:
+            call(key)
+
+    list(THREADS.map(thread, range(TASKS)))
+
+
 async def concurrently(call: Call) -> None:
     async def task(keys: list[bytes]) -> None:
         for key in keys:
@@ -72,7 +82,7 @@ async def compare(name: str, run: Callable[[Call], Any], stubs: Call, client: Ca
         rounds += 1
     calls = rounds * len(KEYS)
     print(
-        f"{name:<24} stubs {calls / wall[stubs]:6.0f}/s  client {calls / wall[client]:6.0f}/s  "
+        f"{name:<25} stubs {calls / wall[stubs]:6.0f}/s  client {calls / wall[client]:6.0f}/s  "
         f"ratio {wall[stubs] / wall[client]:4.0%}  by CPU time {cpu[stubs] / cpu[client]:4.0%}"
     )
 
@@ -81,7 +91,7 @@ async def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--node", default=os.environ.get("MERGANSER_NODE", "localhost:7401").split(",")[0])
     parser.add_argument("--tls", default=os.environ.get("MERGANSER_TLS", "merganser-data/client"))
-    parser.add_argument("--seconds", type=float, default=5, help="for each of the four comparisons")
+    parser.add_argument("--seconds", type=float, default=5, help="for each of the six comparisons")
     args = parser.parse_args()
     files = (Path(args.tls, name).read_bytes() for name in ("ca.crt", "tls.key", "tls.crt"))
     credentials = grpc.ssl_channel_credentials(*files)
@@ -95,6 +105,7 @@ async def main() -> None:
         stubs, client = stub_calls(channel), client_calls(db.keyspace(KEYSPACE))
         for name in stubs:
             await measure(f"blocking {name}", one_at_a_time, stubs[name], client[name])
+            await measure(f"blocking {name}, {TASKS} threads", in_threads, stubs[name], client[name])
 
     async with (
         merganser.aio.connect(args.node, tls=args.tls) as aio_db,

@@ -196,7 +196,7 @@ class Driver:
 
     async def connect(self, command: Json) -> None:
         await self.close()
-        names = "tls", "token", "attempts_max", "local_datacenter"
+        names = "tls", "token", "attempts_max", "local_datacenter", "pipelined", "follow_topology"
         options: Json = {name: command[name] for name in names if name in command}
         for name in ("timeout", "attempt_timeout"):
             if f"{name}_ms" in command:

@@ -141,7 +141,8 @@ __all__ = [
 def connect(addresses: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Client:
     """Returns a blocking client, which threads can share. `ConnectOptions` describes the options.
 
-    `addresses` are `HOST:PORT` or `HOST` (port 7401), in a list or separated by commas. Requests go to the
-    first node that works. The first request connects, and raises `Unavailable` if no node responds.
+    `addresses` are `HOST:PORT` or `HOST` (port 7401), in a list or separated by commas. A request goes to a
+    primary of its key among them, or else to the first node that works. The first request connects, and
+    raises `Unavailable` if no node responds.
     """
     return Client(Cluster(Settings(addresses, options), blocking=True))

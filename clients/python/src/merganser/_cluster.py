@@ -13,8 +13,9 @@ from typing import TypeVar
 
 from merganser import errors
 from merganser._datacenter import Nodes
-from merganser._node import Node, WriteRequest
+from merganser._node import Node, ReadRequest, WriteRequest
 from merganser._retry import Step, may_have_had_effect, most_informative, next_step, write_outcome
+from merganser._routing import Router
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
 from merganser.v1.kv_pb2 import PutRequest, WriteReply
@@ -24,6 +25,8 @@ T = TypeVar("T")
 _FAILING_FOR = 5
 # A cancelled attempt counts against its node if it has had no reply for this many seconds.
 _SILENT_AFTER = 0.05
+# The part of its time that a request may spend on fetching the ring.
+_RING_SHARE = 0.1
 # The global generator would disturb an application that seeds it, and would be the same in forked workers.
 jitter = random.SystemRandom().random
 
@@ -48,6 +51,7 @@ class _Process:
             settings.local_datacenter if parent is None else parent.nodes.datacenter,
             lambda address: Node(Transport(address, settings, blocking=blocking), blocking=blocking),
         )
+        self.router = Router(self.nodes)
         # Finalizing the inherited channels would close the parent's connections.
         self._parent = parent
 
@@ -117,9 +121,14 @@ class Cluster:
             return nodes
         return sorted(nodes, key=lambda node: max(node.failing_until, now))
 
-    def read(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> Awaitable[T]:
-        """Sends a request that changes nothing."""
-        return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative)
+    def read(
+        self,
+        attempt: Callable[[Node, float], Awaitable[T]],
+        timeout: float,
+        request: ReadRequest | None = None,
+    ) -> Awaitable[T]:
+        """Sends a request that changes nothing. With `request`, it prefers the primaries of its key."""
+        return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative, request)
 
     def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> Awaitable[WriteReply]:
         """Sends a write. `first_sent` is set if an earlier call has sent it."""
@@ -134,7 +143,7 @@ class Cluster:
                     request.refuse_overlap = False  # A retry could overlap with this attempt.
                 raise
 
-        return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome)
+        return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome, request)
 
     async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
         """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""
@@ -184,14 +193,17 @@ class Cluster:
         timeout: float,
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
+        request: ReadRequest | WriteRequest | None = None,
     ) -> T:
         async def if_local(node: Node, limit: float) -> T:
             return await attempt(node, await self.confirm(node, limit))
 
         deadline = monotonic() + timeout
-        return await self._try_in_turn(
-            await self.locate(deadline), if_local, deadline, attempt_timeout, outcome
-        )
+        nodes = await self.locate(deadline)
+        if len(nodes) > 1 and request is not None and request.key and self.settings.follow_topology:
+            limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
+            nodes = await self._process().router.order(nodes, request.keyspace, request.key, limit)
+        return await self._try_in_turn(nodes, if_local, deadline, attempt_timeout, outcome)
 
     async def _try_in_turn(
         self,

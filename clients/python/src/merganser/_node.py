@@ -11,6 +11,7 @@ from typing import TypeAlias
 from merganser import errors
 from merganser._decode import protocol_error, too_large
 from merganser._lookup import Lookup
+from merganser._pipeline import Fields
 from merganser._transport import Method, Reply, Transport
 from merganser.v1 import kv_pb2 as kv
 from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
@@ -20,14 +21,14 @@ WriteRequest: TypeAlias = BatchableRequest | kv.PatchRequest
 ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
 
 _NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
-_GET = Method("Kv/Get", kv.GetRequest, kv.GetReply)
+_GET = Method("Kv/Get", kv.GetRequest, kv.GetReply, fields=Fields("get", "get"))
 _GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
 _TOPOLOGY = Method("Cluster/Topology", TopologyRequest, TopologyReply, "unary_stream")
 _WRITES: dict[type, Method[kv.WriteReply]] = {
-    kv.PutRequest: Method("Kv/Put", kv.PutRequest, kv.WriteReply),
+    kv.PutRequest: Method("Kv/Put", kv.PutRequest, kv.WriteReply, fields=Fields("put", "write")),
     kv.PatchRequest: Method("Kv/Patch", kv.PatchRequest, kv.WriteReply),
-    kv.DeleteRequest: Method("Kv/Delete", kv.DeleteRequest, kv.WriteReply),
-    kv.ApplyRequest: Method("Kv/Apply", kv.ApplyRequest, kv.WriteReply),
+    kv.DeleteRequest: Method("Kv/Delete", kv.DeleteRequest, kv.WriteReply, fields=Fields("delete", "write")),
+    kv.ApplyRequest: Method("Kv/Apply", kv.ApplyRequest, kv.WriteReply, fields=Fields("apply", "write")),
 }
 
 # Clocks drift apart by at most a few milliseconds in this many seconds.

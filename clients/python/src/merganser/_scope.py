@@ -12,6 +12,7 @@ from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import invalid, protocol_error
 from merganser._node import ReadRequest, WriteRequest
+from merganser._pipeline import Fields
 from merganser._retry import write_outcome
 from merganser._session import CONTEXTS_MAX, Session
 from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
@@ -23,7 +24,7 @@ Quorum: TypeAlias = Literal["one", "quorum", "all", "local_one", "local_quorum",
 Outcome: TypeAlias = Literal["live", "replaced", "unknown"]
 """What became of a write. `unknown` is not final, because an unreachable replica may have it."""
 
-_QUERY = Method("Kv/Query", kv.QueryRequest, kv.QueryReply)
+_QUERY = Method("Kv/Query", kv.QueryRequest, kv.QueryReply, fields=Fields("query", "query"))
 _GET_OUTCOME = Method("Kv/GetOutcome", kv.OutcomeRequest, kv.OutcomeReply)
 _LEVELS = {
     "one": kv.Quorum.LEVEL_ONE,
@@ -235,7 +236,9 @@ class Scope:
 
     async def get(self, request: kv.GetRequest) -> kv.GetReply:
         try:
-            reply = await self.cluster.read(lambda node, limit: node.get(request, limit), self.timeout)
+            reply = await self.cluster.read(
+                lambda node, limit: node.get(request, limit), self.timeout, request
+            )
         except errors.Error as error:
             self.record_failure(request, error)
             raise
@@ -244,7 +247,9 @@ class Scope:
         return reply
 
     async def read(self, method: Method[Reply], request: ReadRequest) -> Reply:
-        return await self.cluster.read(lambda node, limit: node.read(method, request, limit), self.timeout)
+        return await self.cluster.read(
+            lambda node, limit: node.read(method, request, limit), self.timeout, request
+        )
 
     async def query(self, key: KeyParts, path: Data, *, after: bytes = b"") -> bytes | None:
         at_least = self._at_least(key, after)

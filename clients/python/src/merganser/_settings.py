@@ -6,6 +6,7 @@ import codecs
 import math
 import os
 import re
+import ssl
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -71,7 +72,14 @@ class ConnectOptions(TypedDict, total=False):
     """The datacenter to which all requests go, wherever the given addresses lie. The client never fails over
     to another one. Default: that of the first node that responds."""
     channel_options: Mapping[str, int | str]
-    """Further gRPC channel arguments, such as `grpc.ssl_target_name_override`."""
+    """Further gRPC channel arguments, such as `grpc.ssl_target_name_override`. All but
+    `grpc.enable_http_proxy` switch pipelining off."""
+    pipelined: bool | None
+    """Whether small requests share a stream, which costs much less CPU time than a call for each. True makes
+    even a lone request wait for a stream. Default: they do while several are in flight."""
+    follow_topology: bool
+    """Whether a request goes to a primary of its key, if the client has its address. With False, all go to
+    the first address that works. Default: True."""
 
 
 class Settings:
@@ -81,7 +89,15 @@ class Settings:
         check_names(options, ConnectOptions.__annotations__)
         tls, token = options.get("tls"), options.get("token")
         self.addresses = parse_addresses(addresses, has_tls=tls is not None)
-        self.credentials = None if tls is None else _credentials(tls)
+        files = None if tls is None else _tls_files(tls)
+        self.credentials = None if files is None else _credentials(files)
+        self.pipelined = options.get("pipelined")
+        if self.pipelined is not None and not isinstance(self.pipelined, bool):
+            raise invalid("pipelined", "it must be True, False or None")
+        self.tls_context = None if files is None or self.pipelined is False else _tls_context(files)
+        self.follow_topology = options.get("follow_topology", True)
+        if not isinstance(self.follow_topology, bool):
+            raise invalid("follow_topology", "it must be True or False")
         # The first header makes a drained node refuse requests instead of forwarding them.
         self.headers: tuple[tuple[str, str], ...] = (("merganser-failover", "1"),)
         if token is not None:
@@ -94,7 +110,8 @@ class Settings:
         name = self.local_datacenter = options.get("local_datacenter")
         if name is not None and not (isinstance(name, str) and name):
             raise invalid("local_datacenter", "it must be the name of a datacenter, or None")
-        self.channel_options = list({**_CHANNEL_OPTIONS, **options.get("channel_options", {})}.items())
+        self.given_channel_options = dict(options.get("channel_options", {}))
+        self.channel_options = list({**_CHANNEL_OPTIONS, **self.given_channel_options}.items())
 
 
 def check_names(given: Iterable[str], known: Iterable[str]) -> None:
@@ -155,12 +172,16 @@ def parse_addresses(given: str | Iterable[str], *, has_tls: bool) -> list[str]:
     return list(dict.fromkeys(addresses))
 
 
-def _credentials(tls: FilePath | Tls) -> grpc.ChannelCredentials:
+def _tls_files(tls: FilePath | Tls) -> Tls:
     if not isinstance(tls, str | os.PathLike | Tls):
         raise invalid("tls", "it must be a directory of certificates, a `Tls`, or None for plaintext")
-    if not isinstance(tls, Tls):
-        ca, cert, key = (Path(tls, name) for name in ("ca.crt", "tls.crt", "tls.key"))
-        tls = Tls(ca, cert, key) if os.path.exists(cert) else Tls(ca)
+    if isinstance(tls, Tls):
+        return tls
+    ca, cert, key = (Path(tls, name) for name in ("ca.crt", "tls.crt", "tls.key"))
+    return Tls(ca, cert, key) if os.path.exists(cert) else Tls(ca)
+
+
+def _credentials(tls: Tls) -> grpc.ChannelCredentials:
     authority = _pem(tls.ca, "CERTIFICATE")
     if tls.cert is None and tls.key is None:
         return grpc.ssl_channel_credentials(authority)
@@ -169,6 +190,22 @@ def _credentials(tls: FilePath | Tls) -> grpc.ChannelCredentials:
     return grpc.ssl_channel_credentials(
         authority, _pem(tls.key, "PRIVATE KEY"), _pem(tls.cert, "CERTIFICATE")
     )
+
+
+def _tls_context(tls: Tls) -> ssl.SSLContext | None:
+    """Returns the same credentials for pipelines, or None if OpenSSL cannot read the files as they are."""
+    # A named pipe could not be read a second time.
+    if not all(path is None or os.path.isfile(path) for path in (tls.ca, tls.cert, tls.key)):
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["h2"])
+    try:
+        context.load_verify_locations(tls.ca)
+        if tls.cert is not None:
+            context.load_cert_chain(tls.cert, tls.key, password="")
+    except OSError:
+        return None
+    return context
 
 
 def _pem(path: FilePath, kind: str) -> bytes:

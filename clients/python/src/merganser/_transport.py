@@ -1,11 +1,13 @@
-"""gRPC calls to one node, blocking or with asyncio. Nothing else in this package does network I/O."""
+"""gRPC calls to one node, blocking or with asyncio. All network I/O of this package begins here."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, TypeVar, cast
 
@@ -14,11 +16,13 @@ from google.protobuf.message import Message
 
 from merganser import errors
 from merganser._decode import FailedCall, from_call
+from merganser._pipeline import Fields, Pipeline
 from merganser._settings import Settings
 
 Reply = TypeVar("Reply", bound=Message)
 
 _LOOPBACK_PREFIXES = ("localhost:", "127.", "[::1]:")
+_USE_PROXY = "grpc.enable_http_proxy"
 
 # Longer than the deadline of any call.
 _CLOSE_GRACE = 50 * 86_400
@@ -35,6 +39,8 @@ class Method(Generic[Reply]):
     reply: type[Reply]
     kind: Literal["unary_unary", "unary_stream", "stream_unary"] = "unary_unary"
     headers: tuple[tuple[str, str], ...] = ()
+    fields: Fields | None = None
+    """Set if it can be pipelined."""
 
 
 class Transport:
@@ -51,11 +57,22 @@ class Transport:
         # up the concurrent calls that a node allows.
         self._polls: dict[Any, set[Any]] = {}
         self._polls_lock = threading.Lock()
+        may_pipeline = _may_pipeline(address, settings, blocking=blocking)
+        self._pipeline = Pipeline(address, settings, blocking=blocking) if may_pipeline else None
 
-    async def call(
+    def call(
+        self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
+    ) -> Awaitable[Reply]:
+        """Sends a request that has one reply."""
+        if self._pipeline is None or method.fields is None or not isinstance(request, Message):
+            return self._call(method, request, timeout)
+        return self._pipeline.call(
+            method.fields, request, timeout, lambda left: self._call(method, request, left)
+        )
+
+    async def _call(
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
     ) -> Reply:
-        """Makes a call that has one reply."""
         stub, headers = self._stubs.get(method) or self._add_stub(method)
         try:
             call = stub(request, timeout=timeout, metadata=headers)
@@ -144,6 +161,8 @@ class Transport:
                 for call in polls:
                     call.cancel()
         self._stubs.clear()
+        if self._pipeline is not None:
+            await self._pipeline.close()
         if self._blocking:
             for channel in (self._channel, *self._polls):
                 channel.close()
@@ -164,7 +183,7 @@ class Transport:
         options = dict(settings.channel_options)
         if self.address.startswith(_LOOPBACK_PREFIXES):
             # gRPC would send even these connections to `https_proxy`.
-            options.setdefault("grpc.enable_http_proxy", 0)
+            options.setdefault(_USE_PROXY, 0)
         if settings.credentials is None:
             return api.insecure_channel(target, list(options.items()))
         return api.secure_channel(target, settings.credentials, list(options.items()))
@@ -181,6 +200,30 @@ class Transport:
         )
         headers = self._settings.headers + method.headers
         return stub, headers if self._blocking else grpc.aio.Metadata(*headers)
+
+
+def _may_pipeline(address: str, settings: Settings, *, blocking: bool) -> bool:
+    """Streams have connections of their own, which must not bypass what applies to those of grpcio."""
+    options = dict(settings.given_channel_options)
+    may_use_proxy = options.pop(_USE_PROXY, not address.startswith(_LOOPBACK_PREFIXES))
+    if options or (may_use_proxy and _has_proxy(address)):
+        return False
+    if settings.credentials is not None and settings.tls_context is None:
+        return False
+    if settings.pipelined is not None:
+        return settings.pipelined
+    # Tracing libraries wrap this function to see each call. Green threads cannot run an event loop.
+    is_traced = hasattr((grpc if blocking else grpc.aio).secure_channel, "__wrapped__")
+    has_green_threads = blocking and ("gevent.monkey" in sys.modules or "eventlet.patcher" in sys.modules)
+    return not is_traced and not has_green_threads
+
+
+def _has_proxy(address: str) -> bool:
+    if not any(os.environ.get(name) for name in ("grpc_proxy", "https_proxy", "http_proxy")):
+        return False
+    host = "." + address.rpartition(":")[0]
+    exempt = os.environ.get("no_grpc_proxy", os.environ.get("no_proxy", "")).split(",")  # noqa: SIM112
+    return not any(host.endswith("." + name.strip().lstrip(".")) for name in exempt if name.strip())
 
 
 async def sleep(seconds: float, *, blocking: bool) -> None:
