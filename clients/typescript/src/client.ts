@@ -44,8 +44,9 @@ export interface ConfigureKeyspaceOptions extends PolicyOptions {
 }
 
 /**
- * Creates a client for the nodes at these `HOST:PORT` addresses, given as an array or separated by commas. It uses
- * the first node until that fails, and then the next. Connections are opened by the first request that needs them.
+ * Creates a client for the nodes at these `HOST:PORT` addresses, given as an array or separated by commas. A
+ * request goes to a primary of its key among them, or else to the first node that works. Connections are opened by the
+ * first request that needs them.
  */
 export async function connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
   const given: unknown = typeof addresses === "string" ? addresses.split(",") : addresses;
@@ -60,9 +61,14 @@ export async function connect(addresses: string | readonly string[], options: Co
   if (datacenter !== undefined && (typeof datacenter !== "string" || datacenter === "")) {
     throw new InvalidArgument("localDatacenter must be the name of a datacenter");
   }
+  const { pipelined, followTopology = true } = options;
+  for (const [name, value] of Object.entries<unknown>({ pipelined, followTopology })) {
+    if (value !== undefined && typeof value !== "boolean") throw new InvalidArgument(`${name} must be true or false`);
+  }
   const tls = options.tls === undefined ? undefined : await readTls(options.tls);
-  const settings = { tls, token: await readToken(options), attemptTimeoutMs: limits.attemptTimeoutMs };
-  return new Client(new Cluster(new Nodes(seeds, datacenter, (address) => new Link(address, settings)), limits));
+  const settings = { tls, token: await readToken(options), attemptTimeoutMs: limits.attemptTimeoutMs, pipelined };
+  const nodes = new Nodes(seeds, datacenter, (address) => new Link(address, settings));
+  return new Client(new Cluster(nodes, limits, followTopology));
 }
 
 /** A client for one cluster, from `connect`. Share one in a program. An idle client does not keep the process alive. */

@@ -5,10 +5,12 @@ import { abortError, wait } from "./abort.js";
 import type { Nodes } from "./datacenter.js";
 import { Closed, type MerganserError, NotEnoughReplicas, NotServing, Unavailable, UncertainChange } from "./errors.js";
 import { typed } from "./failures.js";
+import type { TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { timeout, toRequestId } from "./input.js";
 import type { Attempt, Link } from "./link.js";
 import type { CallOptions } from "./options.js";
 import { mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
+import { type Placed, Router } from "./routing.js";
 
 /** The least default timeout of a change, because every node may have to compile a plugin. */
 export const CHANGE_TIMEOUT_MS = 30_000;
@@ -42,18 +44,23 @@ export interface Request<T> {
   /** The error of an earlier call that sent the same write. */
   readonly earlier?: MerganserError;
   readonly failed?: FailedAttempt;
+  /** The key whose primaries are tried first. */
+  readonly target?: Placed;
   send(link: Link, attempt: Attempt, isRetry: boolean): Promise<T>;
 }
 
 export class Cluster {
   readonly limits: Limits;
   readonly #nodes: Nodes;
+  readonly #router: Router | undefined;
   #isClosed = false;
   readonly #clientId = randomBytes(8);
   #sequence = 0n;
 
-  constructor(nodes: Nodes, limits: Limits) {
+  constructor(nodes: Nodes, limits: Limits, followsTopology: boolean) {
     this.#nodes = nodes;
+    const ask = (link: Link) => this.#ask(link, { deadline: performance.now() + limits.attemptTimeoutMs });
+    this.#router = followsTopology ? new Router(nodes, ask) : undefined;
     this.limits = limits;
   }
 
@@ -105,11 +112,12 @@ export class Cluster {
     throw new Unavailable(`${link.address}: it is not in datacenter \`${this.#nodes.datacenter ?? ""}\``, false);
   }
 
-  async #ask(link: Link, attempt: Attempt): Promise<void> {
+  async #ask(link: Link, attempt: Attempt): Promise<TopologyReply> {
     const reply = await link.topology(attempt);
     // Recording it may open connections.
     if (this.#isClosed) throw new Closed("the client is closed");
     this.#nodes.record(link, reply);
+    return reply;
   }
 
   /** Returns the limits of an attempt that begins now. */
@@ -123,7 +131,12 @@ export class Cluster {
    */
   report(link: Link, error: MerganserError, { signal }: Attempt, waitedMs: number): void {
     if (signal?.aborted && waitedMs < SILENT_AFTER_MS) return;
-    if (error instanceof Unavailable || error instanceof NotServing) this.#nodes.demote(link);
+    if (error instanceof Unavailable || error instanceof NotServing) this.#demote(link);
+  }
+
+  #demote(link: Link): void {
+    this.#nodes.demote(link);
+    this.#router?.demote(link);
   }
 
   /** Sends a request that is repeated only if it certainly had no effect. */
@@ -150,8 +163,8 @@ export class Cluster {
   }
 
   async #tryInTurn<T>(request: Request<T>): Promise<T> {
-    const { kind, limits, failed, earlier } = request;
-    const { usable } = this.#nodes;
+    const { kind, limits, failed, earlier, target } = request;
+    const usable = target && this.#router ? this.#router.order(target) : this.#nodes.usable;
     const links = failed && !usable.includes(failed.link) ? [failed.link, ...usable] : usable;
     const writes = new WriteAttempts();
     if (earlier) writes.record(earlier);
@@ -168,7 +181,7 @@ export class Cluster {
       if (!failure) {
         try {
           const reply = await request.send(link, isSlow ? limits : this.attempt(limits), attempts > 1);
-          if (tooFew && tooFew.link !== link) this.#nodes.demote(tooFew.link);
+          if (tooFew && tooFew.link !== link) this.#demote(tooFew.link);
           return reply;
         } catch (error) {
           failure = { link, error: typed(error), at: performance.now() };

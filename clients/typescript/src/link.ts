@@ -17,6 +17,7 @@ import {
   type WatchReply,
   type WatchRequest,
 } from "./generated/merganser/v1/kv.js";
+import { Pipeline, PIPELINED } from "./pipeline.js";
 
 /** How long a reading of the node's clock is used. Clocks drift apart by a few milliseconds in this time. */
 const CLOCK_FRESH_MS = 30_000;
@@ -64,6 +65,7 @@ export interface LinkSettings {
   readonly tls: SecureContext | undefined;
   readonly token: string | undefined;
   readonly attemptTimeoutMs: number;
+  readonly pipelined: boolean | undefined;
 }
 
 /** A reading of the node's clock, and the local time at which it arrived. */
@@ -86,6 +88,7 @@ export class Link {
   /** Further connections for watches, whose polls would use up the concurrent calls that a node allows on the first. */
   readonly #pollers: { client: Client; calls: Set<{ cancel(): void }> }[] = [];
   readonly #headers = new Metadata();
+  readonly #pipeline: Pipeline | undefined;
   #clock: Clock | undefined;
   /** The `Now` call in flight, which concurrent writes share. */
   #reading: Promise<Clock> | undefined;
@@ -103,9 +106,17 @@ export class Link {
     this.#client = this.#connect();
     this.#headers.set("merganser-failover", "1");
     if (settings.token !== undefined) this.#headers.set("authorization", `Bearer ${settings.token}`);
+    // OpenTelemetry wraps this method to give each call a span, which requests on a stream would lack.
+    const isInstrumented = "__wrapped" in Reflect.get(Client.prototype, "makeUnaryRequest");
+    if (settings.pipelined ?? !isInstrumented) {
+      const { path, responseDeserialize: decode } = KvService.pipeline;
+      const begin = () => this.#client.makeBidiStreamRequest(path, (bytes: Buffer) => bytes, decode, this.#headers);
+      this.#pipeline = new Pipeline(address, begin, settings.pipelined === true, settings.attemptTimeoutMs);
+    }
   }
 
   close(): void {
+    this.#pipeline?.close();
     this.#client.close();
     for (const { client, calls } of this.#pollers) {
       for (const call of calls) call.cancel();
@@ -114,6 +125,14 @@ export class Link {
   }
 
   call<Request, Reply>(method: Method<Request, Reply>, request: Request, attempt: Attempt): Promise<Reply> {
+    const fields = PIPELINED.get(method.path);
+    if (!fields || !this.#pipeline) return this.#unary(method, request, attempt);
+    const isValid = attempt.traceparent === undefined || TRACEPARENT.test(attempt.traceparent);
+    const checked = isValid ? attempt : { ...attempt, traceparent: undefined };
+    return this.#pipeline.call(fields, request, checked, () => this.#unary(method, request, attempt));
+  }
+
+  #unary<Request, Reply>(method: Method<Request, Reply>, request: Request, attempt: Attempt): Promise<Reply> {
     return this.#start(method, attempt, (headers, options, done) => {
       const { path, requestSerialize, responseDeserialize } = method;
       return this.#client.makeUnaryRequest(

@@ -33,6 +33,16 @@ export interface ConnectOptions {
    * one. Default: that of the first node that responds.
    */
   localDatacenter?: string;
+  /**
+   * Whether small requests share a stream, which costs much less CPU time than a call for each. With true, even a lone
+   * request waits for a stream. Default: they do while several are in flight.
+   */
+  pipelined?: boolean;
+  /**
+   * Whether a request goes to a primary of its key, if the client has its address. With false, all go to the first
+   * address that works. Default: true.
+   */
+  followTopology?: boolean;
 }
 
 export interface CallOptions {

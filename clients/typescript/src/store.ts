@@ -11,6 +11,7 @@ import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOption
 import { quorum, replacedBy, type Target, targetOf, timed, withoutBase, type Write } from "./requests.js";
 import { type Outcome, type QueryResult, toWritten, type Written } from "./results.js";
 import { mayHaveApplied } from "./retry.js";
+import type { Placed } from "./routing.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
 
 /** Identifies a write for a lookup. */
@@ -51,7 +52,7 @@ export class Store {
   }
 
   /** Makes a call that changes nothing. */
-  read<Request extends { timeoutMs: number }, Reply>(
+  read<Request extends Placed & { timeoutMs: number }, Reply>(
     method: Method<Request, Reply>,
     request: Request,
     options: CallOptions,
@@ -59,6 +60,7 @@ export class Store {
     return this.cluster.run({
       kind: "read",
       limits: this.cluster.begin(options),
+      target: request,
       send: (link, attempt) => link.call(method, { ...request, timeoutMs: nodeTimeoutMs(attempt) }, attempt),
     });
   }
@@ -80,7 +82,8 @@ export class Store {
   }
 
   getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
-    return this.cluster.run({ kind: "read", limits, failed, send: (link, attempt) => link.get(request, attempt) });
+    const send = (link: Link, attempt: Attempt): Promise<wire.GetReply> => link.get(request, attempt);
+    return this.cluster.run({ kind: "read", limits, failed, target: request, send });
   }
 
   /** Makes an entry of the reply to a get, and records it in the session. */
@@ -165,7 +168,8 @@ export class Store {
     };
     try {
       const limits = sending.limits ?? this.cluster.begin(options);
-      const written = this.recordWrite(write, await this.cluster.run({ kind: "write", limits, earlier, failed, send }));
+      const reply = await this.cluster.run({ kind: "write", limits, earlier, failed, target: targetOf(write), send });
+      const written = this.recordWrite(write, reply);
       onWritten?.(written);
       return written;
     } catch (error) {

@@ -1,12 +1,14 @@
-// The retry rules against the tables that all clients share.
+// The retry rules and the ring against the tables that all clients share.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { type MerganserError, Unavailable, Uncertain } from "../src/errors.js";
 import { fromProblem } from "../src/failures.js";
+import { TopologyReply } from "../src/generated/merganser/v1/cluster.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { mayHaveApplied, nextStep, WriteAttempts } from "../src/retry.js";
+import { Ring } from "../src/ring.js";
 
 function table(name: string) {
   return JSON.parse(readFileSync(new URL(`../../../conformance/${name}.json`, import.meta.url), "utf8"));
@@ -72,4 +74,25 @@ test("every detail of the protocol has its own error", () => {
   assert.ok(details.length > 20);
   for (const [name] of details)
     assert.equal(fromProblem(wire.Problem.create({ [name]: {} })).name.toLowerCase(), name.toLowerCase());
+});
+
+test("primaries", () => {
+  for (const row of table("rings")) {
+    const nodes = row.nodes.map((node: { name: string; seed?: string }) => {
+      return { ...node, seed: node.seed && BigInt(node.seed), clientAddress: node.name, up: true };
+    });
+    const ring = new Ring(TopologyReply.create({ nodes, keyspaces: [{ name: "k", id: row.keyspace_id, n: row.n }] }));
+    row.primaries.forEach((expected: string, number: number) => {
+      assert.equal(ring.primaries("k", Buffer.from(`key-${number}`)).join(" "), expected);
+    });
+    assert.deepEqual(ring.primaries("unknown", Buffer.from("key")), []);
+  }
+});
+
+test("an absurd ring is empty", () => {
+  for (const weight of [NaN, Infinity, -1, 100_000]) {
+    const nodes = [{ name: "a", clientAddress: "a", up: true, weight, vnodes: 256 }];
+    const ring = new Ring(TopologyReply.create({ nodes, keyspaces: [{ name: "k", n: 1 }] }));
+    assert.deepEqual(ring.primaries("k", Buffer.from("key")), []);
+  }
 });

@@ -1,8 +1,8 @@
 // Compares the client's throughput with that of the bare stubs, on a running `merganser dev`.
 //
-// The stubs send what docs/how-to/use-grpc-stubs.md asks for: a deadline and a request id. Short rounds of the two
-// alternate, so that a change in the machine's load affects both. The ratio of their CPU times shows what the ratio
-// of throughputs would be if the cluster were never the bottleneck.
+// The stubs make unary calls, with what docs/how-to/use-grpc-stubs.md asks for: a deadline and a request id. Short
+// rounds of the two alternate, so that a change in the machine's load affects both. The ratio of their CPU times shows
+// what the ratio of throughputs would be if the cluster were never the bottleneck.
 
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -13,9 +13,9 @@ import { GetRequest, KvClient, PutRequest } from "../src/generated/merganser/v1/
 import { connect } from "../src/index.js";
 
 const KEYSPACE = "typescript-bench";
-const KEYS = Array.from({ length: 200 }, (_, number) => Buffer.from(`key-${number}`));
+const KEYS = Array.from({ length: 640 }, (_, number) => Buffer.from(`key-${number}`));
 const VALUE = randomBytes(1024);
-const WARM_UP_ROUNDS = 5;
+const WARM_UP_ROUNDS = 3;
 
 type Call = (key: Buffer) => Promise<unknown>;
 
@@ -88,7 +88,7 @@ const client: Record<string, Call> = {
 
 const [ca, key, cert] = ["ca.crt", "tls.key", "tls.crt"].map((name) => readFileSync(join(flags.tls, name)));
 const stub = new KvClient(flags.node, credentials.createSsl(ca, key, cert));
-for (const inFlight of [1, 20]) {
+for (const inFlight of [1, 64]) {
   for (const [name, call] of Object.entries(stubCalls(stub))) await compare(name, inFlight, call, client[name]);
 }
 stub.close();

@@ -30,6 +30,8 @@ interface Command {
   timeout_ms?: number;
   attempt_timeout_ms?: number;
   attempts_max?: number;
+  pipelined?: boolean;
+  follow_topology?: boolean;
   keyspace: string;
   key: Data;
   sort_key?: Data;
@@ -137,7 +139,8 @@ async function perform(command: Command): Promise<object> {
       await Promise.all(idle.splice(0));
       sessions.clear();
       const limits = { timeoutMs: timeout_ms, attemptTimeoutMs: attempt_timeout_ms, attemptsMax: attempts_max };
-      db = await connect(command.addresses, { tls, token, localDatacenter: command.local_datacenter, ...limits });
+      const routing = { localDatacenter: command.local_datacenter, followTopology: command.follow_topology };
+      db = await connect(command.addresses, { tls, token, pipelined: command.pipelined, ...routing, ...limits });
       return {};
     }
     case "value": {
