@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	inFlight      = 32
+	inFlight      = 64
 	callsPerRound = 1024
 )
 
-// BenchmarkAgainstStubs compares the client with the bare stubs on the same connections, in alternating rounds.
+// BenchmarkAgainstStubs compares the client with unary calls on the same connections, in alternating rounds.
 // It uses the cluster in MERGANSER_NODE and MERGANSER_TLS, where it creates the keyspace go-benchmark. Without
 // one it uses a node in this process that does no work, which makes the client's share as large as it can be.
 func BenchmarkAgainstStubs(b *testing.B) {

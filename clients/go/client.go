@@ -37,6 +37,7 @@ const maxReplyBytes = 64 << 20
 type Client struct {
 	settings
 	links    []*link
+	router   router
 	located  bool // whether Connect has found a node of the client's datacenter
 	idPrefix [8]byte
 	sequence atomic.Uint64
@@ -44,9 +45,9 @@ type Client struct {
 }
 
 // Connect connects to the nodes at addresses, which are HOST:PORT separated by commas, and waits until one of
-// them responds. The client spreads keys over these nodes and fails over among them. It uses only those in
-// the datacenter of the first one that responds, and discovers no others, unless [LocalDatacenter] is given.
-// Without a TLS option, it uses plaintext.
+// them responds. The client prefers a key's primaries among these nodes, and fails over to the others. It uses
+// only those in the datacenter of the first one that responds, and discovers no others, unless
+// [LocalDatacenter] is given. Without a TLS option, it uses plaintext.
 func Connect(ctx context.Context, addresses string, options ...Option) (*Client, error) {
 	c := &Client{settings: settings{
 		timeout:        10 * time.Second,
@@ -108,6 +109,7 @@ func (c *Client) addLink(address string) *Error {
 	if err != nil {
 		return wrap(ErrInvalidArgument, err)
 	}
+	link.pipeline = newPipeline(link.kv, &c.settings)
 	c.links = append(c.links, link)
 	return nil
 }

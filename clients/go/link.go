@@ -24,6 +24,7 @@ type link struct {
 	conn       *grpc.ClientConn
 	kv         pb.KvClient
 	polls      *pollConns
+	pipeline   *pipeline // nil if requests are not pipelined
 	failedAt   atomic.Pointer[time.Time]
 	location   atomic.Int32 // locationUnknown, locationLocal or locationRemote
 	confirming atomic.Bool  // whether the node is being asked for its datacenter in the background

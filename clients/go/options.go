@@ -29,6 +29,9 @@ type settings struct {
 	datacenter              string
 	headers                 []string
 	dial                    []grpc.DialOption
+	hasDialOptions          bool
+	pipelined               *bool
+	ignoresTopology         bool
 }
 
 // Option configures [Connect].
@@ -70,17 +73,39 @@ func LocalDatacenter(name string) Option {
 	}
 }
 
-// DialOptions adds options to each gRPC connection, such as a dialer or a stats handler for tracing.
+// Pipelined sets whether small requests share a stream, which costs much less CPU time than a call for each. With
+// true, even a lone request waits for a stream. By default, they do while several are in flight.
+func Pipelined(pipelined bool) Option {
+	return func(s *settings) error {
+		s.pipelined = &pipelined
+		return nil
+	}
+}
+
+// FollowTopology sets whether a request goes to a primary of its key, if the client has its address. With false,
+// a hash of the key chooses among the addresses. The default is true.
+func FollowTopology(follow bool) Option {
+	return func(s *settings) error {
+		s.ignoresTopology = !follow
+		return nil
+	}
+}
+
+// DialOptions adds options to each gRPC connection, such as a dialer or a stats handler for tracing. So that those
+// see each request, the client then pipelines only with [Pipelined].
 func DialOptions(options ...grpc.DialOption) Option {
 	return func(s *settings) error {
-		s.dial = append(s.dial, options...)
+		s.dial, s.hasDialOptions = append(s.dial, options...), true
 		return nil
 	}
 }
 
 // TLSConfig enables TLS with the given configuration.
 func TLSConfig(config *tls.Config) Option {
-	return DialOptions(grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	return func(s *settings) error {
+		s.dial = append(s.dial, grpc.WithTransportCredentials(credentials.NewTLS(config)))
+		return nil
+	}
 }
 
 // TLSDir enables TLS with a directory that "merganser dev" or "merganser cert client" wrote: ca.crt and, if the

@@ -26,7 +26,7 @@ func (k *Keyspace) get(ctx context.Context, key string, want pb.Want) (*Entry, e
 		return nil, err
 	}
 	g := k.newGet(key, want)
-	return g.finish(k.client.newRequest(ctx, reading, key).run(ctx, g.send))
+	return g.finish(k.newRequest(ctx, reading, key).run(ctx, g.send))
 }
 
 // get is one get, alone or in a batch.
@@ -44,7 +44,7 @@ func (k *Keyspace) newGet(key string, want pb.Want) *get {
 
 func (g *get) send(a attempt) (err *Error) {
 	g.message.TimeoutMs = a.timeoutMs()
-	if g.reply, err = unary(a, a.node.kv.Get, g.message); err.isReplyTooLarge() {
+	if g.reply, err = pipelined(a, a.node.kv.Get, g.message, (*pb.PipelineReply).GetGet); err.isReplyTooLarge() {
 		return g.stream(a)
 	}
 	return err
@@ -115,9 +115,9 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	}
 	message := &pb.QueryRequest{Keyspace: k.name, Key: []byte(key), Path: path, Read: k.quorum(k.read), AtLeast: k.session.known(key)}
 	var reply *pb.QueryReply
-	err := k.client.newRequest(ctx, reading, key).run(ctx, func(a attempt) (err *Error) {
+	err := k.newRequest(ctx, reading, key).run(ctx, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
-		reply, err = unary(a, a.node.kv.Query, message)
+		reply, err = pipelined(a, a.node.kv.Query, message, (*pb.PipelineReply).GetQuery)
 		return err
 	})
 	if err == nil {

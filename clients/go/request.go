@@ -39,6 +39,8 @@ type attempt struct {
 	node *link
 	// replyBy is slightly before the deadline of ctx, so that the node's typed error arrives in time.
 	replyBy time.Time
+	// metadata holds the headers that the caller has put into its context.
+	metadata metadata.MD
 }
 
 func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request {
@@ -62,7 +64,8 @@ func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 	attemptCtx, cancel := context.WithDeadline(ctx, now.Add(limit))
 	defer cancel()
 	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
-	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond))}
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond)), headers}
 	err := r.client.confirm(a)
 	if err == nil {
 		err = send(a)

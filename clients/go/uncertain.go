@@ -30,7 +30,7 @@ func (u *UncertainError) Unwrap() error { return u.err }
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
-	r := w.keyspace.client.newRequest(ctx, writing, w.key)
+	r := w.keyspace.newRequest(ctx, writing, w.key)
 	r.effect.unknown = &Error{Message: "an earlier attempt has an unknown effect", Problem: u.err.Problem}
 	return w.finish(r.run(ctx, w.send))
 }
@@ -47,7 +47,7 @@ func (u *UncertainError) Applied(ctx context.Context) (bool, error) {
 		message.Write = &pb.OutcomeRequest_Dot{Dot: u.Dot}
 	}
 	var reply *pb.OutcomeReply
-	err := k.client.newRequest(ctx, reading, key).run(ctx, func(a attempt) (err *Error) {
+	err := k.newRequest(ctx, reading, key).run(ctx, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = unary(a, a.node.kv.GetOutcome, message)
 		return err

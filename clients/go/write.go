@@ -138,7 +138,7 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 	if w.invalid != nil {
 		return nil, w.invalid
 	}
-	return w.finish(w.keyspace.client.newRequest(ctx, writing, w.key).run(ctx, w.send))
+	return w.finish(w.keyspace.newRequest(ctx, writing, w.key).run(ctx, w.send))
 }
 
 func (w *write) send(a attempt) *Error {
@@ -185,16 +185,16 @@ func (w *write) sendOnce(a attempt) *Error {
 	w.stamp(a, until)
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
-		w.reply, err = unary(a, a.node.kv.Put, message)
+		w.reply, err = pipelined(a, a.node.kv.Put, message, (*pb.PipelineReply).GetWrite)
 		if err != nil && err.unknownEffect {
 			message.RefuseOverlap = false // A retry could overlap with this attempt.
 		}
 	case *pb.PatchRequest:
 		w.reply, err = unary(a, a.node.kv.Patch, message)
 	case *pb.DeleteRequest:
-		w.reply, err = unary(a, a.node.kv.Delete, message)
+		w.reply, err = pipelined(a, a.node.kv.Delete, message, (*pb.PipelineReply).GetWrite)
 	case *pb.ApplyRequest:
-		w.reply, err = unary(a, a.node.kv.Apply, message)
+		w.reply, err = pipelined(a, a.node.kv.Apply, message, (*pb.PipelineReply).GetWrite)
 	}
 	return err
 }

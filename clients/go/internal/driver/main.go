@@ -52,12 +52,14 @@ type command struct {
 	Session, Backwards, Force, Resolve bool
 	Copies                             []*merganser.Copies
 	Pick                               *int
+	Pipelined                          *bool
 	Count, Concurrency                 int
 	Amount                             int64
 	JSON                               json.RawMessage
 
 	SortKey          blob    `json:"sort_key"`
 	LocalDatacenter  *string `json:"local_datacenter"`
+	FollowTopology   *bool   `json:"follow_topology"`
 	ContentType      string  `json:"content_type"`
 	RequestID        *string `json:"request_id"`
 	IfUnchanged      *bool   `json:"if_unchanged"`

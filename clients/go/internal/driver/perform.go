@@ -272,6 +272,12 @@ func (d *driver) connect(ctx context.Context, c *command) (err error) {
 	if c.LocalDatacenter != nil {
 		options = append(options, merganser.LocalDatacenter(*c.LocalDatacenter))
 	}
+	if c.Pipelined != nil {
+		options = append(options, merganser.Pipelined(*c.Pipelined))
+	}
+	if c.FollowTopology != nil {
+		options = append(options, merganser.FollowTopology(*c.FollowTopology))
+	}
 	addIf(c.Token != "", merganser.Token(c.Token))
 	addIf(c.TimeoutMs != 0, merganser.Timeout(time.Duration(c.TimeoutMs)*time.Millisecond))
 	addIf(c.AttemptTimeoutMs != 0, merganser.AttemptTimeout(time.Duration(c.AttemptTimeoutMs)*time.Millisecond))
