@@ -110,3 +110,30 @@ fn a_node_with_absurd_numbers_takes_no_memory_and_stays_reachable() {
     assert_eq!(topology.ring.nodes().len(), 1);
     assert_eq!(topology.candidates(None, &[], |_| Reach::Untried).len(), 4);
 }
+
+/// The other clients compute the ring by themselves, and check it against the same table.
+#[test]
+fn primaries_match_the_shared_table() {
+    let rows: Vec<serde_json::Value> =
+        serde_json::from_str(include_str!("../../clients/conformance/rings.json")).unwrap();
+    for row in rows {
+        let nodes = row["nodes"].as_array().unwrap().iter().map(|given| v1::TopologyNode {
+            zone: given["zone"].as_str().unwrap_or_default().into(),
+            weight: given["weight"].as_f64().unwrap(),
+            vnodes: given["vnodes"].as_u64().unwrap() as u32,
+            seed: given["seed"].as_str().map(|seed| seed.parse().unwrap()),
+            ..node(given["name"].as_str().unwrap(), true)
+        });
+        let [n, id] = ["n", "keyspace_id"].map(|field| row[field].as_u64().unwrap() as u32);
+        let topology = Topology::from_wire(v1::TopologyReply {
+            nodes: nodes.collect(),
+            keyspaces: vec![v1::TopologyKeyspace { name: "k".into(), n, id }],
+            ..Default::default()
+        });
+        for (number, expected) in row["primaries"].as_array().unwrap().iter().enumerate() {
+            let primaries = topology.primaries("k", format!("key-{number}").as_bytes());
+            let names: Vec<&str> = primaries.iter().map(|member| &*member.name).collect();
+            assert_eq!(*expected, names.join(" "), "keyspace {id}, key {number}");
+        }
+    }
+}

@@ -44,7 +44,8 @@ pub(crate) async fn await_health(cluster: &LocalCluster) -> Result<()> {
 }
 
 async fn check_data(driver: &mut Driver, cluster: &LocalCluster) -> Result<()> {
-    driver.ok(connect(cluster)).await?;
+    // The table of behaviors makes such calls without pipelining.
+    driver.ok(with(connect(cluster), json!({"pipelined": true}))).await?;
     let failures = scenarios!(
         (driver);
         data::siblings_are_never_the_value,
@@ -69,12 +70,12 @@ async fn check_access(driver: &mut Driver, cluster: &LocalCluster, token: &Value
     let (connect, put) = (|fields| with(connect(cluster), fields), key.put("milk", "blind"));
     // Each node learns of the user in its own time.
     eventually(async || {
-        same!(driver.code_after(connect(json!({"token": token})), key.get()).await?, "ok");
-        same!(driver.code(put.clone()).await?, "missing_right");
-        same!(
-            driver.code_after(connect(json!({"token": "merganser_00"})), key.get()).await?,
-            "missing_right"
-        );
+        for pipelined in [false, true] {
+            let with_token = |token: &Value| connect(json!({"token": token, "pipelined": pipelined}));
+            same!(driver.code_after(with_token(token), key.get()).await?, "ok");
+            same!(driver.code(put.clone()).await?, "missing_right");
+            same!(driver.code_after(with_token(&json!("merganser_00")), key.get()).await?, "missing_right");
+        }
         Ok(())
     })
     .await?;

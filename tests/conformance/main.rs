@@ -36,6 +36,7 @@ mod driver;
 mod examples;
 mod faults;
 mod merges;
+mod pipelines;
 mod retries;
 mod routes;
 mod rust;
@@ -48,6 +49,7 @@ mod watch;
 mod wire;
 
 use driver::Driver;
+use futures::{FutureExt as _, future::join3};
 use script::Script;
 use std::{io::Write as _, time::Duration};
 use tokio::time::MissedTickBehavior;
@@ -71,10 +73,10 @@ async fn eventually<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> a
     }
 }
 
-async fn check_on_scripted_nodes(client: &'static str) {
-    let Some(mut driver) = Driver::start(client).await else { return };
+/// Runs the scenarios that hold whether requests are unary calls or pipelined.
+async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String> {
     let failures = scenarios!(
-        (&mut driver, &Script::start().await);
+        (&mut driver, &Script::start(is_pipelined).await);
         retries::each_failure_has_its_code,
         retries::each_failure_has_its_next_node,
         retries::attempts_follow_the_steps,
@@ -118,6 +120,37 @@ async fn check_on_scripted_nodes(client: &'static str) {
         datacenters::an_unknown_datacenter_is_refused,
         datacenters::an_older_node_is_in_default,
     );
+    let way = if is_pipelined { "pipelined" } else { "by default" };
+    failures.into_iter().map(|failure| format!("{way}, {failure}")).collect()
+}
+
+async fn check_pipelining(mut driver: Driver) -> Vec<String> {
+    // The Rust client pipelines only on request.
+    if driver.client == "rust" {
+        return Vec::new();
+    }
+    scenarios!(
+        (&mut driver, &Script::start(false).await);
+        pipelines::only_overlapping_requests_are_pipelined,
+        pipelines::it_can_be_switched_off,
+        pipelines::a_slow_request_holds_up_no_other,
+        pipelines::a_path_without_streams_fails_no_write,
+        pipelines::a_streams_status_is_not_a_writes,
+        pipelines::a_large_value_is_unary,
+        pipelines::a_stream_stays_below_a_mebibyte,
+        pipelines::requests_go_to_a_primary,
+    )
+}
+
+async fn check_on_scripted_nodes(client: &'static str) {
+    let Some(driver) = Driver::start(client).await else { return };
+    let (second, third) = (driver.another().unwrap(), driver.another().unwrap());
+    let checks = join3(
+        check_either_way(driver, false).boxed_local(),
+        check_either_way(second, true).boxed_local(),
+        check_pipelining(third).boxed_local(),
+    );
+    let failures = <[_; 3]>::from(checks.await).concat();
     assert!(failures.is_empty(), "{client}:\n{}", failures.join("\n"));
 }
 

@@ -9,9 +9,10 @@ use crate::{
     topology::{self, Place},
 };
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use merganser_proto::v1::{
-    self, cluster_server, keyspaces_server, kv_server, pipeline_request::Request as Asked, write_item::Write,
+    self, cluster_server, keyspaces_server, kv_server, pipeline_reply, pipeline_request::Request as Asked,
+    write_item::Write,
 };
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -20,13 +21,27 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Instant,
 };
-use tokio::{net::TcpListener, task::JoinSet};
-use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::server::TcpIncoming};
+use tokio::{net::TcpListener, sync::Notify, task::JoinSet};
+use tonic::{
+    Code, Extensions, Request, Response, Status, metadata::MetadataMap, transport::server::TcpIncoming,
+};
 
 /// The uptime that every node reports.
 pub(crate) const RUNNING_MS: u64 = 5_000_000_000;
 /// The most concurrent calls that a node allows on one connection.
 pub(crate) const CALLS_MAX: u32 = 100;
+/// The header that a node adds to the requests of a pipeline, with the stream's number.
+const STREAM_HEADER: &str = "scripted-stream";
+
+/// What becomes of a call of `Pipeline`.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Streams {
+    #[default]
+    Served,
+    Refused,
+    /// It gets no response, as at a proxy that waits for the end of the requests.
+    Buffered,
+}
 
 /// The answer to one request, or to one item of a batch.
 #[derive(Clone, Debug)]
@@ -35,7 +50,11 @@ pub(crate) enum Answer {
     Problem(v1::Problem),
     /// A problem with a detail that no client knows.
     Future(v1::Problem),
+    /// A status without details, which ends a pipeline.
+    Status(Code),
     Silence,
+    /// A healthy answer that waits for a notification.
+    After(Arc<Notify>),
     Get(v1::GetReply),
     Frames(Vec<v1::get_frame::Frame>),
     Page(v1::ScanReply),
@@ -63,6 +82,11 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
+    /// Returns the number of the pipeline that it came on, if any.
+    pub(crate) fn stream(&self) -> Option<&[u8]> {
+        self.headers.get(STREAM_HEADER).map(|number| number.as_bytes())
+    }
+
     pub(crate) fn poll(&self) -> anyhow::Result<&v1::WatchRequest> {
         self.poll.as_ref().ok_or_else(|| anyhow::anyhow!("expected a poll: {self:?}"))
     }
@@ -98,6 +122,8 @@ pub(crate) struct State {
     pub(crate) topology_calls: usize,
     /// The node that answers no request on data.
     pub(crate) silent: Option<usize>,
+    pub(crate) streams: Streams,
+    pub(crate) streams_opened: usize,
 }
 
 impl State {
@@ -109,6 +135,8 @@ impl State {
 
 pub(crate) struct Script {
     pub(crate) addresses: Vec<String>,
+    /// Whether clients are told to pipeline even lone requests.
+    is_pipelined: bool,
     state: Arc<Mutex<State>>,
     places: Arc<Mutex<Vec<Place>>>,
     /// Dropping this stops the nodes.
@@ -116,7 +144,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    pub(crate) async fn start() -> Script {
+    pub(crate) async fn start(is_pipelined: bool) -> Script {
         let (state, mut addresses, mut servers) = (Arc::default(), Vec::new(), JoinSet::new());
         let places = Arc::default();
         for index in 0..3 {
@@ -134,7 +162,7 @@ impl Script {
                 .add_service(keyspaces_server::KeyspacesServer::new(node));
             servers.spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
         }
-        let script = Script { addresses, state, places, _servers: servers };
+        let script = Script { addresses, is_pipelined, state, places, _servers: servers };
         script.place([""; 3], None);
         script
     }
@@ -154,7 +182,10 @@ impl Script {
 
     /// Returns the command that connects to these nodes, with timeouts that a loaded machine does not reach.
     pub(crate) fn connect_command(&self, options: Value) -> Value {
-        let connect = json!({"op": "connect", "addresses": self.addresses, "timeout_ms": 60_000, "attempt_timeout_ms": 20_000});
+        let mut connect = json!({"op": "connect", "addresses": self.addresses, "timeout_ms": 60_000, "attempt_timeout_ms": 20_000});
+        if self.is_pipelined {
+            connect["pipelined"] = true.into();
+        }
         with(connect, options)
     }
 
@@ -206,6 +237,11 @@ fn status(problem: &v1::Problem, unknown_field: &[u8]) -> Status {
     Status::with_details(code, &problem.message, details.encode_to_vec().into())
 }
 
+fn problem_in(status: &Status) -> Option<v1::Problem> {
+    let details = tonic_types::Status::decode(status.details()).ok()?.details;
+    v1::Problem::decode(&details.first()?.value[..]).ok()
+}
+
 #[derive(Clone)]
 struct Node {
     index: usize,
@@ -250,9 +286,46 @@ impl Node {
             Answer::Problem(problem) => Err(status(&problem, &[])),
             // An empty message in field 59.
             Answer::Future(problem) => Err(status(&problem, &[0xda, 0x03, 0x00])),
+            Answer::Status(code) => Err(Status::new(code, "scripted")),
             Answer::Silence => std::future::pending().await,
+            Answer::After(release) => {
+                release.notified().await;
+                Ok(Answer::Healthy)
+            }
             answer => Ok(answer),
         }
+    }
+
+    /// Answers a request of a pipeline like its unary call. A failure without a problem ends the stream.
+    async fn pipelined(
+        self,
+        headers: MetadataMap,
+        request: v1::PipelineRequest,
+    ) -> Result<v1::PipelineReply, Status> {
+        use kv_server::Kv;
+        use pipeline_reply::Outcome;
+        let call = Request::from_parts(headers, Extensions::default(), ());
+        let write = |reply: Response<v1::WriteReply>| Outcome::Write(reply.into_inner());
+        let outcome = match request.request {
+            Some(Asked::Get(get)) => {
+                Kv::get(&self, call.map(|()| get)).await.map(|reply| Outcome::Get(reply.into_inner()))
+            }
+            Some(Asked::Put(put)) => self.put(call.map(|()| put)).await.map(write),
+            Some(Asked::Delete(delete)) => self.delete(call.map(|()| delete)).await.map(write),
+            Some(Asked::Apply(apply)) => self.apply(call.map(|()| apply)).await.map(write),
+            Some(Asked::Query(query)) => {
+                self.query(call.map(|()| query)).await.map(|reply| Outcome::Query(reply.into_inner()))
+            }
+            Some(_) => return Err(Status::unimplemented("no scenario pipelines this request")),
+            None => {
+                Ok(Outcome::Problem(v1::Problem { code: Code::InvalidArgument as u32, ..Default::default() }))
+            }
+        };
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            Err(status) => Outcome::Problem(problem_in(&status).ok_or(status)?),
+        };
+        Ok(v1::PipelineReply { id: request.id, outcome: Some(outcome) })
     }
 
     /// Returns a write's reply, whose context names the request's position: `w1`, `w2`, …
@@ -395,9 +468,24 @@ impl kv_server::Kv for Node {
 
     async fn pipeline(
         &self,
-        _: Request<tonic::Streaming<v1::PipelineRequest>>,
+        request: Request<tonic::Streaming<v1::PipelineRequest>>,
     ) -> Reply<Self::PipelineStream> {
-        unscripted()
+        let (mut headers, _, requests) = request.into_parts();
+        let streams = {
+            let mut state = self.state.lock().unwrap();
+            state.streams_opened += 1;
+            headers.insert(STREAM_HEADER, state.streams_opened.into());
+            state.streams
+        };
+        match streams {
+            Streams::Served => {}
+            Streams::Refused => return unscripted(),
+            Streams::Buffered => std::future::pending().await,
+        }
+        let node = self.clone();
+        let replies =
+            requests.map_ok(move |request| node.clone().pipelined(headers.clone(), request).boxed());
+        Ok(Response::new(replies.try_buffer_unordered(1_000).boxed()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The `Cluster` service of the scripted nodes, which only reports their datacenters.
+//! The `Cluster` service of the scripted nodes, which only reports their datacenters and their ring.
 
 use crate::script::State;
 use futures::{
@@ -11,6 +11,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 use tonic::{Request, Response, Status};
+
+/// The only keyspace in the topology. It has one copy.
+pub(crate) const ROUTED: &str = "routed";
 
 /// A scripted node as the topology describes it.
 #[derive(Clone)]
@@ -38,7 +41,7 @@ impl Node {
             name: format!("node-{index}"),
             client_address,
             weight: 1.0,
-            vnodes: 1,
+            vnodes: 16,
             up: true,
             ..Default::default()
         };
@@ -48,6 +51,7 @@ impl Node {
         v1::TopologyReply {
             datacenter: own.into(),
             nodes: addresses(own).into_iter().enumerate().map(node).collect(),
+            keyspaces: vec![v1::TopologyKeyspace { name: ROUTED.into(), n: 1, id: 7 }],
             others: others.into_iter().map(other).collect(),
             ..Default::default()
         }

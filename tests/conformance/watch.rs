@@ -221,7 +221,7 @@ async fn slow_watches_with_all_clients() {
     let check = async |client| {
         let mut driver = Driver::start(client).await?;
         let failures =
-            scenarios!((&mut driver, &Script::start().await); a_paused_node_is_left, memory_is_bounded);
+            scenarios!((&mut driver, &Script::start(false).await); a_paused_node_is_left, memory_is_bounded);
         (!failures.is_empty()).then(|| format!("{client}:\n{}\n", failures.join("\n")))
     };
     let failures: String = join_all(CLIENTS.map(check)).await.into_iter().flatten().collect();
