@@ -208,6 +208,10 @@ async fn a_token_that_ended_opens_nothing_not_even_on_a_stream_that_it_opened() 
         }
         other => panic!("{other:?}"),
     }
+    // As for a unary call, it does not help that a caller without a token has the right.
+    add(&operator, "anyone", &["write:k"]).await;
+    assert!(matches!(ask(4).await, pipeline_reply::Outcome::Problem(_)));
+    operator.remove_principal("anyone").await.unwrap();
     connect(&cluster, &third).await.unwrap().keyspace("k").put_blind("key", "value").await.unwrap();
     let expiring = AddPrincipalRequest { name: "bob".into(), expires_in_ms: 1, ..Default::default() };
     let expired = operator.add_principal(expiring).await.unwrap().token;

@@ -76,6 +76,35 @@ fn a_graceful_stop_causes_no_client_errors() {
 }
 
 #[test]
+fn a_stop_leaves_no_pipelined_write_uncertain() {
+    run_scenario(
+        21,
+        |_| {},
+        async |world| {
+            let builder = world.client(1).pipelined(true).follow_topology(false).attempts_max(1);
+            let client = builder.connect([super::address("a")]).await?;
+            let mut writers = Vec::new();
+            for number in 0..8 {
+                let keys = client.keyspace("k");
+                writers.push(tokio::spawn(async move {
+                    loop {
+                        if let Err(error) = keys.put_blind(format!("key-{number}"), "value").await {
+                            return error.code();
+                        }
+                    }
+                }));
+            }
+            pass(Duration::from_millis(200)).await;
+            world.stop("a");
+            for writer in writers {
+                assert_eq!(writer.await?, "not_serving");
+            }
+            Ok(())
+        },
+    );
+}
+
+#[test]
 fn a_node_that_lost_power_comes_back_and_nothing_acknowledged_is_lost() {
     run_scenario(
         22,

@@ -16,15 +16,21 @@ use crate::observability::traces::TraceParent;
 use crate::services::messages::problem;
 use crate::services::sizes;
 use crate::services::timing::Backlog;
+use merganser_core::model::catalog::{MissingRight, Right};
 use merganser_core::model::request::{Outcome, Problem, Request};
 use merganser_proto::v1::{PipelineReply, PipelineRequest, pipeline_reply, pipeline_request};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
+
+/// A stopping node ends a pipeline once it has answered everything, and no request has arrived for this long.
+const QUIET: Duration = Duration::from_millis(50);
+/// How long it waits for that at most, so that a busy client cannot delay the stop.
+const QUIET_WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// The reply stream of a pipeline. It ends when the requests have ended and all are answered.
 pub(crate) struct Replies {
@@ -79,7 +85,7 @@ async fn read(
         };
         let request = tokio::select! {
             biased;
-            _ = &mut stopped => return Err(problem::node_stopping()),
+            _ = &mut stopped => break,
             () = &mut unread => return Ok(()),
             request = next => request.map_err(|status| problem::of_decoding(&status).unwrap_or(status))?,
         };
@@ -87,7 +93,9 @@ async fn read(
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
         let (arrival, fails_over) = (backlog.next(kv.shared.clock.now()), headers.fails_over);
         let at = Instant::now();
-        match decode(&kv, &headers.requester, request) {
+        match decode(&kv, &headers.requester, request)
+            .and_then(|request| authenticated(&headers.requester, request))
+        {
             Ok(mut request) => {
                 kv.prepare(&mut request, &headers, arrival);
                 if let Some(limits) = kv.shared.throttle.limit(&mut request) {
@@ -108,6 +116,52 @@ async fn read(
             Err(problem) => drop(outcomes.send((id, Outcome::Failed(problem)))),
         }
     }
+    if headers.fails_over {
+        // The wait for a request may have been interrupted while it held a slot.
+        slots.add_permits(1);
+        refuse_the_rest(&kv, &mut requests, &outcomes, &slots).await;
+    }
+    Err(problem::node_stopping())
+}
+
+/// Refuses the requests that arrive while the node stops. If it left them unread, their client could not tell
+/// that they had no effect.
+async fn refuse_the_rest(
+    kv: &KvService,
+    requests: &mut Streaming<PipelineRequest>,
+    outcomes: &mpsc::UnboundedSender<(u64, Outcome)>,
+    slots: &Semaphore,
+) {
+    let directory = &kv.shared.directory;
+    let began = tokio::time::Instant::now();
+    loop {
+        let next =
+            tokio::time::timeout(QUIET, async { (slots.acquire().await, requests.message().await) }).await;
+        let is_quiet = match next {
+            Ok((Ok(slot), Ok(Some(request)))) => {
+                slot.forget();
+                let refusal = Problem::NotServing { node: directory.name(directory.this) };
+                let _ = outcomes.send((request.id, Outcome::Failed(refusal)));
+                false
+            }
+            Ok(_) => return,
+            Err(_) => true,
+        };
+        // Each request in flight holds a sender, and keeps the stream open anyway.
+        if outcomes.strong_count() == 1 && (is_quiet || began.elapsed() >= QUIET_WAIT_MAX) {
+            return;
+        }
+    }
+}
+
+/// Refuses a request whose token has ended since the stream began, even if anonymous callers have the right.
+/// The guard does the same for a unary call.
+fn authenticated(requester: &Requester, request: Request) -> Result<Request, Problem> {
+    if requester.check_authentication().is_ok() {
+        return Ok(request);
+    }
+    let right = if request.operation.is_write() { Right::Write } else { Right::Read };
+    Err(MissingRight { principal: String::new(), right, keyspace: String::new() }.into())
 }
 
 fn decode(
