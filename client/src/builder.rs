@@ -102,10 +102,10 @@ impl Builder {
         self
     }
 
-    /// Sends requests over one stream per node instead of one call per request. This is about ten times
-    /// cheaper when many requests are in flight. Default: off.
+    /// Sets whether small requests share a stream, which costs much less CPU time than a call for each. With
+    /// true, even a lone request waits for a stream. Default: they do while several are in flight.
     pub fn pipelined(mut self, pipelined: bool) -> Builder {
-        self.settings.pipelined = pipelined;
+        self.settings.pipelined = Some(pipelined);
         self
     }
 

@@ -25,7 +25,7 @@
 //!
 //! ```text
 //!  Keyspace ── request ──▶ client (deadline, retries) ──▶ link (one node) ──▶ gRPC
-//!     │                       │ which node, and when?       └ unary calls, or one pipeline
+//!     │                       │ which node, and when?       └ unary calls, or pipelines
 //!     ▼                       ▼
 //!   Entry                  routing · retry · hedge    decisions without I/O
 //!   (keeps the context)       ▲
@@ -38,7 +38,7 @@
 //! |---|---|
 //! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
-//! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
+//! | Connections | `link`, `pipeline`, `stream`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
 //! | Errors | `error`, `tls_failure` |
 //! | Data | `entry`, `uncertain`, `keyspace_ref`, `session`, `basis`, `context`, `level` |
@@ -78,6 +78,7 @@ mod seeds;
 mod session;
 mod settings;
 mod shared;
+mod stream;
 mod tls;
 mod tls_failure;
 mod token;

@@ -8,6 +8,7 @@ use crate::{
     error::Error,
     node_time::NodeTime,
     pipeline::Pipeline,
+    settings::Settings,
     tls::Tls,
     tls_failure,
     token::{Channel, ClientHeaders, Token},
@@ -75,8 +76,8 @@ pub(crate) struct Link {
     poll_channels: Mutex<Vec<Arc<Channel>>>,
     endpoint: Endpoint,
     connect: Connect,
-    /// `Some` if pipelining is enabled. Holds the open stream, if any.
-    pipeline: Option<Mutex<Option<Arc<Pipeline>>>>,
+    /// `None` if pipelining is switched off.
+    pipeline: Option<Pipeline>,
     failed: Mutex<Option<Instant>>,
     /// Whether a node has ever responded at this address.
     answered: AtomicBool,
@@ -88,12 +89,8 @@ pub(crate) struct Link {
 
 impl Link {
     /// Creates a link that connects on the first request. Must be called inside a tokio runtime.
-    pub(crate) fn new(
-        address: Arc<str>,
-        pipelined: bool,
-        connect_timeout: Duration,
-        connect: &Connect,
-    ) -> Result<Link, Error> {
+    pub(crate) fn new(address: Arc<str>, settings: &Settings) -> Result<Link, Error> {
+        let (connect, connect_timeout) = (&settings.connect, settings.connect_timeout);
         let plain = match address.strip_prefix("https://") {
             Some(_) if connect.tls.is_none() => {
                 return Err(Error::InvalidArgument {
@@ -132,10 +129,14 @@ impl Link {
             Some(tls) => tls.apply(endpoint)?,
             None => endpoint,
         };
-        let pipeline = pipelined.then(|| Mutex::new(None));
+        let channel = connect.channel(&endpoint);
+        let pipeline = (settings.pipelined != Some(false)).then(|| {
+            let is_forced = settings.pipelined == Some(true);
+            Pipeline::new(Arc::clone(&address), kv_on(&channel), is_forced, settings.attempt_timeout)
+        });
         Ok(Link {
             address,
-            channel: connect.channel(&endpoint),
+            channel,
             poll_channels: Mutex::default(),
             endpoint,
             connect: connect.clone(),
@@ -170,9 +171,7 @@ impl Link {
     }
 
     pub(crate) fn kv(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+        kv_on(&self.channel)
     }
 
     /// Makes one poll of a watch.
@@ -297,7 +296,7 @@ impl Link {
             _ => None,
         };
         let outcome = match &self.pipeline {
-            Some(slot) => self.pipelined(slot, request, traceparent).await,
+            Some(pipeline) => self.pipelined(pipeline, request, traceparent).await,
             None => self.unary(request, traceparent).await,
         };
         match (outcome, get) {
@@ -337,24 +336,24 @@ impl Link {
         outcome.map_err(|status| self.error(&status))
     }
 
+    /// Sends a request on a stream if `pipeline` takes it, and otherwise as a unary call.
     async fn pipelined(
         &self,
-        slot: &Mutex<Option<Arc<Pipeline>>>,
+        pipeline: &Pipeline,
         request: Request,
         traceparent: &str,
     ) -> Result<Outcome, Error> {
-        let pipeline = {
-            let mut slot = slot.lock();
-            match &*slot {
-                Some(open) if !open.is_closed() => Arc::clone(open),
-                _ => {
-                    let opened = Arc::new(Pipeline::open(Arc::clone(&self.address), self.kv()));
-                    *slot = Some(Arc::clone(&opened));
-                    opened
-                }
-            }
+        let (_in_flight, waiting) = pipeline.begin(&request, traceparent);
+        let delivery = match waiting {
+            Some(waiting) => waiting.delivery().await,
+            None => None,
         };
-        pipeline.call(request, traceparent).await
+        let outcome = match delivery {
+            Some(result) => result?,
+            None => self.unary(request, traceparent).await?,
+        };
+        pipeline.record(&outcome);
+        Ok(outcome)
     }
 
     /// Performs a get whose reply is streamed in chunks.
@@ -382,6 +381,12 @@ impl Link {
             error => error,
         }
     }
+}
+
+fn kv_on(channel: &Channel) -> KvClient<Channel> {
+    KvClient::new(channel.clone())
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 /// Checks that `address` is exactly `HOST:PORT`, with no parts that the client would ignore.

@@ -46,13 +46,7 @@ fn incomplete_or_surplus_frames_are_rejected() {
 #[tokio::test]
 async fn invalid_address_error_names_the_field() {
     for address in ["", "no spaces allowed", "http://"] {
-        let error = Link::new(
-            address.into(),
-            false,
-            Duration::from_secs(1),
-            &Connect::new(|endpoint| endpoint.connect_lazy()),
-        )
-        .unwrap_err();
+        let error = Link::new(address.into(), &Settings::default()).unwrap_err();
         assert!(error.what().contains("address"), "{error}");
     }
 }

@@ -1,147 +1,149 @@
-//! Multiplexes all requests to one node over a single bidirectional stream.
-//!
-//! ```text
-//!  call ──▶ waiting[id] = oneshot ──▶ queue ──▶ Kv.Pipeline ──▶ node
-//!    ▲                                                            │
-//!    └────────────── waiting.remove(id) ◀── reader task ◀─────────┘   any order
-//! ```
-//!
-//! When the stream ends, all pending requests fail, and the next request opens a new stream. Retries are up
-//! to the caller.
+//! Decides which requests to one node share a stream. `docs/decisions/pipelining.md` gives the reasons.
 
-use crate::{error::Error, token::Channel};
-use merganser_proto::v1::{self, kv_client::KvClient, pipeline_reply::Outcome, pipeline_request::Request};
+use crate::{
+    stream::{Stream, Waiting},
+    token::Channel,
+};
+use merganser_proto::v1::{
+    PipelineRequest, kv_client::KvClient, pipeline_reply::Outcome, pipeline_request::Request,
+};
 use parking_lot::Mutex;
 use std::{
-    collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::time::Instant;
 
-/// Maximum number of requests queued for sending.
-const QUEUE_MAX: usize = 1024;
+/// A stream is opened after this many requests have overlapped with others, so that a useless one costs little.
+const OVERLAPS_TO_OPEN: u64 = 32;
+/// A larger message would hold up those behind it.
+const MESSAGE_BYTES_MAX: usize = 32 << 10;
+/// How long reads use unary calls after a larger reply.
+const LARGE_REPLIES_FOR: Duration = Duration::from_secs(1);
+/// The most that the id and the length of the trace add to a request.
+const ENVELOPE_BYTES: usize = 16;
 
-type Waiter = oneshot::Sender<Result<Outcome, Error>>;
-
-/// An open `Kv.Pipeline` stream.
+/// The streams to one node.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     address: Arc<str>,
-    queue: mpsc::Sender<v1::PipelineRequest>,
-    waiting: Arc<Mutex<Waiting>>,
-    next_id: AtomicU64,
+    kv: KvClient<Channel>,
+    /// Whether even a lone request waits for a stream.
+    is_forced: bool,
+    open_timeout: Duration,
+    in_flight: AtomicUsize,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    by_id: HashMap<u64, Waiter>,
-    /// Why the stream ended. Once this is set, no new waiter may be added.
-    closed: Option<Error>,
+struct State {
+    current: Option<Arc<Stream>>,
+    opening: Option<Arc<Stream>>,
+    overlaps: u64,
+    last_id: u64,
+    large_reply_at: Option<Instant>,
+}
+
+impl State {
+    /// Forgets retired streams, and replaces the current one once its successor is ready.
+    fn advance(&mut self) {
+        if let Some(opened) = self.opening.take_if(|stream| stream.is_ready() || stream.is_retired()) {
+            // The old stream also goes if the new one has failed, or else each request would open another.
+            if let Some(old) = self.current.replace(opened) {
+                old.retire();
+            }
+        }
+        self.current.take_if(|stream| stream.is_retired());
+    }
+}
+
+/// Counts a request as in flight until it is dropped, whether it uses a stream or not.
+pub(crate) struct InFlight<'a>(&'a AtomicUsize);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl Pipeline {
-    /// Opens a stream, which stays open until it fails or the pipeline is dropped. Must be called inside a
-    /// tokio runtime.
-    pub(crate) fn open(address: Arc<str>, mut kv: KvClient<Channel>) -> Pipeline {
-        let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        let waiting: Arc<Mutex<Waiting>> = Arc::default();
-        let (reader, asked) = (Arc::clone(&waiting), Arc::clone(&address));
-        tokio::spawn(async move {
-            let ended = match kv.pipeline(ReceiverStream::new(requests)).await {
-                Ok(replies) => read(&address, replies.into_inner(), &reader).await,
-                Err(status) => Error::from_status(&address, &status),
-            };
-            close(&address, &reader, ended);
-        });
-        Pipeline { address: asked, queue, waiting, next_id: AtomicU64::new(1) }
+    pub(crate) fn new(
+        address: Arc<str>,
+        kv: KvClient<Channel>,
+        is_forced: bool,
+        open_timeout: Duration,
+    ) -> Pipeline {
+        Pipeline {
+            address,
+            kv,
+            is_forced,
+            open_timeout,
+            in_flight: AtomicUsize::new(0),
+            state: Mutex::default(),
+        }
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
-        self.waiting.lock().closed.is_some()
+    /// Begins a request, and adds it to a stream unless it needs a unary call.
+    pub(crate) fn begin(&self, request: &Request, traceparent: &str) -> (InFlight<'_>, Option<Waiting>) {
+        let is_wanted = self.in_flight.fetch_add(1, Ordering::Relaxed) > 0 || self.is_forced;
+        (InFlight(&self.in_flight), self.submit(request, traceparent, is_wanted))
     }
 
-    pub(crate) async fn call(&self, request: Request, traceparent: &str) -> Result<Outcome, Error> {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (waiter, outcome) = oneshot::channel();
+    /// Notes the size of a reply, whichever way it came.
+    pub(crate) fn record(&self, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Get(_) | Outcome::Query(_)) && outcome.encoded_len() > MESSAGE_BYTES_MAX
         {
-            let mut waiting = self.waiting.lock();
-            if let Some(error) = &waiting.closed {
-                return Err(error.clone());
+            self.state.lock().large_reply_at = Some(Instant::now());
+        }
+    }
+
+    /// A request that does not want a stream uses one that is ready, but opens none.
+    fn submit(&self, request: &Request, traceparent: &str, is_wanted: bool) -> Option<Waiting> {
+        let is_read = match request {
+            Request::Get(_) | Request::Query(_) => true,
+            Request::Put(_) | Request::Delete(_) | Request::Apply(_) => false,
+            Request::Scan(_) | Request::GetOutcome(_) => return None,
+        };
+        let size = request.encoded_len() + traceparent.len() + ENVELOPE_BYTES;
+        let mut state = self.state.lock();
+        let is_after_large_reply = state.large_reply_at.is_some_and(|at| at.elapsed() < LARGE_REPLIES_FOR);
+        if size > MESSAGE_BYTES_MAX || (is_read && is_after_large_reply) {
+            return None;
+        }
+        state.advance();
+        if state.current.is_none() && !self.is_forced {
+            state.overlaps += u64::from(is_wanted);
+            if !is_wanted || !state.overlaps.is_multiple_of(OVERLAPS_TO_OPEN) {
+                return None;
             }
-            waiting.by_id.insert(id, waiter);
         }
-        // Removes the waiter if the caller cancels the request.
-        let _guard = WaiterGuard { waiting: &self.waiting, id };
-        let message = v1::PipelineRequest { id, request: Some(request), traceparent: traceparent.to_owned() };
-        if self.queue.send(message).await.is_err() {
-            tracing::debug!("the pipeline closed while a request was queued");
+
+        let usage = state.current.as_ref().map_or(1.0, |stream| stream.usage(size));
+        if let Some(full) = state.current.take_if(|_| usage > 1.0) {
+            full.retire();
         }
-        match outcome.await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(lost(&self.address, "the stream was closed")),
+        if usage > 0.5 && is_wanted && state.opening.is_none() {
+            state.opening = Some(Stream::open(Arc::clone(&self.address), self.kv.clone(), self.open_timeout));
         }
+        state.last_id += 1;
+        let stream = match (&state.current, &state.opening) {
+            (Some(current), _) => current,
+            (None, Some(opening)) if self.is_forced && opening.usage(size) <= 1.0 => opening,
+            _ => return None,
+        };
+        let (request, traceparent) = (Some(request.clone()), traceparent.to_owned());
+        stream.add(PipelineRequest { id: state.last_id, request, traceparent })
     }
 }
 
-struct WaiterGuard<'a> {
-    waiting: &'a Mutex<Waiting>,
-    id: u64,
-}
-
-impl Drop for WaiterGuard<'_> {
+impl Drop for Pipeline {
     fn drop(&mut self) {
-        self.waiting.lock().by_id.remove(&self.id);
-    }
-}
-
-/// Delivers replies to their waiters until the stream ends, and returns why it ended.
-async fn read(
-    address: &str,
-    mut replies: tonic::Streaming<v1::PipelineReply>,
-    waiting: &Mutex<Waiting>,
-) -> Error {
-    loop {
-        match replies.message().await {
-            Ok(Some(reply)) => {
-                // The caller may have canceled the request.
-                let Some(waiter) = waiting.lock().by_id.remove(&reply.id) else { continue };
-                let outcome = match reply.outcome {
-                    Some(Outcome::Problem(problem)) => Err(Error::from_problem(problem)),
-                    Some(outcome) => Ok(outcome),
-                    None => Err(Error::protocol("pipelined reply has no outcome")),
-                };
-                let _ = waiter.send(outcome);
-            }
-            Ok(None) => return lost(address, "the node closed the stream"),
-            Err(status) => return Error::from_status(address, &status),
+        let State { current, opening, .. } = self.state.get_mut();
+        for stream in [current, opening].into_iter().flatten() {
+            stream.retire();
         }
     }
-}
-
-fn close(address: &str, waiting: &Mutex<Waiting>, ended: Error) {
-    // The stream's status says nothing about any individual request, so requests in flight see a lost
-    // connection.
-    let ended = match ended {
-        // These errors are passed on as they are: the stream may have been rejected before it began.
-        Error::Unavailable { .. } | Error::MissingRight { .. } => ended,
-        other => lost(address, &other.what()),
-    };
-    let mut waiters: Vec<(u64, Waiter)> = {
-        let mut waiting = waiting.lock();
-        waiting.closed = Some(ended.clone());
-        waiting.by_id.drain().collect()
-    };
-    // Fail the requests in the order in which they were made.
-    waiters.sort_unstable_by_key(|(id, _)| *id);
-    for (_, waiter) in waiters {
-        let _ = waiter.send(Err(ended.clone()));
-    }
-}
-
-fn lost(node: &str, reason: &str) -> Error {
-    Error::Unavailable { node: node.into(), reason: reason.into(), sent: true }
 }

@@ -13,7 +13,7 @@ pub(crate) struct Settings {
     pub(crate) hedge_after: Duration,
     pub(crate) seed: Option<u64>,
     pub(crate) retry_policy: RetryPolicy,
-    pub(crate) pipelined: bool,
+    pub(crate) pipelined: Option<bool>,
     pub(crate) follow_topology: bool,
     pub(crate) local_datacenter: Option<String>,
 }
@@ -28,7 +28,7 @@ impl Default for Settings {
             hedge_after: Duration::from_millis(250),
             seed: None,
             retry_policy: RetryPolicy::default(),
-            pipelined: false,
+            pipelined: None,
             follow_topology: true,
             local_datacenter: None,
         }

@@ -59,9 +59,7 @@ impl Shared {
         if let Some(link) = links.get(address) {
             return Ok(Arc::clone(link));
         }
-        let settings = &self.settings;
-        let (pipelined, timeout) = (settings.pipelined, settings.connect_timeout);
-        let link = Arc::new(Link::new(Arc::clone(address), pipelined, timeout, &settings.connect)?);
+        let link = Arc::new(Link::new(Arc::clone(address), &self.settings)?);
         links.insert(Arc::clone(address), Arc::clone(&link));
         Ok(link)
     }

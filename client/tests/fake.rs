@@ -400,7 +400,11 @@ impl kv_server::Kv for Node {
                 .into_iter()
                 .map(|request| {
                     let request = request?;
-                    let asked = request.request.expect("a client leaves no request empty");
+                    // A stream begins with an empty request.
+                    let Some(asked) = request.request else {
+                        let outcome = Some(outcome(Err(Answer::Plain(Code::InvalidArgument))));
+                        return Ok(v1::PipelineReply { id: request.id, outcome });
+                    };
                     match node.answer(asked) {
                         Err(Answer::Break) => Err(Status::unavailable("broken")),
                         answer => Ok(v1::PipelineReply { id: request.id, outcome: Some(outcome(answer)) }),

@@ -125,10 +125,6 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
 }
 
 async fn check_pipelining(mut driver: Driver) -> Vec<String> {
-    // The Rust client pipelines only on request.
-    if driver.client == "rust" {
-        return Vec::new();
-    }
     scenarios!(
         (&mut driver, &Script::start(false).await);
         pipelines::only_overlapping_requests_are_pipelined,

@@ -234,6 +234,9 @@ async fn connect(command: &Value) -> Result<Client, Error> {
     if command["hedge"] == false {
         builder = builder.hedge_after(Duration::MAX);
     }
+    if let Some(pipelined) = command["pipelined"].as_bool() {
+        builder = builder.pipelined(pipelined);
+    }
     if let Some(datacenter) = command["local_datacenter"].as_str() {
         builder = builder.local_datacenter(datacenter);
     }
