@@ -200,6 +200,10 @@ impl Kv for Echo {
         unsupported()
     }
 
+    async fn changes(&self, _: Request<v1::ChangesRequest>) -> Result<Response<v1::ChangesReply>, Status> {
+        unsupported()
+    }
+
     async fn now(&self, _: Request<v1::NowRequest>) -> Result<Response<v1::NowReply>, Status> {
         unsupported()
     }

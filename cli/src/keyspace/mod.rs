@@ -284,6 +284,7 @@ impl Settings {
                 Some(MergeAt::Read) => Merge::Read,
             } as i32,
             conflict_log_ms: self.conflict_log.map(|kept| u64::try_from(kept.as_millis())).transpose()?,
+            change_feed_ms: None,
             compaction: match self.compaction {
                 None => Compaction::Unspecified,
                 Some(Strategy::SizeTiered) => Compaction::SizeTiered,

@@ -334,6 +334,36 @@ pub enum Mutant {
     ExpiryByClockAlone,
     /// A join expires with the first of its operands.
     JoinExpiresEarly,
+    /// A consumer follows only the log of the node that serves it, and skips the others.
+    FeedReadsOneLog,
+    /// A consumer skips the entries whose timestamps are more than a second old.
+    FeedSkipsLateEntries,
+    /// The change feed reads a majority, which need not include the replica that logged the change.
+    FeedSkipsLogger,
+    /// The change feed delivers a state before a majority has stored it.
+    FeedDeliversMinority,
+    /// A listing of the change feed scans only a majority.
+    FeedListsMajority,
+    /// A consumer skips the changes that were made during its listing.
+    FeedListsFirst,
+    /// A consumer takes a copied entry for a new one.
+    FeedRepeatsCopies,
+    /// The states that anti-entropy repairs are never logged.
+    RepairUnlogged,
+    /// The collection of an expired value is not logged.
+    ExpiryUnlogged,
+    /// An entry is written in a batch of its own, after that of its key.
+    LogInLaterBatch,
+    /// A page of a log claims to cover entries whose writes have not finished.
+    LogReadPastUnfinished,
+    /// The positions of a log begin anew with each boot.
+    LogPositionRestarts,
+    /// A new replica copies no log entries.
+    LogNotCopied,
+    /// A copy of a log does not show that the original was trimmed.
+    TrimNotCopied,
+    /// A new replica appends no gap if a node that supplied its keys is lost with its log.
+    LostSupplierIgnored,
 }
 
 impl Mutant {

@@ -7,6 +7,7 @@
 pub mod boot;
 pub(crate) mod boot_info;
 pub mod catalog;
+pub mod change_log;
 pub mod chunk;
 pub mod config;
 pub(crate) mod extensions;

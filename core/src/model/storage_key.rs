@@ -7,6 +7,7 @@
 //!     4 all members, or 4 │ node u64 for one member and 4 0 for the timestamp bound
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key         8 barrier: never stored
+//!     9 change log: keyspace u32 │ position       10 the state of a change log: keyspace u32
 //!     16 this node's copy progress during rebalancing
 //! ```
 //!
@@ -16,6 +17,7 @@ use crate::base::id::{KeyspaceId, NodeId, PluginHash};
 use crate::base::key::{SEPARATOR, SortRange};
 use crate::base::limits::KEY_BYTES_MAX;
 use crate::base::ring::{RingToken, Slot, token};
+use crate::model::change_log::Position;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// The bytes before the key in an object's storage key.
@@ -349,11 +351,54 @@ pub fn evidences() -> (Bytes, Bytes) {
     (system_prefix(EVIDENCE, 0).freeze(), system_prefix(EVIDENCE + 1, 0).freeze())
 }
 
+/// Returns the storage key of an entry of a keyspace's change log.
+pub fn log_entry(keyspace: KeyspaceId, position: Position) -> Bytes {
+    let mut bytes = system_prefix(LOG_ENTRY, 20);
+    bytes.put_u32(keyspace.0);
+    bytes.put_u64(position.boots);
+    bytes.put_u64(position.sequence);
+    bytes.freeze()
+}
+
+/// Returns the range of the entries of a change log that follow `after_position`, up to and including `last`.
+pub fn log_entries(keyspace: KeyspaceId, after_position: Position, last: Position) -> (Bytes, Bytes) {
+    (after(&log_entry(keyspace, after_position)), after(&log_entry(keyspace, last)))
+}
+
+/// Returns the keyspace and position of a log entry, or `None` for any other storage key. A range bound counts as
+/// the entry that it would be if it were cut, or padded with zeros, to the right length.
+pub fn parse_log_entry(storage_key: &[u8]) -> Option<(KeyspaceId, Position)> {
+    let rest = storage_key.strip_prefix(&[0, 0, 0, 0, LOG_ENTRY])?;
+    let padded: [u8; 20] = std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
+    let mut fields = &padded[..];
+    Some((KeyspaceId(fields.get_u32()), Position { boots: fields.get_u64(), sequence: fields.get_u64() }))
+}
+
+/// Returns the storage key of the state of a keyspace's change log.
+pub fn log_state(keyspace: KeyspaceId) -> Bytes {
+    let mut bytes = system_prefix(LOG_STATE, 4);
+    bytes.put_u32(keyspace.0);
+    bytes.freeze()
+}
+
+/// Returns the range of the states of all change logs.
+pub fn log_states() -> (Bytes, Bytes) {
+    (system_prefix(LOG_STATE, 0).freeze(), system_prefix(LOG_STATE + 1, 0).freeze())
+}
+
+/// Returns the keyspace whose log has its state at this storage key, if it is one.
+pub fn parse_log_state(storage_key: &[u8]) -> Option<KeyspaceId> {
+    let keyspace = storage_key.strip_prefix(&[0, 0, 0, 0, LOG_STATE])?;
+    Some(KeyspaceId(u32::from_be_bytes(keyspace.try_into().ok()?)))
+}
+
 const MODULE: u8 = 3;
 const MEMBERS: u8 = 4;
 const LEAF: u8 = 5;
 const HINT: u8 = 6;
 const EVIDENCE: u8 = 7;
+const LOG_ENTRY: u8 = 9;
+const LOG_STATE: u8 = 10;
 
 /// Returns the prefix of a system record's storage key.
 fn system_prefix(tag: u8, more_bytes: usize) -> BytesMut {

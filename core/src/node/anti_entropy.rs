@@ -2,13 +2,16 @@
 
 use super::Node;
 use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::{Members, Placement};
 use crate::model::catalog::Protocol;
+use crate::model::target::Target;
 use crate::protocol::event::Effects;
 use crate::request_path::replica::{Completion, Neighbours, Replica};
 use crate::runtime::step::StepContext;
-use crate::services::anti_entropy::{Action, AntiEntropy, RepairView};
+use crate::services::anti_entropy::{Action, AntiEntropy, REBUILD_PAUSE_MS, RepairView};
+use crate::services::change_log::ChangeLogs;
 
 impl Node {
     /// Returns this node's current view of the members.
@@ -45,6 +48,9 @@ impl Node {
         for action in self.anti_entropy.take_actions() {
             match action {
                 Action::Ingest { from, target, state, record, batch } => {
+                    let is_unlogged = mutant!(self.node_services.config, RepairUnlogged)
+                        || (self.change_logs.skips_repairs(self.log_view())
+                            && self.are_local_primaries(from, &target));
                     self.enter_replica(now, effects, |component, ctx, components| {
                         Replica::notify_of_gc_marker(ctx, components.gc_markers(), from, &target, &state);
                         let cluster_view = components.cluster_view();
@@ -52,7 +58,7 @@ impl Node {
                         let is_news =
                             cluster_view.is_remote(from) && !cluster_view.membership.is_rebuilding();
                         let passed_on = is_news.then(|| (target.clone(), record.clone()));
-                        let completions = vec![Completion::AntiEntropy { id: batch }];
+                        let completions = vec![Completion::AntiEntropy { id: batch, is_unlogged }];
                         component.receive(ctx, components, target, state, record, completions);
                         if let Some((target, record)) = passed_on {
                             component.pass_on(ctx, components, target, record, None);
@@ -60,12 +66,23 @@ impl Node {
                     });
                 }
                 Action::RebuiltLocally => self.membership.set_rebuilt_locally(true),
-                Action::Rebuilt => {
+                Action::Rebuilt if self.enter_change_logs(now, effects, ChangeLogs::rebuild_proven) => {
                     self.membership.set_rebuilt_locally(false);
                     self.enter_membership(now, effects, |component, ctx| component.rebuilt(ctx))
                 }
+                // The next round finds the proof again, when the logs may have been copied.
+                Action::Rebuilt => self.round_at(now.after(REBUILD_PAUSE_MS)),
             }
         }
+    }
+
+    /// Returns whether this node and a peer are both primaries of a key, in the same datacenter.
+    fn are_local_primaries(&self, peer: NodeId, target: &Target) -> bool {
+        let cluster_view = self.cluster_view();
+        let primaries = cluster_view.primaries(target);
+        primaries.contains(&peer)
+            && primaries.contains(&cluster_view.config.node)
+            && !cluster_view.is_remote(peer)
     }
 
     /// Starts the rounds that are due.

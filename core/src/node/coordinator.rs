@@ -39,6 +39,11 @@ impl Node {
                         component.begin(ctx, cluster_view, admitted, goal, at_least, is_hot)
                     })
                 }
+                Action::ReadDurable { admitted, goal, loggers } => {
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.begin_durable(ctx, cluster_view, admitted, goal, loggers)
+                    })
+                }
                 Action::Write { admitted, request } => {
                     self.enter_writes(now, effects, |component, ctx, cluster_view| {
                         component.begin(ctx, cluster_view, admitted, request)

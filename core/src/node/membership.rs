@@ -43,6 +43,7 @@ impl Node {
                 Action::OwnDiskIsNew => {
                     self.membership.set_rebuilt_locally(false);
                     self.anti_entropy.rebuild_begins();
+                    self.change_logs.rebuild_begins();
                     self.fence_rebuild();
                 }
                 Action::Rebuild => self.round_at(now),
@@ -93,6 +94,7 @@ impl Node {
     pub(super) fn gossip_period(&mut self, now: Millis, effects: &mut Effects) {
         let may_forget = self.enter_membership(now, effects, Membership::begin_period);
         self.enter_membership(now, effects, Membership::check_self);
+        self.change_log_period(now, effects);
         self.transfer_period(now, effects);
         self.enter_metadata(now, effects, |component, ctx, membership| {
             component.on_period(ctx, membership, may_forget)

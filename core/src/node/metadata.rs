@@ -9,6 +9,7 @@ use crate::protocol::admin::MetadataLogView;
 use crate::protocol::event::Effects;
 use crate::request_path::coordinator::Coordinator;
 use crate::runtime::step::StepContext;
+use crate::services::change_log::ChangeLogs;
 
 impl Node {
     /// Calls a metadata handler. New metadata may change the plan or allow this node to serve, so this then
@@ -24,6 +25,7 @@ impl Node {
         handler(&mut self.metadata_service, &mut ctx, &mut self.membership);
         self.anti_entropy.finalized_for(self.metadata_service.catalog().protocol());
         if self.metadata().head != before {
+            self.enter_change_logs(now, effects, ChangeLogs::follow_metadata);
             self.enter_coordinator(now, effects, Coordinator::watches_follow_catalog);
             self.request_conflict_sweep(now, effects);
         }

@@ -14,7 +14,6 @@ use crate::model::boot;
 use crate::model::catalog::{Catalog, KeyspaceEntry};
 use crate::model::config::Config;
 use crate::model::layout::Ledger;
-use crate::model::request::Operation;
 use crate::protocol::event::{Effects, Event};
 use crate::protocol::message::Message;
 use crate::request_path::atomic::Proposer;
@@ -26,6 +25,7 @@ use crate::request_path::writes::Writes;
 use crate::runtime::step::NodeServices;
 use crate::services::anti_entropy::AntiEntropy;
 use crate::services::census::Census;
+use crate::services::change_log::ChangeLogs;
 use crate::services::handoff::Hints;
 use crate::services::scan::Scans;
 use crate::services::scrub::Scrub;
@@ -35,6 +35,7 @@ use crate::services::transfer::Transfers;
 mod anti_entropy;
 mod atomic;
 mod census;
+mod change_log;
 mod coordinator;
 mod datacenters;
 mod frames;
@@ -71,6 +72,7 @@ pub struct Node {
     pub(crate) hints: Hints,
     scans: Scans<OpId>,
     census: Census,
+    change_logs: ChangeLogs,
     purge: Purge,
     transfers: Transfers,
     pub(crate) anti_entropy: AntiEntropy,
@@ -99,6 +101,7 @@ impl Node {
             hints: Hints::default(),
             scans: Scans::default(),
             census: Census::default(),
+            change_logs: ChangeLogs::default(),
             purge: Purge::default(),
             transfers: Transfers::default(),
             anti_entropy: AntiEntropy::default(),
@@ -115,6 +118,7 @@ impl Node {
         self.membership.start(ctx, self.metadata_service.metadata(), self.metadata_service.ready());
         self.metadata_service.follow_identity(&self.membership);
         self.metadata_service.start(ctx);
+        self.enter_change_logs(now, effects, ChangeLogs::follow_metadata);
         self.fence_rebuild();
         self.anti_entropy.finalized_for(self.metadata_service.catalog().protocol());
         self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx));
@@ -147,7 +151,7 @@ impl Node {
     fn dispatch(&mut self, now: Millis, event: Event, effects: &mut Effects) {
         match event {
             Event::Client { ticket, request } => {
-                if !matches!(request.operation, Operation::Watch(_)) {
+                if !request.operation.is_long_poll() {
                     self.node_services.client_work.note(now);
                 }
                 let origin = Origin::Client { ticket, cost: None, under_replicated: None };
@@ -171,6 +175,7 @@ impl Node {
                 self.enter_membership(now, effects, |component, ctx| component.link_changed(ctx, peer, up));
                 self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                     component.watch_link_changed(ctx, cluster_view, peer);
+                    component.feed_link_changed(ctx, cluster_view, peer);
                     component.forward_link_changed(ctx, cluster_view, peer);
                 });
                 self.enter_proposer(now, effects, |component, ctx, cluster_view| {
@@ -240,8 +245,8 @@ impl Node {
                     component.on_hint(ctx, components, sent, op, target)
                 });
             }
-            Message::Read { op, keyspace, key, unless, as_fallback, is_local, .. } => {
-                let read = PeerRead { from, op, unless, is_local };
+            Message::Read { op, keyspace, key, unless, as_fallback, is_local, is_durable, .. } => {
+                let read = PeerRead { from, op, unless, is_local, is_durable };
                 self.enter_replica(now, effects, |component, ctx, components| {
                     component.serve_read(ctx, &components.cluster_view(), read, keyspace, &key, as_fallback)
                 });
@@ -293,6 +298,7 @@ impl Node {
                     component.answered(ctx, place, from, answer)
                 });
             }
+            Message::Log(_, message) => self.on_log_message(now, from, message, effects),
             Message::TombstoneGc(_, message) => self.tombstone_gc_message(now, from, message, effects),
             Message::Consensus(agreement) => {
                 self.enter_metadata(now, effects, |component, ctx, membership| {

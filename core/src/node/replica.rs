@@ -1,7 +1,7 @@
 //! Connects the replica to the node: implements [`Neighbours`] for it and runs its follow-up actions.
 
 use super::Node;
-use crate::base::id::{Millis, NodeId, OpId};
+use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::ring::Ring;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
@@ -21,6 +21,7 @@ use crate::request_path::writes::{DotIssuer, Writes};
 use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::{AntiEntropy, TreeWrite};
+use crate::services::change_log::ChangeLogs;
 use crate::services::handoff::{Hints, Kept};
 use crate::services::tombstone_gc::{CloseOutcome, GcMarkers, TombstoneGc, TombstoneGcMessage, collector};
 use crate::services::transfer::Transfers;
@@ -37,6 +38,7 @@ pub(super) struct ReplicaNeighbours<'a> {
     anti_entropy: &'a mut AntiEntropy,
     hints: &'a mut Hints,
     transfers: &'a mut Transfers,
+    change_logs: &'a mut ChangeLogs,
 }
 
 impl Node {
@@ -57,6 +59,7 @@ impl Node {
             anti_entropy,
             hints,
             transfers,
+            change_logs,
             ..
         } = self;
         let ctx = &mut node_services.step_context(now, effects);
@@ -72,6 +75,7 @@ impl Node {
             anti_entropy,
             hints,
             transfers,
+            change_logs,
         };
         handler(&mut self.replica, ctx, &mut components);
         self.run_replica_actions(now, effects);
@@ -144,7 +148,7 @@ impl Neighbours for ReplicaNeighbours<'_> {
                 // The other replicas may still meet the quorum.
                 Completion::Own { .. } => {}
                 Completion::HintStored(kept) => self.hints.stored(kept),
-                Completion::AntiEntropy { id } => self.anti_entropy.on_ingested(id, result.is_ok()),
+                Completion::AntiEntropy { id, .. } => self.anti_entropy.on_ingested(id, result.is_ok()),
                 Completion::Transfer { intake } => self.transfers.on_ingested(ctx, intake, result.is_ok()),
                 Completion::Closed { coordinator, round } => {
                     if self.tombstone_gc.on_key_closed(own, coordinator, round, result.is_ok()) {
@@ -252,6 +256,22 @@ impl Neighbours for ReplicaNeighbours<'_> {
 
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool) {
         self.anti_entropy.written(self.config, leaf, is_ok);
+    }
+
+    fn log_change(
+        &mut self,
+        ctx: &mut StepContext,
+        ticket: Ticket,
+        target: &Target,
+        state: Option<&KeyState>,
+    ) -> Option<WriteOp> {
+        // `target` may have been made before the feed began, so its settings do not tell.
+        if !self.change_logs.has_feed(target.entry.id) {
+            return None;
+        }
+        let time =
+            state.map_or_else(|| self.membership.wall_time(ctx.now), |state| Millis(state.stamp().millis));
+        Some(self.change_logs.log_change(ctx, ticket, target, time))
     }
 
     fn keep_hints(

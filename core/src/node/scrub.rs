@@ -2,7 +2,7 @@
 //!
 //! An unreadable range may contain this node's system records, which no replica holds. The identity, catalog,
 //! plugin modules and member records are rewritten from memory. Merkle leaves are marked stale and recomputed
-//! from the keys. Hints and divergence evidence are lost, and the loss is reported; anti-entropy between the
+//! from the keys, and change logs are trimmed past the damage. Hints and divergence evidence are lost, and the loss is reported; anti-entropy between the
 //! primaries repairs what the hints held. If such a record is found damaged at startup, before it is in
 //! memory, the server refuses to start.
 
@@ -75,13 +75,23 @@ impl Node {
                     };
                     self.tombstone_gc.gc_markers.touch(&target.storage_key);
                     let (leaf_op, leaf) = self.anti_entropy.change_unread(&target);
-                    let merge = WriteOp::Merge { key: target.storage_key, record };
-                    self.rebuild_write(
-                        now,
-                        Some(leaf),
-                        [merge].into_iter().chain(leaf_op).collect(),
-                        effects,
-                    );
+                    let ctx = &mut self.node_services.step_context(now, effects);
+                    let ticket = self.scrub.write_begun(ctx);
+                    self.anti_entropy.track_shared_write(ticket, leaf);
+                    let mut ops = vec![WriteOp::Merge { key: target.storage_key.clone(), record }];
+                    ops.extend(leaf_op);
+                    if self.change_logs.has_feed(target.entry.id) {
+                        ops.push(self.change_logs.log_change(
+                            ctx,
+                            ticket,
+                            &target,
+                            self.membership.wall_time(now),
+                        ));
+                    }
+                    effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+                }
+                Action::KeysLost(keyspace) => {
+                    self.enter_change_logs(now, effects, |logs, ctx, _| logs.append_gap(ctx, keyspace))
                 }
                 Action::Fence => self.metadata_service.request_fence(),
                 Action::RewriteOwn { from, to } => self.rewrite_system_records(now, from, to, effects),
@@ -144,7 +154,8 @@ impl Node {
         let held = [self.membership.identity().now().op(false)];
         let held = held.into_iter().chain(self.metadata_service.module_ops());
         let lost = |op: &WriteOp| matches!(op, WriteOp::Put { key, .. } if from <= *key && *key < to);
-        let puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();
+        let mut puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();
+        puts.extend(self.enter_change_logs(now, effects, |logs, ctx, _| logs.trim_damaged(ctx, &from, &to)));
         let (first, end) = storage_key::hints_all();
         let (first, end) = (first.max(from), end.min(to));
         if first < end {

@@ -78,6 +78,14 @@ impl Node {
             Some(Component::Writes) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
                 component.write_backs.swept(ctx, cluster_view, ticket, result)
             }),
+            Some(Component::ChangeLogs) => {
+                if let Some(page) = result.as_ref().ok().filter(|page| !page.damaged.is_empty()) {
+                    self.on_damage(now, page.damaged.clone(), effects);
+                }
+                self.enter_change_logs(now, effects, |logs, ctx, view| {
+                    logs.scanned(ctx, view, ticket, result)
+                })
+            }
             Some(Component::Reads | Component::Replica) | None => {}
         }
     }
@@ -123,7 +131,8 @@ impl Node {
                 | Component::Writes
                 | Component::AntiEntropy
                 | Component::Scans
-                | Component::Purge,
+                | Component::Purge
+                | Component::ChangeLogs,
             )
             | None => {}
         }
@@ -131,6 +140,7 @@ impl Node {
 
     /// Routes the result of a storage write.
     pub(super) fn on_write_done(&mut self, now: Millis, ticket: Ticket, is_ok: bool, effects: &mut Effects) {
+        self.change_logs.batch_finished(ticket);
         match self.node_services.numbers.take_component(ticket) {
             Some(Component::AntiEntropy) => {
                 self.anti_entropy.stored(&self.node_services.config, ticket, is_ok)
@@ -167,6 +177,9 @@ impl Node {
             Some(Component::Transfers) => self.enter_transfers(now, effects, |component, ctx, place, _| {
                 component.written(ctx, place, ticket, is_ok)
             }),
+            Some(Component::ChangeLogs) => {
+                self.enter_change_logs(now, effects, |logs, ctx, view| logs.written(ctx, view, ticket, is_ok))
+            }
             Some(Component::Reads | Component::Writes | Component::Scans) | None => {}
         }
     }

@@ -86,6 +86,9 @@ impl Node {
                 Timer::Watch(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                     component.poll_timed_out(ctx, cluster_view, op)
                 }),
+                Timer::Feed(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.feed_due(ctx, cluster_view, op)
+                }),
                 Timer::WatchQueue => self.enter_coordinator(now, effects, Coordinator::continue_queued_polls),
                 Timer::Subscriptions => self.enter_coordinator(now, effects, Coordinator::check_watches),
                 Timer::AtomicRequest(op) => {

@@ -96,8 +96,9 @@ impl Node {
 
     /// Handles a staged chunk. It is accepted only from a peer whose data messages would be.
     pub(super) fn chunk_staged(&mut self, now: Millis, chunk: StagedChunk, effects: &mut Effects) {
-        let counts =
-            self.membership.may_send_data(chunk.from) && !self.metadata_service.is_forked_from(chunk.from);
+        let counts = self.membership.may_send_data(chunk.from)
+            && !self.metadata_service.is_forked_from(chunk.from)
+            && self.enter_change_logs(now, effects, |logs, ctx, view| logs.note_supplier(ctx, view, &chunk));
         self.enter_transfers(now, effects, |component, ctx, place, _| {
             component.chunk_staged(ctx, place, chunk, counts)
         });
@@ -139,6 +140,7 @@ impl Node {
         if is_moving
             && !is_copy
             && is_done
+            && self.change_logs.has_copied(self.log_view())
             && (!is_leaving || self.is_ready_to_leave())
             && self.announce_tick(now, effects)
         {
@@ -201,8 +203,9 @@ impl Node {
             members: self.members_now(),
         };
         let (view, counters) = (self.transfers.view(now, &place), &self.node_services.counters);
-        let is_done =
-            view.is_done && (!metadata_service.layout().is_leaving(place.own) || self.is_ready_to_leave());
+        let is_done = view.is_done
+            && self.change_logs.has_copied(self.log_view())
+            && (!metadata_service.layout().is_leaving(place.own) || self.is_ready_to_leave());
         TransferView {
             is_done,
             keys_sent: counters.transfer_keys,

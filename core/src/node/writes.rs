@@ -94,6 +94,11 @@ impl Node {
                 component.on_imported(ctx, cluster_view, (op, from), result.is_ok())
             });
         }
+        if self.reads.awaits_repairs(op) {
+            return self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                component.on_repaired(ctx, cluster_view, (op, from), result)
+            });
+        }
         if self.hints.is_replaying(op) {
             return self.enter_hints(now, effects, |component, ctx, place| {
                 component.answered(ctx, place, from, op, result)

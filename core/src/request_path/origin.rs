@@ -23,6 +23,8 @@ pub(crate) enum Origin {
     Scan { page: OpId, place: usize },
     /// A watch that reads the key at this place of its reply or, without one, lists keys.
     Watch { poll: OpId, place: Option<u32> },
+    /// A request to the change feed that reads the key at this place of its reply or, without one, lists keys.
+    Feed { request: OpId, place: Option<u32> },
     /// A write to a conflict log. Its outcome arrives like that of a forwarded request.
     ConflictLog(OpId),
 }
@@ -40,6 +42,7 @@ impl Origin {
             | Origin::Collection
             | Origin::Scan { .. }
             | Origin::Watch { .. }
+            | Origin::Feed { .. }
             | Origin::ConflictLog(_) => self,
         }
     }
@@ -61,11 +64,11 @@ impl Origin {
         self
     }
 
-    /// Delivers the outcome and releases the request's cost. For a scan or watch, use the coordinator's
+    /// Delivers the outcome and releases the request's cost. For a scan, watch or feed, use the coordinator's
     /// `answer` instead.
     pub(crate) fn answer(self, ctx: &mut StepContext, cluster_view: &ClusterView, mut outcome: Outcome) {
         debug_assert!(
-            !matches!(self, Origin::Scan { .. } | Origin::Watch { .. }),
+            !matches!(self, Origin::Scan { .. } | Origin::Watch { .. } | Origin::Feed { .. }),
             "the coordinator takes this outcome"
         );
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
@@ -89,7 +92,11 @@ impl Origin {
                 ctx.send(ctx.config.node, Message::Forwarded { op, outcome });
                 None
             }
-            Origin::Owner | Origin::Collection | Origin::Scan { .. } | Origin::Watch { .. } => None,
+            Origin::Owner
+            | Origin::Collection
+            | Origin::Scan { .. }
+            | Origin::Watch { .. }
+            | Origin::Feed { .. } => None,
         };
         if let Some(cost) = cost {
             ctx.load().release(cost);

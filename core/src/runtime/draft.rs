@@ -82,6 +82,9 @@ pub(crate) struct Draft {
     record: Option<Record>,
     /// Whether the pending change is only the promise of an atomic key.
     is_only_promise: bool,
+    /// Whether the pending change belongs in the change log. Every change sets this, so a change that readers cannot
+    /// see must restore it.
+    pub(crate) is_logged: bool,
 }
 
 impl Draft {
@@ -94,6 +97,7 @@ impl Draft {
             state: None,
             record: None,
             is_only_promise: false,
+            is_logged: false,
         }
     }
 
@@ -112,6 +116,7 @@ impl Draft {
             panic!("unexpected input {input:?} for a draft in phase {:?}", self.phase)
         };
         (self.phase, self.is_only_promise) = (next, false);
+        self.is_logged = self.is_dirty();
         let is_loaded = !matches!(next, Phase::Unread | Phase::Reading);
         assert_eq!(self.state.is_some(), is_loaded, "a draft has a state exactly while it is loaded");
     }
@@ -167,8 +172,9 @@ impl Draft {
     /// Marks the promise of an atomic key as raised in place.
     pub(crate) fn promised(&mut self) {
         let is_only_promise = self.phase == Phase::Clean || self.is_only_promise;
+        let is_logged = self.is_logged;
         self.changed(None);
-        self.is_only_promise = is_only_promise;
+        (self.is_only_promise, self.is_logged) = (is_only_promise, is_logged);
     }
 
     /// Returns the promise of an atomic key, if nothing else has changed.

@@ -6,6 +6,7 @@
 
 pub mod anti_entropy;
 pub(crate) mod census;
+pub(crate) mod change_log;
 pub mod fold;
 pub mod handoff;
 pub mod scan;

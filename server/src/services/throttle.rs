@@ -107,11 +107,14 @@ impl Throttle {
     }
 
     /// Reduces the page size of a request that must be throttled with [`PageLimits::page`], and returns its
-    /// limits. Any request other than a full scan, a watch or part of a backup counts as client activity.
+    /// limits. Any request other than a full scan, a long poll or part of a backup counts as client activity.
     pub(super) fn limit(&self, request: &mut Request) -> Option<PageLimits> {
         if matches!(
             request.operation,
-            Operation::Watch(_) | Operation::Import { .. } | Operation::Get { want: Want::State, .. }
+            Operation::Watch(_)
+                | Operation::Changes(_)
+                | Operation::Import { .. }
+                | Operation::Get { want: Want::State, .. }
         ) {
             return None;
         }

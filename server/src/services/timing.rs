@@ -6,7 +6,7 @@
 
 use crate::base::config::Config;
 use merganser_core::base::uptime::{HEARTBEAT_MS, Pauses, Uptime};
-use merganser_core::model::request::{Operation, Request, WATCH_WAIT_MS_MAX};
+use merganser_core::model::request::{Changes, Operation, Request, WATCH_WAIT_MS_MAX, Watch};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,11 +85,12 @@ impl RequestClock {
         let mut until = now.implied_until(arrival.waited_ms, timeout_ms);
         if let Some(Deadline { arrival: call, timeout_ms: call_ms }) = deadline {
             let left_ms = (call.at.running_ms + call_ms).saturating_sub(now.running_ms);
-            if let Operation::Watch(watch) = &mut request.operation
-                && watch.wait_ms <= WATCH_WAIT_MS_MAX
+            if let Operation::Watch(Watch { wait_ms, .. }) | Operation::Changes(Changes { wait_ms, .. }) =
+                &mut request.operation
+                && *wait_ms <= WATCH_WAIT_MS_MAX
             {
                 // Leave time for the reads that follow a change.
-                watch.wait_ms = u64::from(watch.wait_ms).min(left_ms - timeout_ms.min(left_ms / 2)) as u32;
+                *wait_ms = u64::from(*wait_ms).min(left_ms - timeout_ms.min(left_ms / 2)) as u32;
             }
             if left_ms < timeout_ms {
                 request.timeout_ms = Some(left_ms.max(1));

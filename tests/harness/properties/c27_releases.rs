@@ -18,7 +18,7 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 /// Returns the oldest protocol that has this message.
 fn introduced_by(message: &Message) -> Protocol {
     match message {
-        Message::Atomic(..) => Protocol::V8,
+        Message::Atomic(..) | Message::Log(..) | Message::Read { is_durable: true, .. } => Protocol::V8,
         Message::Relay { .. } | Message::Tree(_, Exchange::Branch { .. }) => Protocol::V7,
         Message::Import { .. } | Message::Pages(_, Pages::Request { only_conflicts: true, .. }) => {
             Protocol::V6

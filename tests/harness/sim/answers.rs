@@ -128,6 +128,7 @@ impl World {
                 self.on_queried(op, begun_us, self.quorum_of(ticket.0 as usize, false), &reply)?
             }
             Outcome::Watched(_)
+            | Outcome::Changes(_)
             | Outcome::Inspected(_)
             | Outcome::Imported(_)
             | Outcome::Scanned(_)
@@ -553,6 +554,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Scanned(_) => "scanned",
         Outcome::LookedUp(_) => "looked up",
         Outcome::Watched(_) => "watched",
+        Outcome::Changes(_) => "changes",
         Outcome::Inspected(_) => "inspected",
         Outcome::Imported(_) => "imported",
         Outcome::Failed(problem) => match problem {

@@ -44,6 +44,8 @@ pub struct Change {
     pub merge_at_write: Option<bool>,
     /// The retention of the conflict log. `Some(None)` deletes the log.
     pub conflict_log_ms: Option<Option<u64>>,
+    /// The retention of the change feed. `Some(None)` ends the feed.
+    pub change_feed_ms: Option<Option<u64>>,
     /// The compaction strategy.
     pub compaction: Option<Compaction>,
     /// Returns to the previous policy, before the other fields are applied.
@@ -86,6 +88,7 @@ impl Change {
         }
         set(&mut settings.merge_at_write, &self.merge_at_write);
         set(&mut settings.conflict_log_ms, &self.conflict_log_ms);
+        set(&mut settings.change_feed_ms, &self.change_feed_ms);
         set(&mut settings.compaction, &self.compaction);
         settings.restore.iter_mut().for_each(|restore| restore.is_complete |= self.finish_restore);
         settings

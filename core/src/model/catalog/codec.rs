@@ -31,14 +31,38 @@ const COPIES: u8 = 16;
 const HAS_EXTENSIONS: u8 = 64;
 
 impl Extensible for KeyspaceEntry {
-    const FIELDS: &[Field<KeyspaceEntry>] = &[Field {
-        tag: 1,
-        encode: |entry| entry.settings.merge_at_write.then(Bytes::new),
-        decode: |entry, _| {
-            entry.settings.merge_at_write = true;
-            Ok(())
+    const FIELDS: &[Field<KeyspaceEntry>] = &[
+        Field {
+            tag: 1,
+            encode: |entry| entry.settings.merge_at_write.then(Bytes::new),
+            decode: |entry, _| {
+                entry.settings.merge_at_write = true;
+                Ok(())
+            },
         },
-    }];
+        Field { tag: 2, encode: encode_change_feed, decode: decode_change_feed },
+    ];
+}
+
+fn encode_change_feed(entry: &KeyspaceEntry) -> Option<Bytes> {
+    let Settings { change_feed_ms, feed_history, .. } = &entry.settings;
+    if change_feed_ms.is_none() && feed_history.epoch == 0 {
+        return None;
+    }
+    let mut b = BytesMut::new();
+    b.varint(change_feed_ms.unwrap_or(0));
+    b.varint(feed_history.epoch);
+    feed_history.former_copies.iter().for_each(|factor| factor.put(&mut b));
+    Some(b.freeze())
+}
+
+fn decode_change_feed(entry: &mut KeyspaceEntry, r: &mut Reader) -> Result<(), Malformed> {
+    entry.settings.change_feed_ms = Some(r.varint("change feed")?).filter(|ms| *ms > 0);
+    entry.settings.feed_history.epoch = r.varint("feed epoch")?;
+    if r.remaining() > 0 {
+        entry.settings.feed_history.former_copies = Some(ReplicationFactor::read(r)?);
+    }
+    Ok(())
 }
 
 pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {

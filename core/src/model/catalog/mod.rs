@@ -23,10 +23,10 @@ pub use principal::{
 pub use revision::Revision;
 pub(crate) use settings::scaled_quorum;
 pub use settings::{
-    ANCESTORS_DEFAULT, ANCESTORS_MAX, CONFLICT_LOG_MS_DEFAULT, CONFLICT_LOG_MS_MAX, Compaction,
-    DeleteSemantics, N_MAX, OnUnvalidated, PLUGIN_BUDGET_MAX, PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy,
-    Restore, SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX, WRITE_BACK_DELAY_MS_DEFAULT,
-    WRITE_BACK_DELAY_MS_MAX,
+    ANCESTORS_DEFAULT, ANCESTORS_MAX, CHANGE_FEED_MS_MAX, CHANGE_FEED_MS_MIN, CONFLICT_LOG_MS_DEFAULT,
+    CONFLICT_LOG_MS_MAX, Compaction, DeleteSemantics, FeedHistory, N_MAX, OnUnvalidated, PLUGIN_BUDGET_MAX,
+    PLUGIN_CONFIG_BYTES_MAX, PluginRef, Policy, Restore, SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX,
+    WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
 };
 
 use crate::base::id::{DiskId, KeyspaceId, NodeId, PluginHash};

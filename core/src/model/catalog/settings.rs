@@ -29,6 +29,10 @@ pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
 pub const CONFLICT_LOG_MS_DEFAULT: u64 = 7 * 86_400_000;
 /// Longest retention of a conflict log: one year.
 pub const CONFLICT_LOG_MS_MAX: u64 = 365 * 86_400_000;
+/// Shortest retention of a change feed: one second.
+pub const CHANGE_FEED_MS_MIN: u64 = 1_000;
+/// Longest retention of a change feed: one year.
+pub const CHANGE_FEED_MS_MAX: u64 = 365 * 86_400_000;
 /// Longest [`Restore::source`] in bytes.
 const RESTORE_SOURCE_BYTES_MAX: usize = 256;
 
@@ -120,6 +124,16 @@ pub struct Restore {
     pub is_complete: bool,
 }
 
+/// What the cluster itself records about a keyspace's change feed. It outlasts the feed, so that a node that was down
+/// meanwhile still removes its log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FeedHistory {
+    /// Raised whenever consumers must list the keyspace again. 0 if it has never had a feed.
+    pub epoch: u64,
+    /// The replication factor before its last change, which tells new replicas whose logs they need.
+    pub former_copies: Option<ReplicationFactor>,
+}
+
 /// A keyspace's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -162,6 +176,10 @@ pub struct Settings {
     pub merge_at_write: bool,
     /// How long resolutions stay in the conflict log. `None` means that there is no log.
     pub conflict_log_ms: Option<u64>,
+    /// How long changes stay in the log of the change feed. `None` means that there is no feed.
+    pub change_feed_ms: Option<u64>,
+    /// What the cluster has recorded about the change feed. Operators cannot set this.
+    pub feed_history: FeedHistory,
     /// The compaction strategy.
     pub compaction: Compaction,
     /// Set if the keyspace is, or was, restored from a backup.
@@ -201,6 +219,8 @@ impl Settings {
             ancestors: 0,
             merge_at_write: false,
             conflict_log_ms: None,
+            change_feed_ms: None,
+            feed_history: FeedHistory::default(),
             compaction: Compaction::default(),
             restore: None,
         }
@@ -246,6 +266,11 @@ impl Settings {
     /// Returns whether a restore is incomplete, so that the keyspace is hidden from clients.
     pub fn is_restoring(&self) -> bool {
         self.restore.as_ref().is_some_and(|restore| !restore.is_complete)
+    }
+
+    /// Returns whether nodes log the keyspace's changes. A restore is not logged, because it has no consumers yet.
+    pub(crate) fn is_logged(&self) -> bool {
+        self.change_feed_ms.is_some() && !self.is_restoring()
     }
 
     /// Returns the write-back delay, or `None` if no resolutions are stored at present.
@@ -298,6 +323,7 @@ impl Settings {
             }
             _ => {}
         }
+        self.check_change_feed().map_err(|reason| ("change_feed_ms", reason))?;
         if let Some(Restore { source, epoch, .. }) = &self.restore {
             if !(1..=RESTORE_SOURCE_BYTES_MAX).contains(&source.len()) {
                 return Err(("source", format!("must have 1 to {RESTORE_SOURCE_BYTES_MAX} bytes")));
@@ -331,6 +357,20 @@ impl Settings {
             return Err(("delete_semantics", "plugin-decides needs a resolver policy".into()));
         }
         Ok(())
+    }
+
+    fn check_change_feed(&self) -> Result<(), String> {
+        match self.change_feed_ms {
+            Some(ms) if !(CHANGE_FEED_MS_MIN..=CHANGE_FEED_MS_MAX).contains(&ms) => {
+                Err(format!("must be {CHANGE_FEED_MS_MIN} (one second) to {CHANGE_FEED_MS_MAX} (one year), is {ms}"))
+            }
+            Some(_) if self.durability != Durability::Sync => {
+                Err("needs the durability sync, because a power failure could otherwise undo a change that a consumer \
+                     has seen"
+                    .to_owned())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Refuses the settings that would weaken an atomic keyspace, or that it would ignore.

@@ -127,16 +127,27 @@ impl Layout {
 
     /// Builds the ring, reusing the parts of an earlier one that are still valid.
     pub fn ring_after(&self, earlier: &Ring) -> Ring {
-        let ring_with = |roles: &BTreeMap<NodeId, RingNode>| {
-            let roles = self.members.iter().map(|member| roles.get(&member.ring.id).unwrap_or(&member.ring));
-            earlier.rebuild(roles.map(|role| self.tokens.apply(role)).collect())
-        };
-        let present = ring_with(&BTreeMap::new());
+        let present = self.ring_with(&BTreeMap::new(), earlier);
         let ring = match &self.moving {
             None | Some(Move { phase: Phase::Settled, .. }) => present,
-            Some(moving) => present.with_next(ring_with(&moving.roles), moving.passage()),
+            Some(moving) => present.with_next(self.ring_with(&moving.roles, earlier), moving.passage()),
         };
         ring.with_version(self.plan)
+    }
+
+    fn ring_with(&self, roles: &BTreeMap<NodeId, RingNode>, earlier: &Ring) -> Ring {
+        let roles = self.members.iter().map(|member| roles.get(&member.ring.id).unwrap_or(&member.ring));
+        earlier.rebuild(roles.map(|role| self.tokens.apply(role)).collect())
+    }
+
+    /// Returns the change in progress, if it has moved all keys to their new replicas.
+    pub(crate) fn completed_move(&self) -> Option<&Move> {
+        self.moving.as_ref().filter(|moving| moving.phase == Phase::Settled && !moving.record.is_aborted)
+    }
+
+    /// Builds the ring from before a [completed move](Layout::completed_move), reusing parts of the `present` one.
+    pub(crate) fn former_ring(&self, present: &Ring) -> Option<Ring> {
+        Some(self.ring_with(&self.completed_move()?.roles, present))
     }
 
     /// Returns the phase of the change in progress.

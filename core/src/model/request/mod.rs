@@ -4,6 +4,7 @@
 //! codes are defined elsewhere.
 
 mod apply;
+mod changes;
 mod items;
 mod merge;
 mod problem;
@@ -13,6 +14,7 @@ mod watch;
 use crate::base::id::{Dot, Millis, NodeId, PluginHash, RequestId};
 use crate::base::key::SortRange;
 use crate::base::record::{Durability, Record};
+use crate::base::ring::Slot;
 use crate::base::uptime::Uptime;
 use crate::model::catalog::{Policy, Protocol, Settings};
 use crate::model::plugin::MergeReport;
@@ -21,6 +23,7 @@ use bytes::Bytes;
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, QueryAnswer};
+pub use changes::{Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause};
 pub use items::{Item, LoneValue, LoneValues, Piece};
 pub use merge::{MergeOptions, WriteMerge};
 pub use problem::Problem;
@@ -202,6 +205,15 @@ pub enum Operation {
     GetOutcome(WriteId),
     /// Waits for changes to keys of one partition.
     Watch(Watch),
+    /// Waits for changes to any key of a keyspace.
+    Changes(Changes),
+    /// Reads a key for the change feed. The result is durable on a quorum before it is returned.
+    FeedRead {
+        /// A query whose answer takes the place of the value.
+        query: Option<Bytes>,
+        /// The nodes that have logged a change of the key. Those that are its primaries must be read.
+        loggers: Vec<NodeId>,
+    },
     /// Reads the copy of each primary, without repairing any.
     Inspect,
     /// Merges a state from a backup into a keyspace that is being restored. No dot is issued.
@@ -218,6 +230,14 @@ pub struct Segment {
     pub index: u32,
     /// The number of segments, from 1 to [`SCAN_SEGMENTS_MAX`].
     pub count: u32,
+}
+
+impl Segment {
+    /// Returns the first and the last slot of a valid segment.
+    pub fn slots(self) -> (Slot, Slot) {
+        let edge = |index: u32| u64::from(index) * u64::from(SCAN_SEGMENTS_MAX) / u64::from(self.count);
+        (Slot(edge(self.index) as u16), Slot((edge(self.index + 1) - 1) as u16))
+    }
 }
 
 impl Default for Segment {
@@ -260,6 +280,11 @@ impl Operation {
         )
     }
 
+    /// Returns whether the operation mostly waits, so that it must not count as load.
+    pub fn is_long_poll(&self) -> bool {
+        matches!(self, Operation::Watch(_) | Operation::Changes(_))
+    }
+
     /// Returns whether the operation is a put whose value is a patch.
     pub fn is_patch(&self) -> bool {
         matches!(self, Operation::Put { merge, .. } if merge.patch.is_some())
@@ -270,6 +295,7 @@ impl Operation {
         match self {
             Operation::Apply { options, .. } if *options != ApplyOptions::default() => Protocol::V8,
             Operation::Watch(Watch { query: Some(_), .. }) => Protocol::V8,
+            Operation::Changes(_) | Operation::FeedRead { .. } => Protocol::V8,
             Operation::Watch(_)
             | Operation::Inspect
             | Operation::Import { .. }
@@ -341,6 +367,8 @@ pub enum Outcome {
     LookedUp(OutcomeReply),
     /// The result of a watch.
     Watched(WatchReply),
+    /// The result of a request to the change feed.
+    Changes(ChangesReply),
     /// The result of reading all copies of a key.
     Inspected(Box<Inspection>),
     /// The replicas that stored an imported state.
@@ -359,7 +387,11 @@ impl Outcome {
             | Outcome::LookedUp(OutcomeReply { acks, .. })
             | Outcome::Imported(acks)
             | Outcome::Failed(Problem::Uncertain { acks, .. }) => Some(acks),
-            Outcome::Watched(_) | Outcome::Inspected(_) | Outcome::Scanned(_) | Outcome::Failed(_) => None,
+            Outcome::Watched(_)
+            | Outcome::Changes(_)
+            | Outcome::Inspected(_)
+            | Outcome::Scanned(_)
+            | Outcome::Failed(_) => None,
         }
     }
 
@@ -373,7 +405,9 @@ impl Outcome {
             }
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
             Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
-            Outcome::Watched(reply) => reply.items.iter().map(Item::size_bytes).sum(),
+            Outcome::Watched(WatchReply { items, .. }) | Outcome::Changes(ChangesReply { items, .. }) => {
+                items.iter().map(Item::size_bytes).sum()
+            }
             Outcome::Inspected(_) | Outcome::Imported(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
         }
     }

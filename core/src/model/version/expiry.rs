@@ -107,6 +107,14 @@ impl KeyState {
         }
     }
 
+    /// Returns whether any value has a time of expiry, be it past or future.
+    pub fn has_expiry(&self) -> bool {
+        match self {
+            KeyState::Lattice(fragments) => fragments.has_expiry(),
+            _ => self.next_expiry(Millis(0)).is_some(),
+        }
+    }
+
     /// Returns when the last value expires, or `None` if there is no value or one never expires.
     pub fn values_expire_at(&self) -> Option<Millis> {
         match self {

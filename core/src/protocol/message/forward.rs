@@ -132,7 +132,15 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
                 b.bytes(path);
             }
         }
-        Operation::Inspect | Operation::Import { .. } => unreachable!("{NEVER_FORWARDED}"),
+        Operation::FeedRead { query, loggers } => {
+            b.put_u8(17);
+            put_optional(b, query.as_ref());
+            b.varint(loggers.len() as u64);
+            loggers.iter().for_each(|node| b.put_u64(node.0));
+        }
+        Operation::Changes(_) | Operation::Inspect | Operation::Import { .. } => {
+            unreachable!("{NEVER_FORWARDED}")
+        }
         Operation::GetOutcome(WriteId::Request(id)) => {
             b.put_u8(9);
             b.put_slice(&id.0);
@@ -214,6 +222,12 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             wait_ms: r.varint_u32("wait")?,
             query: if kind == 16 { Some(r.bytes("query")?) } else { None },
         }),
+        17 => Operation::FeedRead {
+            query: read_optional(r)?,
+            loggers: (0..r.count(8, "loggers")?)
+                .map(|_| r.u64("logger").map(NodeId))
+                .collect::<Result<_, _>>()?,
+        },
         _ => return Err(Malformed("operation")),
     };
     Ok(Request {
@@ -440,7 +454,9 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             b.bytes(cursor);
             b.put_slice(&[u8::from(*reset), u8::from(*listing_done)]);
         }
-        Outcome::Inspected(_) | Outcome::Imported(_) => unreachable!("{NEVER_FORWARDED}"),
+        Outcome::Changes(_) | Outcome::Inspected(_) | Outcome::Imported(_) => {
+            unreachable!("{NEVER_FORWARDED}")
+        }
         Outcome::Failed(problem) => {
             b.put_u8(4);
             put_problem(b, problem);

@@ -17,6 +17,7 @@ use crate::model::version::{Digest, codec};
 use atomic::AtomicMessage;
 use bytes::{BufMut, Bytes, BytesMut};
 use census::{CountReply, CountRequest};
+use change_log::LogMessage;
 use exchange::Exchange;
 use gossip::Gossip;
 use pages::Pages;
@@ -113,6 +114,8 @@ pub enum Message {
         as_fallback: bool,
         /// Whether the keyspace spans datacenters, and the read counts only the replicas in this one.
         is_local: bool,
+        /// Whether to answer from the disk, even if a newer state is being written.
+        is_durable: bool,
     },
     /// The reply to `Read`.
     ReadReply {
@@ -150,6 +153,8 @@ pub enum Message {
     Count(PlanVersion, CountRequest),
     /// The reply to `Count`.
     Counted(PlanVersion, CountReply),
+    /// Requests or returns a page of a change log.
+    Log(PlanVersion, LogMessage),
     /// Tombstone garbage collection.
     TombstoneGc(PlanVersion, TombstoneGcMessage),
     /// Consensus on the cluster metadata, and its distribution.
@@ -249,13 +254,18 @@ impl Message {
                 b.put_u64(op.0);
                 b.put_u8(result.map_or_else(refusal_byte, |()| 0));
             }
-            Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local } => {
+            Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local, is_durable } => {
                 b.put_u8(3);
                 b.varint(plan.0);
                 b.put_u64(op.0);
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
-                b.put_u8(u8::from(unless.is_some()) | u8::from(*as_fallback) << 1 | u8::from(*is_local) << 2);
+                b.put_u8(
+                    u8::from(unless.is_some())
+                        | u8::from(*as_fallback) << 1
+                        | u8::from(*is_local) << 2
+                        | u8::from(*is_durable) << 3,
+                );
                 if let Some(digest) = unless {
                     b.put_slice(&digest.0);
                 }
@@ -316,6 +326,10 @@ impl Message {
             Message::Counted(_, answer) => {
                 b.put_u8(34);
                 answer.put(b);
+            }
+            Message::Log(_, message) => {
+                b.put_u8(35);
+                message.put(b);
             }
             Message::Pages(_, pages) => {
                 b.put_u8(31);
@@ -418,6 +432,7 @@ impl Message {
                     unless,
                     as_fallback: flags & 2 != 0,
                     is_local: flags & 4 != 0,
+                    is_durable: flags & 8 != 0,
                 }
             }
             4 => Message::ReadReply {
@@ -481,6 +496,7 @@ impl Message {
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
             33 => Message::Count(first, CountRequest::read(&mut r)?),
             34 => Message::Counted(first, CountReply::read(&mut r)?),
+            35 => Message::Log(first, LogMessage::read(&mut r)?),
             32 => Message::Transfer(first, Transfer::read(&mut r)?),
             _ => return Err(Malformed("message kind")),
         };
@@ -491,6 +507,7 @@ impl Message {
         | Message::Pages(plan, _)
         | Message::Count(plan, _)
         | Message::Counted(plan, _)
+        | Message::Log(plan, _)
         | Message::TombstoneGc(plan, _)
         | Message::Scrub(plan, _)
         | Message::Transfer(plan, _) = &mut message
@@ -526,6 +543,7 @@ impl Message {
             | Message::Pages(plan, _)
             | Message::Count(plan, _)
             | Message::Counted(plan, _)
+            | Message::Log(plan, _)
             | Message::TombstoneGc(plan, _)
             | Message::Scrub(plan, _)
             | Message::Transfer(plan, _) => Some(*plan),
@@ -612,6 +630,7 @@ impl Message {
             Message::Atomic(_, message) => message.size_bytes(),
             Message::Tree(_, exchange) => exchange.size_bytes(),
             Message::Pages(_, pages) => pages.size_bytes(),
+            Message::Log(_, message) => message.size_bytes(),
             Message::Scrub(_, check) => check.size_bytes(),
             Message::Transfer(_, transfer) => transfer.size_bytes(),
             _ => 256,
@@ -666,6 +685,7 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
 pub(crate) mod agreement;
 pub mod atomic;
 pub(crate) mod census;
+pub mod change_log;
 pub(crate) mod exchange;
 pub(crate) mod gossip;
 pub(crate) mod pages;

@@ -54,6 +54,7 @@ impl Coordinator {
             unless: None,
             as_fallback: false,
             is_local: false,
+            is_durable: false,
         };
         self.gather(ctx, op, &message, Gathering { admitted, waiting, replies });
         Ok(())

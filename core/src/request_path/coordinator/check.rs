@@ -5,8 +5,8 @@ use crate::base::key;
 use crate::base::limits::RECORD_BYTES_MAX;
 use crate::model::catalog::TTL_MS_MAX;
 use crate::model::request::{
-    AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, KEY_BYTES_MAX, OPERATION_BYTES_MAX, Operation, Problem,
-    Request, Scan, VALUE_BYTES_MAX, WATCH_WAIT_MS_MAX, Watch,
+    AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, Changes, FEED_SEGMENTS_MAX, KEY_BYTES_MAX,
+    OPERATION_BYTES_MAX, Operation, Problem, Request, Scan, VALUE_BYTES_MAX, WATCH_WAIT_MS_MAX, Watch,
 };
 use crate::model::version::context::CONTEXT_BYTES_MAX;
 use bytes::Bytes;
@@ -16,11 +16,15 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     if let Operation::Scan(scan) = &request.operation {
         return scan::check(&request.key, scan);
     }
+    if let Operation::Changes(changes) = &request.operation {
+        return check_changes(changes);
+    }
     if request.key.is_empty() {
         return Err(Problem::InvalidArgument { field: "key", reason: "must not be empty".into() });
     }
     match &request.operation {
-        Operation::Scan(_) | Operation::GetOutcome(_) | Operation::Inspect => {}
+        Operation::Scan(_) | Operation::Changes(_) | Operation::GetOutcome(_) | Operation::Inspect => {}
+        Operation::FeedRead { query, .. } => check_query(query.as_ref())?,
         Operation::Import { record } => {
             limit("state", record.head.len() + record.body.len(), RECORD_BYTES_MAX)?
         }
@@ -60,12 +64,23 @@ pub(super) fn check_query(path: Option<&Bytes>) -> Result<(), Problem> {
     limit("query", path.map_or(0, Bytes::len), OPERATION_BYTES_MAX)
 }
 
-fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query }: &Watch) -> Result<(), Problem> {
-    check_query(query.as_ref())?;
-    if *wait_ms > WATCH_WAIT_MS_MAX {
+fn check_long_poll(cursor: &Bytes, wait_ms: u32, query: Option<&Bytes>) -> Result<(), Problem> {
+    check_query(query)?;
+    if wait_ms > WATCH_WAIT_MS_MAX {
         let reason = format!("must be at most {WATCH_WAIT_MS_MAX}, got {wait_ms}");
         return Err(Problem::InvalidArgument { field: "wait_ms", reason });
     }
+    limit("cursor", cursor.len(), CONTEXT_BYTES_MAX)
+}
+
+fn check_changes(Changes { cursor, segment, limit, wait_ms, query }: &Changes) -> Result<(), Problem> {
+    check_long_poll(cursor, *wait_ms, query.as_ref())?;
+    scan::check_segment(*segment, FEED_SEGMENTS_MAX)?;
+    scan::check(&[], &Scan { limit: *limit, ..Scan::default() })
+}
+
+fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query }: &Watch) -> Result<(), Problem> {
+    check_long_poll(cursor, *wait_ms, query.as_ref())?;
     if sort.is_empty() {
         return Err(Problem::InvalidArgument {
             field: "sort_to",
@@ -75,7 +90,6 @@ fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query }: &Watch)
     if sort.is_single() {
         limit("key", partition.len() + sort.from.len(), KEY_BYTES_MAX)?;
     }
-    limit("cursor", cursor.len(), CONTEXT_BYTES_MAX)?;
     scan::check(partition, &Scan { sort: sort.clone(), limit: 1, ..Scan::default() })
 }
 

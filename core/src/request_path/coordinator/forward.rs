@@ -130,7 +130,10 @@ pub(super) fn first_primary(
     avoided: &[NodeId],
 ) -> Option<NodeId> {
     if routing == Routing::AnyPrimary
-        || !matches!(admitted.origin, Origin::Client { .. } | Origin::Scan { .. } | Origin::Watch { .. })
+        || !matches!(
+            admitted.origin,
+            Origin::Client { .. } | Origin::Scan { .. } | Origin::Watch { .. } | Origin::Feed { .. }
+        )
         || !needs_one_coordinator(cluster_view, admitted, &request.operation)
     {
         return None;
@@ -256,6 +259,7 @@ impl Coordinator {
             Origin::Client { .. }
             | Origin::Scan { .. }
             | Origin::Watch { .. }
+            | Origin::Feed { .. }
             | Origin::ConflictLog(_)
             | Origin::Peer { is_behind: true, .. },
             Some((to, until)),
@@ -378,7 +382,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the number of requests that wait for other nodes, apart from watches.
+    /// Returns the number of requests that wait for other nodes, apart from long polls.
     pub(crate) fn in_flight(&self) -> usize {
         self.forwarding.len() + self.all_copies.len()
     }

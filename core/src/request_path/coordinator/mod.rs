@@ -9,7 +9,7 @@
 //!
 //! A request is always coordinated by a primary of its key, or by a fallback replica that uses its own actor.
 //! `reads`, `writes` and `atomic` execute admitted requests. This component also builds on their results: it assembles
-//! the pages of scans, serves watches and writes conflict logs.
+//! the pages of scans, serves watches and change feeds, and writes conflict logs.
 
 mod all_copies;
 mod atomic;
@@ -17,13 +17,15 @@ mod check;
 mod conflict_log;
 #[cfg(test)]
 mod conflicts_test;
+mod feed;
 mod forward;
+mod items;
 #[cfg(test)]
 mod restore_test;
 mod scan;
 mod watch;
 
-use crate::base::id::{Millis, OpId};
+use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::key;
 use crate::base::mutant::mutant;
 use crate::base::ring::ReplicationFactor;
@@ -31,10 +33,11 @@ use crate::cluster::conflict::EntryId;
 use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::{PluginAnswer, World};
-use crate::model::quorum::{Need, Scope};
+use crate::model::quorum::{Count, Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
-    Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, Watch, WriteId,
+    Changes, Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, Watch,
+    WriteId,
 };
 use crate::model::target::Target;
 use crate::model::version::{Context, Kind};
@@ -54,6 +57,8 @@ const RETRY_AFTER_MS: u32 = 100;
 pub(crate) enum Action {
     /// Read a key until its state covers `at_least`. Reads of a hot key may share a result.
     Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
+    /// Read a key for the change feed, including these of its primaries.
+    ReadDurable { admitted: Admitted, goal: Goal, loggers: Vec<NodeId> },
     /// Write a key.
     Write { admitted: Admitted, request: Request },
     /// Read or write an atomic key. A get that `has_other_proposer` comes back if it needs a round.
@@ -83,6 +88,7 @@ pub(crate) struct Coordinator {
     all_copies: BTreeMap<OpId, all_copies::Gathering>,
     conflict_log: conflict_log::LogWriter,
     pub(crate) watches: watch::Watches,
+    pub(crate) feeds: feed::Feeds,
     pub(crate) actions: Actions<Action>,
 }
 
@@ -96,8 +102,8 @@ impl Coordinator {
         request: Request,
     ) {
         match check_admission(ctx, cluster_view, &request) {
-            // A watch mostly waits, so it must not make other work yield. Watches have limits of their own.
-            Ok((cost, deadline)) if matches!(request.operation, Operation::Watch(_)) => {
+            // A long poll mostly waits, so it must not make other work yield. It has limits of its own.
+            Ok((cost, deadline)) if request.operation.is_long_poll() => {
                 ctx.load().release(cost);
                 self.coordinate(ctx, cluster_view, origin, request, deadline)
             }
@@ -141,6 +147,9 @@ impl Coordinator {
         };
         check_restore(ctx, &entry, origin, &request.operation)?;
         check_answers_queries(cluster_view, &entry, &request.operation)?;
+        if let Operation::Changes(changes) = request.operation {
+            return self.follow_feed(ctx, cluster_view, origin, entry, changes, deadline);
+        }
         if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
@@ -178,6 +187,13 @@ impl Coordinator {
             return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });
         }
         if let Operation::Scan(scan) = request.operation {
+            if matches!(origin, Origin::Feed { .. })
+                && entry.settings.policy != Policy::Atomic
+                && !mutant!(ctx, FeedListsMajority)
+            {
+                // The consumer is past the entries of all replicas, so it must see a state that only one holds.
+                need.count = Count::All;
+            }
             let asked = scan::ValidatedScan {
                 entry,
                 partition: request.key,
@@ -229,7 +245,7 @@ impl Coordinator {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         admitted: Admitted,
-        request: Request,
+        mut request: Request,
         has_other_proposer: bool,
     ) -> Result<(), Problem> {
         let target = &admitted.target;
@@ -239,19 +255,31 @@ impl Coordinator {
         );
         let is_internal = matches!(admitted.origin, Origin::Watch { .. } | Origin::Collection)
             || !target.entry.is_visible()
-            || matches!(request.operation, Operation::Get { want: Want::State, .. });
+            || matches!(
+                request.operation,
+                Operation::Get { want: Want::State, .. } | Operation::FeedRead { .. }
+            );
         if !is_internal {
             self.hot_keys
                 .note(ctx.now, target, request.operation.is_write())
                 .inspect_err(|_| ctx.counters.too_hot += 1)?;
         }
         if target.entry.settings.policy == Policy::Atomic {
+            if let Operation::FeedRead { .. } = request.operation {
+                // A get returns only what is chosen, and decides every write that a replica has accepted.
+                request.operation = scan::read_of_item(None);
+            }
             self.actions.push(Action::Propose { admitted, request, has_other_proposer });
             return Ok(());
         }
         let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
+            Operation::FeedRead { query, loggers } => {
+                let goal = query.map_or(Goal::Get(Want::Resolved), |path| Goal::Query { path });
+                self.actions.push(Action::ReadDurable { admitted, goal, loggers });
+                return Ok(());
+            }
             Operation::GetOutcome(WriteId::Request(_))
                 if target.entry.settings.policy.kind() == Kind::Lattice =>
             {
@@ -282,7 +310,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Delivers the outcome to the request's origin, which may be a scan page or a watch.
+    /// Delivers the outcome to the request's origin, which may be a scan page, a watch or a feed.
     pub(crate) fn answer(
         &mut self,
         ctx: &mut StepContext,
@@ -292,6 +320,9 @@ impl Coordinator {
     ) {
         if let Origin::Watch { poll, place } = origin {
             return self.on_watch_read(ctx, cluster_view, poll, place, outcome);
+        }
+        if let Origin::Feed { request, place } = origin {
+            return self.on_feed_read(ctx, cluster_view, request, place, outcome);
         }
         let Origin::Scan { page, place } = origin else { return origin.answer(ctx, cluster_view, outcome) };
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
@@ -332,14 +363,15 @@ fn check_admission(
     Ok((cost, now.after(timeout)))
 }
 
-/// Refuses a scan or watch with a query, unless the keyspace has a replicated type.
+/// Refuses a scan, watch or feed with a query, unless the keyspace has a replicated type.
 fn check_answers_queries(
     cluster_view: &ClusterView,
     entry: &KeyspaceEntry,
     operation: &Operation,
 ) -> Result<(), Problem> {
-    let (Operation::Scan(Scan { query: Some(_), .. }) | Operation::Watch(Watch { query: Some(_), .. })) =
-        operation
+    let (Operation::Scan(Scan { query: Some(_), .. })
+    | Operation::Watch(Watch { query: Some(_), .. })
+    | Operation::Changes(Changes { query: Some(_), .. })) = operation
     else {
         return Ok(());
     };

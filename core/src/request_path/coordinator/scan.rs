@@ -13,7 +13,6 @@ use super::{Action, Coordinator};
 use crate::base::id::{Millis, OpId};
 use crate::base::key::{self};
 use crate::base::mutant::mutant;
-use crate::base::ring::Slot;
 use crate::cluster::view::{self, View, ViewStep};
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::quorum::Need;
@@ -100,17 +99,8 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     if scan.query.is_some() && !matches!(scan.show, Show::Values { .. }) {
         return invalid("query", "needs a scan that shows values".into());
     }
-    let Segment { index, count } = scan.segment;
-    if index >= count || count > SCAN_SEGMENTS_MAX {
-        return invalid(
-            "segment",
-            format!(
-                "got segment {index} of {count}; segments are numbered from 0, and there can be at most \
-                 {SCAN_SEGMENTS_MAX}"
-            ),
-        );
-    }
-    if count > 1 && !partition.is_empty() {
+    check_segment(scan.segment, SCAN_SEGMENTS_MAX)?;
+    if scan.segment.count > 1 && !partition.is_empty() {
         return invalid(
             "segments",
             "only a whole-keyspace scan can be segmented; split a partition by sort key instead".into(),
@@ -143,11 +133,20 @@ pub(super) fn read_of_item(query: Option<&Bytes>) -> Operation {
     }
 }
 
+pub(super) fn check_segment(Segment { index, count }: Segment, count_max: u32) -> Result<(), Problem> {
+    if index >= count || count > count_max {
+        let reason = format!(
+            "got segment {index} of {count}; segments are numbered from 0, and there can be at most {count_max}"
+        );
+        return Err(Problem::InvalidArgument { field: "segment", reason });
+    }
+    Ok(())
+}
+
 /// Returns the half-open range of storage keys for a validated segment.
-fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Bytes, Bytes) {
-    let edge = |index: u32| u64::from(index) * u64::from(SCAN_SEGMENTS_MAX) / u64::from(count);
-    let objects = |slot: u64| storage_key::object_range(entry.id, Slot(slot as u16));
-    (objects(edge(index)).0, objects(edge(index + 1) - 1).1)
+pub(super) fn objects_of(entry: &KeyspaceEntry, segment: Segment) -> (Bytes, Bytes) {
+    let (first, last) = segment.slots();
+    storage_key::slots(entry.id, first, last)
 }
 
 impl Coordinator {
@@ -199,6 +198,7 @@ impl Coordinator {
             show,
             need,
             needs_own_copy: matches!(origin, Origin::Watch { .. }) && !mutant!(ctx, WatchSkipsOwnCopy),
+            gets_differing: matches!(origin, Origin::Feed { .. }),
             wall,
             deadline,
         };
@@ -281,7 +281,14 @@ impl Coordinator {
         }
         page.awaited += gets.len();
         for (place, key) in &gets {
-            let read = read_of_item(page.query.as_ref().map(|(path, _)| path));
+            let query = page.query.as_ref().map(|(path, _)| path);
+            let read = match page.origin {
+                Origin::Feed { .. } => {
+                    let loggers = cluster_view.primaries(&Target::new(page.entry.clone(), key)).to_vec();
+                    Operation::FeedRead { query: query.cloned(), loggers }
+                }
+                _ => read_of_item(query),
+            };
             self.read(&page, Origin::Scan { page: op, place: *place }, key.clone(), page.level, read);
         }
         self.actions.push(Action::PollPage(op));
@@ -390,7 +397,10 @@ impl Coordinator {
                 page.end_before(&storage_key::object(page.entry.id, piece.first_key()));
                 break;
             }
-            if let Piece::Item(item) = piece {
+            // A feed keeps the context of an item that is too large, which only the server can pass on.
+            if let Piece::Item(item) = piece
+                && !matches!(page.origin, Origin::Feed { .. })
+            {
                 item.fit_to_page();
             }
             (bytes, fitting) = (bytes + piece.size_bytes(), fitting + 1);

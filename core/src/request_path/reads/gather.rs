@@ -36,7 +36,11 @@ impl Reads {
         read.awaits = Awaits::Replicas;
         read.is_local =
             read.need.scope == Scope::Local && cluster_view.replica_map(&read.target).spans_datacenters();
-        read.quorum.set_candidates(read.order(cluster_view, &self.latencies));
+        let mut candidates = read.order(cluster_view, &self.latencies);
+        if read.durable.is_some() {
+            candidates.sort_by_key(|node| read.is_logger(*node));
+        }
+        read.quorum.set_candidates(candidates);
         if read.is_orphaned {
             return self.on_local_copy(
                 ctx,
@@ -48,7 +52,7 @@ impl Reads {
         if !read.quorum.primaries.contains(&ctx.config.node) {
             return self.actions.push(Action::Gather(op, read.target.clone()));
         }
-        if let Some(state) = copies.state(&read.target.storage_key) {
+        if let Some(state) = copies.state(&read.target.storage_key).filter(|_| read.durable.is_none()) {
             return self.on_local_copy(ctx, cluster_view, op, Ok(state.clone()));
         }
         // Other replicas may have acknowledged a write of this node that its own disk still lacks. A condition must see
@@ -112,7 +116,7 @@ impl Reads {
         if read.quorum.tracker.is_met() {
             return self.on_quorum_met(ctx, cluster_view, op);
         }
-        for _ in 0..read.quorum.tracker.missing() {
+        for _ in 0..read.quorum.tracker.missing().max(read.unread_loggers().count() as u32) {
             read.ask_best(ctx, op);
         }
         // Occasionally probe the slowest replica, which would otherwise never be measured again.
@@ -188,6 +192,15 @@ impl Reads {
     /// replicas.
     fn on_quorum_met(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(read) = self.reads.get_mut(&op) else { return };
+        if read.unread_loggers().next().is_some() {
+            let is_awaited =
+                |node| cluster_view.is_reachable(node) && read.quorum.outstanding().any(|it| it == node);
+            if !read.unread_loggers().all(is_awaited) {
+                let problem = read.lacks_replica();
+                self.fail(ctx, op, problem);
+            }
+            return;
+        }
         read.exclude_collected(cluster_view.gc_markers);
         if !read.is_caught_up() {
             read.quorum.retain_candidates(|node| cluster_view.is_reachable(*node));
@@ -257,8 +270,8 @@ impl Read {
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(ctx.config.node);
         let as_fallback = !self.quorum.primaries.contains(&to);
-        let is_local = self.is_local;
-        ctx.send(to, Message::Read { plan: ctx.plan, op, keyspace, key, unless, as_fallback, is_local });
+        let (plan, is_local, is_durable) = (ctx.plan, self.is_local, self.durable.is_some());
+        ctx.send(to, Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local, is_durable });
     }
 
     /// Sets the timer that contacts one more replica if replies are late.

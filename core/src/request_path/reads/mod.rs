@@ -7,6 +7,7 @@
 //! `quorum` decides which replies count, and `view` computes what the client sees. `replica` serves the reads
 //! that other nodes coordinate.
 
+mod durable;
 mod effect;
 mod flights;
 mod gather;
@@ -118,6 +119,8 @@ struct Read {
     /// Whether the budget denied a hedge once. The next hedge is then sent regardless of the budget.
     hedge_was_refused: bool,
     awaits: Awaits,
+    /// Set if the read is for the change feed.
+    durable: Option<Box<durable::Durable>>,
 }
 
 /// What a read is waiting for.
@@ -126,6 +129,8 @@ enum Awaits {
     /// The read has not started. It may have to wait for the running flight of its route.
     Start,
     Replicas,
+    /// The acknowledgements of its repairs.
+    Repairs,
     /// The plugin's join of a query's fragments.
     Join,
     /// The final result for the client.
@@ -133,6 +138,41 @@ enum Awaits {
 }
 
 impl Read {
+    fn new(ctx: &mut StepContext, cluster_view: &ClusterView, admitted: Admitted, goal: Goal) -> Read {
+        let Admitted { origin, target, need, sloppy, deadline, mut required } = admitted;
+        let is_orphaned = !sloppy && !required.primaries.contains(&ctx.config.node);
+        debug_assert!(
+            !is_orphaned || matches!(goal, Goal::PreRead { .. }),
+            "only a primary begins a strict read, except for a write whose key has moved meanwhile"
+        );
+        ctx.counters.reads += 1;
+        if mutant!(ctx, JoinerAnswersReads)
+            && let Some((other, _)) = cluster_view.replica_map(&target).other_set(target.token)
+            && other.primaries().contains(&ctx.config.node)
+        {
+            required = need.among(other, cluster_view.membership.datacenter());
+        }
+        Read {
+            waiters: vec![Waiter { origin, deadline }],
+            route: None,
+            merged: KeyState::empty(target.entry.settings.policy.kind()),
+            target,
+            goal,
+            at_least: Context::default(),
+            quorum: quorum_of(ctx.config.node, required, sloppy),
+            is_local: false,
+            need,
+            is_orphaned,
+            call: None,
+            viewed_at: cluster_view.membership.wall_time(ctx.now),
+            deadline,
+            hedge_at: None,
+            hedge_was_refused: false,
+            awaits: Awaits::Start,
+            durable: None,
+        }
+    }
+
     /// Returns whether the merged state covers `at_least`.
     fn is_caught_up(&self) -> bool {
         self.at_least.is_within(&self.merged)
@@ -183,38 +223,9 @@ impl Reads {
         at_least: Context,
         is_hot: bool,
     ) {
-        let Admitted { origin, target, need, sloppy, deadline, mut required } = admitted;
-        let is_orphaned = !sloppy && !required.primaries.contains(&ctx.config.node);
-        debug_assert!(
-            !is_orphaned || matches!(goal, Goal::PreRead { .. }),
-            "only a primary begins a strict read, except for a write whose key has moved meanwhile"
-        );
-        debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
-        ctx.counters.reads += 1;
-        if mutant!(ctx, JoinerAnswersReads)
-            && let Some((other, _)) = cluster_view.replica_map(&target).other_set(target.token)
-            && other.primaries().contains(&ctx.config.node)
-        {
-            required = need.among(other, cluster_view.membership.datacenter());
-        }
-        let read = Read {
-            waiters: vec![Waiter { origin, deadline }],
-            route: None,
-            merged: KeyState::empty(target.entry.settings.policy.kind()),
-            target,
-            goal,
-            at_least,
-            quorum: quorum_of(ctx.config.node, required, sloppy),
-            is_local: false,
-            need,
-            is_orphaned,
-            call: None,
-            viewed_at: cluster_view.membership.wall_time(ctx.now),
-            deadline,
-            hedge_at: None,
-            hedge_was_refused: false,
-            awaits: Awaits::Start,
-        };
+        debug_assert!(!is_hot || admitted.origin != Origin::Owner, "only clients share a read");
+        let mut read = Read::new(ctx, cluster_view, admitted, goal);
+        read.at_least = at_least;
         self.start_or_coalesce(ctx, read, is_hot);
     }
 
@@ -222,13 +233,14 @@ impl Reads {
     /// replies from the old plan are ignored.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
         let own = ctx.config.node;
-        let is_gathering = |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas);
+        let is_gathering =
+            |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas | Awaits::Repairs);
         let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
         for (mut op, mut read) in gathering {
             let required = cluster_view.requirement(&read.target, read.need);
             read.is_orphaned = !required.primaries.contains(&own);
             read.quorum = quorum_of(own, required, read.quorum.tracker.is_sloppy());
-            if std::mem::replace(&mut read.awaits, Awaits::Start) == Awaits::Replicas {
+            if std::mem::replace(&mut read.awaits, Awaits::Start) != Awaits::Start {
                 let former = std::mem::replace(&mut op, ctx.op());
                 read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));
                 ctx.clear_timer(read.deadline, Timer::Read(former));

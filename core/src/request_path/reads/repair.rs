@@ -1,6 +1,6 @@
 //! Read repair: sends the joined raw state to the primaries that replied with less (R6).
 //!
-//! The read continues without waiting for their acknowledgements.
+//! The read continues without waiting for their acknowledgements, unless it is for the change feed (see `durable`).
 
 use super::{Action, Reads};
 use crate::base::id::{NodeId, OpId};
@@ -33,10 +33,14 @@ impl Reads {
             ctx.key_too_large(&read.target, size_bytes);
             return self.conclude(ctx, cluster_view, op);
         }
+        if self.await_repairs(ctx, cluster_view, op, &record) {
+            return;
+        }
         if first != ctx.config.node {
             return self.repair_others(ctx, cluster_view, op, &record, &lagging);
         }
         note_repair(ctx, lagging.remove(0));
+        let Some(read) = self.reads.get(&op) else { return };
         let (target, state) = (read.target.clone(), read.merged.clone());
         self.actions.push(Action::Repair { op, target, state, record, others: lagging });
     }

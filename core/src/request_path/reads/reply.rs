@@ -28,7 +28,7 @@ use bytes::Bytes;
 
 /// How soon a watched key is read again if its plugin was unavailable.
 const WATCH_RETRY_MS: u64 = 5_000;
-/// The retry delay for a watch whose query could not be run.
+/// The retry delay for a watch or consumer whose plugin call could not be made.
 const QUERY_RETRY_MS: u32 = 500;
 
 impl Reads {
@@ -152,6 +152,9 @@ impl Reads {
         match (&read.goal, read.awaits) {
             // A watch ends at an error that is not retryable, which a busy plugin must not cause.
             (Goal::Query { .. }, _) if read.is_for_watch() && matches!(answer, PluginAnswer::Failed(_)) => {
+                self.fail(ctx, op, Problem::Overloaded { retry_after_ms: QUERY_RETRY_MS })
+            }
+            _ if read.must_not_be_unresolved() && matches!(answer, PluginAnswer::Failed(_)) => {
                 self.fail(ctx, op, Problem::Overloaded { retry_after_ms: QUERY_RETRY_MS })
             }
             (Goal::Query { .. }, Awaits::View) => match result_of_query("path", answer) {

@@ -124,7 +124,11 @@ impl Reads {
             return self.view_done(ctx, cluster_view, shown, answer);
         }
         read.record_missing_replies(ctx.now, &mut self.latencies, op);
-        let problem = read.quorum.result().err().unwrap_or_else(|| read.stale());
+        let problem = match read.quorum.result() {
+            Err(problem) => problem,
+            Ok(()) if read.durable.is_some() => read.lacks_replica(),
+            Ok(()) => read.stale(),
+        };
         match is_over {
             true => self.fail(ctx, op, problem),
             false => self.answer(&late, Outcome::Failed(problem)),

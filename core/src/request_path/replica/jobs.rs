@@ -48,8 +48,8 @@ pub(crate) enum Completion {
     Own { replication: OpId, actor: ActorId },
     /// Hinted handoff, which counts the hints for each target.
     HintStored(Kept),
-    /// A batch of an anti-entropy exchange.
-    AntiEntropy { id: OpId },
+    /// A batch of an anti-entropy exchange. It `is_unlogged` if the sender's change log will be copied instead.
+    AntiEntropy { id: OpId, is_unlogged: bool },
     /// A batch of states received during rebalancing.
     Transfer { intake: OpId },
     /// The coordinator of a tombstone GC round.
@@ -105,6 +105,11 @@ impl Jobs {
     pub(super) fn len(&self) -> usize {
         usize::from(self.first.is_some()) + self.behind.len()
     }
+}
+
+/// Returns whether a peer's state with these completions stays out of the change log.
+pub(super) fn is_unlogged(completions: &[Completion]) -> bool {
+    matches!(completions, [Completion::AntiEntropy { is_unlogged: true, .. }])
 }
 
 /// Appends completions, and drops the oldest peer requests beyond the limit.

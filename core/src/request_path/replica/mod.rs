@@ -40,6 +40,7 @@ pub(crate) use receive::PeerState;
 pub(crate) use vote::VoteRequest;
 
 use crate::base::id::{KeyspaceId, NodeId, OpId};
+use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Copies;
 use crate::model::target::Target;
@@ -258,19 +259,21 @@ impl Replica {
                 Job::Close(_) if applying.is_some() => return active.jobs.push_front(job),
                 Job::Close(completion) => {
                     active.completions.push(completion);
-                    // Later jobs start from the remaining state, in the next batch.
-                    match active
-                        .draft
-                        .state()
-                        .and_then(|state| components.collect(&active.draft.target, state))
-                    {
-                        Some(CloseOutcome::Shorter(state)) => return active.draft.replace(state, None),
+                    let draft = &mut active.draft;
+                    let Some(state) = draft.state() else { continue };
+                    // No write marks the expiry of a value, so the change feed reports it now.
+                    let is_logged = draft.is_logged || (state.has_expiry() && !mutant!(ctx, ExpiryUnlogged));
+                    match components.collect(&draft.target, state) {
+                        Some(CloseOutcome::Shorter(state)) => draft.replace(state, None),
                         Some(CloseOutcome::Gone { remains, upto }) => {
                             components.membership().record_collected(upto);
-                            return active.draft.remove(remains);
+                            draft.remove(remains);
                         }
-                        None => {}
+                        None => continue,
                     }
+                    draft.is_logged = is_logged;
+                    // Later jobs start from the remaining state, in the next batch.
+                    return;
                 }
             }
         }

@@ -6,7 +6,7 @@
 //! replica.
 
 use super::Completion;
-use crate::base::id::{Millis, NodeId, OpId};
+use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::cluster::membership::Membership;
 use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
@@ -109,6 +109,18 @@ pub(crate) trait Neighbours {
 
     /// Reports that the batch with a leaf update is durable or has failed.
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool);
+
+    // Provided by `change_log`:
+
+    /// Returns the log entry to include in the batch `ticket`, if the key's keyspace has a change feed. `state` is the
+    /// new state, unless the key is removed.
+    fn log_change(
+        &mut self,
+        ctx: &mut StepContext,
+        ticket: Ticket,
+        target: &Target,
+        state: Option<&KeyState>,
+    ) -> Option<WriteOp>;
 
     // Provided by `handoff`:
 

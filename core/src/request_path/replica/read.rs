@@ -24,6 +24,8 @@ pub(crate) struct PeerRead {
     pub(crate) unless: Option<Digest>,
     /// Whether the read counts only this datacenter.
     pub(crate) is_local: bool,
+    /// Whether only the state on disk may be returned.
+    pub(crate) is_durable: bool,
 }
 
 impl Replica {
@@ -126,7 +128,7 @@ impl Replica {
                 .push(Action::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
         }
         let storage_key = storage_key::object(keyspace, key);
-        if let Some(state) = self.state(&storage_key) {
+        if let Some(state) = self.state(&storage_key).filter(|_| !read.is_durable) {
             let answer = match cluster_view.has_complete_data(read.is_local) {
                 true => read.answer(state, || codec::record(state)),
                 false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),

@@ -204,6 +204,7 @@ impl Replica {
     ) {
         let mut register = ActiveKey::of_register(target, Destination::Object);
         register.draft.replace(state, None);
+        register.draft.is_logged = !jobs::is_unlogged(&completions);
         register.completions = completions;
         self.submit(ctx, components, &mut register, record, &[]);
     }
@@ -219,6 +220,7 @@ impl ActiveKey {
         record: Option<Record>,
         completions: Vec<Completion>,
     ) {
+        let was_logged = self.draft.is_logged;
         let Some(state) = self.draft.state_mut() else { return };
         components.membership().observe(ctx, &incoming.seen(), &state.seen());
         let overwrite = match incoming {
@@ -249,6 +251,9 @@ impl ActiveKey {
                 self.draft.changed(record);
             }
             ctx.dots_reused(reused, &self.name);
+        }
+        if jobs::is_unlogged(&completions) {
+            self.draft.is_logged = was_logged;
         }
         jobs::extend(&mut self.completions, completions);
         self.resolve_by_mistake(ctx, components.membership());

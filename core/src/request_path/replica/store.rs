@@ -1,7 +1,7 @@
 //! Writes drafts to storage, and sends acknowledgements once they are durable.
 //!
 //! Siblings, lattices and `lww` keys all use this path, as local copies or as hints. Each batch also contains
-//! the key's Merkle leaf update and markers.
+//! the key's Merkle leaf update, its markers and its entry in the change log.
 
 use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs};
 use crate::base::id::{Millis, NodeId, Ticket};
@@ -13,7 +13,7 @@ use crate::protocol::event::{Durability, Effect, Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::{Destination, Draft, Phase};
-use crate::runtime::step::StepContext;
+use crate::runtime::step::{Component, StepContext};
 use crate::services::anti_entropy::TreeWrite;
 use crate::services::handoff::Kept;
 use bytes::Bytes;
@@ -108,7 +108,7 @@ impl Replica {
             }
             (None, Destination::Hints(_)) => BusyKey::Nobody,
         };
-        let (ops, kept, leaf) = match &active.draft.destination {
+        let (mut ops, kept, leaf) = match &active.draft.destination {
             Destination::Object => {
                 let (mut ops, leaf) = active.ops_of_object(ctx, components, record);
                 let (markers, kept) = components.keep_markers(ctx, &active.draft.target, markers);
@@ -140,11 +140,17 @@ impl Replica {
         if mutant!(ctx, WatchNotifiesEarly) {
             self.actions.push(Action::Stored(active.draft.target.storage_key.clone()));
         }
-        let is_promise = active.draft.only_promise().is_some();
+        let draft = &active.draft;
+        let is_promise = draft.only_promise().is_some();
+        let ticket = self.tasks.ticket(ctx, Task::Store(Batch { busy_key, completions, leaf, is_promise }));
+        if draft.is_logged && draft.destination == Destination::Object && !mutant!(ctx, LogInLaterBatch) {
+            let state = draft.state().filter(|_| draft.phase() != Phase::Removed);
+            ops.extend(components.log_change(ctx, ticket, &draft.target, state));
+        }
+        ctx.effects.push(Effect::Write { ticket, ops, durability });
         active.draft.submitted();
         active.batches += 1;
-        active.last_batch =
-            Some(self.send_to_disk(ctx, Batch { busy_key, completions, leaf, is_promise }, ops, durability));
+        active.last_batch = Some(ticket);
     }
 
     /// Overwrites a local copy without reading it.
@@ -158,19 +164,12 @@ impl Replica {
         durability: Durability,
     ) {
         let (leaf_op, leaf) = components.change_leaf(target, None);
-        let ops =
-            [WriteOp::Put { key: target.storage_key.clone(), record }].into_iter().chain(leaf_op).collect();
-        self.send_to_disk(
-            ctx,
-            Batch {
-                busy_key: BusyKey::Replaced(target.storage_key.clone()),
-                completions,
-                leaf: Some(leaf),
-                is_promise: false,
-            },
-            ops,
-            durability,
-        );
+        let busy_key = BusyKey::Replaced(target.storage_key.clone());
+        let batch = Batch { busy_key, completions, leaf: Some(leaf), is_promise: false };
+        let ticket = self.tasks.ticket(ctx, Task::Store(batch));
+        let mut ops = vec![WriteOp::Put { key: target.storage_key.clone(), record }];
+        ops.extend(leaf_op.into_iter().chain(components.log_change(ctx, ticket, target, None)));
+        ctx.effects.push(Effect::Write { ticket, ops, durability });
     }
 
     pub(super) fn send_to_disk(
@@ -179,11 +178,10 @@ impl Replica {
         batch: Batch,
         ops: Vec<WriteOp>,
         durability: Durability,
-    ) -> Ticket {
+    ) {
         debug_assert!(!ops.is_empty(), "an acknowledgement waits for a batch that holds something");
         let ticket = self.tasks.ticket(ctx, Task::Store(batch));
         ctx.effects.push(Effect::Write { ticket, ops, durability });
-        ticket
     }
 
     /// Handles the completion or failure of a batch.
@@ -215,6 +213,11 @@ impl Replica {
             self.active.remove(&name).expect("a key stays active while its batches are in flight");
         assert!(active.batches > 0, "an active key counts each of its batches");
         active.batches -= 1;
+        if mutant!(ctx, LogInLaterBatch) {
+            let ticket = ctx.ticket(Component::Replica);
+            let ops = Vec::from_iter(components.log_change(ctx, ticket, &active.draft.target, None));
+            ctx.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+        }
         match is_ok {
             true => components.complete(ctx, completions, Ok(())),
             false => self.batch_failed(ctx, components, &mut active, completions),
@@ -312,6 +315,7 @@ impl ActiveKey {
 
 /// Removes expired values and retired actors from a state that is being stored anyway.
 fn prune(now: Millis, cluster_view: &ClusterView, draft: &mut Draft) {
+    let is_logged = draft.is_logged;
     if draft.state_mut().is_some_and(|state| state.drop_expired(cluster_view.membership.wall_time(now))) {
         draft.changed(None);
     }
@@ -320,4 +324,5 @@ fn prune(now: Millis, cluster_view: &ClusterView, draft: &mut Draft) {
     {
         draft.replace(shorter, None);
     }
+    draft.is_logged = is_logged;
 }

@@ -121,6 +121,8 @@ impl Writes {
             | Operation::Query { .. }
             | Operation::Scan(_)
             | Operation::Watch(_)
+            | Operation::Changes(_)
+            | Operation::FeedRead { .. }
             | Operation::Inspect
             | Operation::Import { .. }
             | Operation::GetOutcome(_) => return Ok(()),

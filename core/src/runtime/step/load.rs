@@ -46,7 +46,11 @@ pub(crate) struct Load {
 /// Returns the cost of a request, in bytes.
 pub(crate) fn cost(operation: &Operation) -> u32 {
     let cost = match operation {
-        Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Watch(_) => GET_COST,
+        Operation::Get { .. }
+        | Operation::GetOutcome(_)
+        | Operation::Watch(_)
+        | Operation::Changes(_)
+        | Operation::FeedRead { .. } => GET_COST,
         Operation::Inspect => QUERY_COST,
         Operation::Import { record } => WRITE_COST + record.head.len() + record.body.len(),
         Operation::Query { path, .. } => QUERY_COST + path.len(),

@@ -30,6 +30,7 @@ pub(crate) enum Component {
     Writes,
     Replica,
     Transfers,
+    ChangeLogs,
 }
 
 /// The node's shared services. Handlers reach them through a `StepContext`.

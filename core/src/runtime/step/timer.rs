@@ -75,6 +75,8 @@ pub(crate) enum Timer {
     AtomicRequest(OpId),
     /// Votes on an atomic key are late, or a backoff is over.
     AtomicRound(OpId),
+    /// A request to the change feed polls the logs again, or their pages are late.
+    Feed(OpId),
 }
 
 /// The pending timers.

@@ -34,6 +34,7 @@ mod upkeep;
 pub use crate::model::leaf;
 pub use crate::model::slot_range::SlotRange;
 pub use crate::protocol::message::exchange::Exchange;
+pub(crate) use schedule::REBUILD_PAUSE_MS;
 pub use schedule::RepairView;
 pub(crate) use upkeep::TreeWrite;
 

@@ -24,7 +24,7 @@ const PERIODS_FOR_ALL: u64 = 6;
 /// The maximum number of messages that wait for the rate limit.
 const OUTBOX_MAX: usize = 256;
 /// The pause between rounds during a rebuild or a repair that an operator requested.
-const REBUILD_PAUSE_MS: u64 = 250;
+pub(crate) const REBUILD_PAUSE_MS: u64 = 250;
 /// An operator's repair request expires after this long, because under a steady stream of writes something
 /// may always differ.
 const REPAIR_REQUEST_TIMEOUT_MS: u64 = 3_600_000;

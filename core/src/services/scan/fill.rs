@@ -66,7 +66,9 @@ impl<W> Leg<W> {
                 }
                 continue;
             }
-            if self.needs_round(ctx, place, &storage_key, &copies, answers.len()) {
+            if self.needs_round(ctx, place, &storage_key, &copies, answers.len())
+                || (self.wanted.gets_differing && !copies.are_equal(answers.len()))
+            {
                 self.take_unsettled(storage_key, &copies);
             } else {
                 self.take_key(ctx, storage_key, copies, answers.len());

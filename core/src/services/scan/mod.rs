@@ -63,6 +63,8 @@ pub(crate) struct ScanRequest {
     pub(crate) need: Need,
     /// Whether this node's copy must be read, even if it does not count toward `need`. It must be a primary.
     pub(crate) needs_own_copy: bool,
+    /// Whether each key on which replicas differ needs a get, even if their join has no value.
+    pub(crate) gets_differing: bool,
     /// The wall-clock time against which expiry is evaluated.
     pub(crate) wall: Millis,
     /// When the request times out.

@@ -115,6 +115,8 @@ pub(crate) enum Action {
     Merge { target: Target, record: Record },
     /// Ask for a new plan, because votes on atomic keys may have been lost.
     Fence,
+    /// Keys of this keyspace may have been lost, so the consumers of its change feed must be reset.
+    KeysLost(KeyspaceId),
     /// Rewrite this node's internal records in a range, with the same calls as for `Merge`.
     RewriteOwn { from: Bytes, to: Bytes },
     /// Mark the leaves of these slots as stale, with the same calls as for `Merge`. Then call

@@ -342,6 +342,7 @@ impl Scrub {
         let keyspace = keyspace.map_or(String::new(), |entry| entry.name.clone());
         self.keep_evidence(ctx, &loss.from, loss.record());
         self.seen.lost += 1;
+        self.actions.push(Action::KeysLost(storage_key::keyspace_of(&loss.from)));
         let Loss { from, to, peers, .. } = loss;
         ctx.effects.push(Effect::Notice(Notice::RangeLost { keyspace, from, to, peers }));
     }

@@ -421,6 +421,7 @@ mod mutants {
                 unless: None,
                 as_fallback: false,
                 is_local: false,
+                is_durable: false,
             };
             let (event, mut effects) = (Event::Message { from: cluster.id(2), message }, Vec::new());
             cluster.nodes[0].handle(cluster.now, event, &mut effects);

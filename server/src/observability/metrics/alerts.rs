@@ -484,6 +484,27 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         )),
     ),
     guide(
+        "`change_log_early_trims`",
+        "0",
+        "A change log lost entries before their retention ended, so consumers that were behind must list their \
+         keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention \
+         with `merganser keyspace set NAME --change-feed`, or add nodes.",
+        Some(alert(
+            "ChangeLogTrimmed",
+            happened!("change_log_early_trims", "1h"),
+            "0m",
+            "warning",
+            "{{ $labels.node }} keeps changes for less than their retention, so consumers of a change feed may be reset.",
+        )),
+    ),
+    guide(
+        "`feed_resets`, `change_log_gaps`",
+        "0",
+        "Consumers of a change feed had to list their keyspace again, and each reply gave the reason. A gap resets all \
+         of them, after disks were lost together or during a membership change.",
+        None,
+    ),
+    guide(
         "`notices_corrupt_record`, `storage_folds_refused`",
         "0",
         "The disk is returning corrupt data. Replace it; the other replicas hold the data.",

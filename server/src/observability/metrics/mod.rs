@@ -112,9 +112,11 @@ counters! {
 /// The metrics that are gauges. All others are counters.
 pub(crate) const GAUGES: &[&str] = &[
     "appends_per_sync",
+    "change_log_bytes",
     "clock_offset_ms",
     "cost_in_flight_bytes",
     "events_per_turn",
+    "feed_requests",
     "graves",
     "health_multiplier",
     "hint_bytes",

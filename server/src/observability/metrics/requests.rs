@@ -74,7 +74,10 @@ impl Requests {
             None => self.others.get_or_insert_with(|| series(all, OTHERS)),
         };
         let kind = match request.operation {
-            Operation::Get { .. } | Operation::GetOutcome(_) | Operation::Inspect => 0,
+            Operation::Get { .. }
+            | Operation::GetOutcome(_)
+            | Operation::Inspect
+            | Operation::FeedRead { .. } => 0,
             Operation::Put { .. } if request.operation.is_patch() => 8,
             Operation::Put { .. } => 1,
             Operation::Delete { .. } => 2,
@@ -82,7 +85,7 @@ impl Requests {
             Operation::Query { .. } => 4,
             Operation::Scan(_) => 5,
             Operation::Import { .. } => 6,
-            Operation::Watch(_) => WATCH,
+            Operation::Watch(_) | Operation::Changes(_) => WATCH,
         };
         RequestTimer { series: Arc::clone(series), kind, at }
     }

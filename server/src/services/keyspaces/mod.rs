@@ -134,6 +134,7 @@ impl KeyspacesService {
             on_unvalidated,
             ancestors: given.ancestors,
             conflict_log_ms: given.conflict_log_ms.map(|ms| (ms != 0).then_some(ms)),
+            change_feed_ms: given.change_feed_ms.map(|ms| (ms != 0).then_some(ms)),
             compaction,
             merge_at_write,
             ..Change::default()
@@ -247,6 +248,7 @@ pub(super) fn settings(settings: Settings) -> KeyspaceSettings {
         ancestors: Some(settings.ancestors),
         merge: if settings.merge_at_write { v1::Merge::Write } else { v1::Merge::Read }.into(),
         conflict_log_ms: Some(settings.conflict_log_ms.unwrap_or(0)),
+        change_feed_ms: Some(settings.change_feed_ms.unwrap_or(0)),
         compaction: match settings.compaction {
             Compaction::SizeTiered => v1::Compaction::SizeTiered,
             Compaction::Leveled => v1::Compaction::Leveled,
@@ -280,9 +282,10 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
             "on_unvalidated" => set(&mut change.on_unvalidated, default.on_unvalidated),
             "ancestors" => set(&mut change.ancestors, default.ancestors),
             "conflict_log_ms" => set(&mut change.conflict_log_ms, default.conflict_log_ms),
+            "change_feed_ms" => set(&mut change.change_feed_ms, default.change_feed_ms),
             "compaction" => set(&mut change.compaction, default.compaction),
             other => {
-                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated, ancestors, conflict_log_ms, compaction";
+                let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated, ancestors, conflict_log_ms, change_feed_ms, compaction";
                 return Err(problem::invalid(
                     "reset",
                     format!("cannot reset {other:?}; the fields that can be reset are {known}"),
@@ -335,6 +338,7 @@ pub(super) fn audited_settings(given: &KeyspaceSettings, allow_unlawful_plugin: 
         "on_unvalidated": given.on_unvalidated,
         "ancestors": given.ancestors,
         "conflict_log_ms": given.conflict_log_ms.map(|ms| if ms == 0 { json!("off") } else { json!(ms) }),
+        "change_feed_ms": given.change_feed_ms.map(|ms| if ms == 0 { json!("off") } else { json!(ms) }),
         "compaction": given.compaction,
         "merge": given.merge,
         "allow_unlawful_plugin": allow_unlawful_plugin,

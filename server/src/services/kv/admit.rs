@@ -11,8 +11,8 @@ use crate::services::request_ids::RequestIds;
 use merganser_core::model::catalog::Right;
 use merganser_core::model::request::{Problem, Request};
 use merganser_proto::v1::{
-    ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PatchRequest, PutRequest, QueryRequest,
-    ScanRequest, WatchRequest,
+    ApplyRequest, ChangesRequest, DeleteRequest, GetRequest, OutcomeRequest, PatchRequest, PutRequest,
+    QueryRequest, ScanRequest, WatchRequest,
 };
 
 pub(super) fn get(requester: &Requester, get: GetRequest) -> Result<Request, Problem> {
@@ -33,6 +33,11 @@ pub(super) fn scan(requester: &Requester, scan: ScanRequest) -> Result<Request, 
 pub(super) fn watch(requester: &Requester, watch: WatchRequest) -> Result<Request, Problem> {
     requester.may(Right::Read, &watch.keyspace)?;
     convert::watch(watch)
+}
+
+pub(super) fn changes(requester: &Requester, changes: ChangesRequest) -> Result<Request, Problem> {
+    requester.may(Right::Read, &changes.keyspace)?;
+    convert::changes(changes)
 }
 
 pub(super) fn put(

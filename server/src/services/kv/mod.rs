@@ -130,6 +130,19 @@ impl KvService {
         outcome.ok_or_else(node_stopping)
     }
 
+    /// Like `execute`, for a read that may wait for minutes. The token or the right may end meanwhile.
+    async fn long_poll(
+        &self,
+        headers: &Headers,
+        keyspace: &str,
+        request: Result<Request, Problem>,
+    ) -> Result<Outcome, Status> {
+        let outcome = self.execute(headers, request).await?;
+        headers.requester.require_authentication(Some(Right::Read))?;
+        headers.requester.must(Right::Read, keyspace)?;
+        Ok(outcome)
+    }
+
     /// Converts an outcome to protobuf form, regardless of its size.
     fn to_proto(&self, outcome: Outcome) -> Answer {
         let directory = &self.shared.directory;
@@ -140,7 +153,7 @@ impl KvService {
             Outcome::Scanned(reply) => Answer::Scan(convert::scanned(reply, directory)),
             Outcome::LookedUp(reply) => Answer::GetOutcome(convert::looked_up(reply, directory)),
             Outcome::Failed(problem) => Answer::Problem(problem::of(&problem, directory)),
-            Outcome::Watched(_) | Outcome::Inspected(_) | Outcome::Imported(_) => {
+            Outcome::Watched(_) | Outcome::Changes(_) | Outcome::Inspected(_) | Outcome::Imported(_) => {
                 unreachable!("the call that asks for this outcome converts it")
             }
         }
@@ -310,12 +323,21 @@ impl Kv for KvService {
     async fn watch(&self, call: Call<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
         let headers = Headers::of(&call)?;
         let keyspace = call.get_ref().keyspace.clone();
-        let outcome = self.execute(&headers, admit::watch(&headers.requester, call.into_inner())).await?;
-        // The token or the right may have ended while the call waited.
-        headers.requester.require_authentication(Some(Right::Read))?;
-        headers.requester.must(Right::Read, &keyspace)?;
-        match outcome {
+        match self.long_poll(&headers, &keyspace, admit::watch(&headers.requester, call.into_inner())).await?
+        {
             Outcome::Watched(reply) => Ok(Response::new(convert::watched(reply, &self.shared.directory))),
+            other => Err(unexpected(self.answer(other))),
+        }
+    }
+
+    async fn changes(&self, call: Call<v1::ChangesRequest>) -> Result<Response<v1::ChangesReply>, Status> {
+        let headers = Headers::of(&call)?;
+        let keyspace = call.get_ref().keyspace.clone();
+        match self
+            .long_poll(&headers, &keyspace, admit::changes(&headers.requester, call.into_inner()))
+            .await?
+        {
+            Outcome::Changes(reply) => Ok(Response::new(convert::changed(reply, &self.shared.directory))),
             other => Err(unexpected(self.answer(other))),
         }
     }

@@ -13,9 +13,10 @@ use merganser_core::base::uptime::Uptime;
 use merganser_core::model::catalog::{KeyspaceEntry, Policy};
 use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
-    Acks, ApplyOptions, Basis, Counts, GetReply, Item, Level, LoneValues, MergeOptions, Operation,
-    OutcomeReply, Piece, Presence, Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show,
-    SiblingView, Sloppiness, Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
+    Acks, ApplyOptions, Basis, Changes, ChangesReply, Counts, GetReply, Item, Level, LoneValues,
+    MergeOptions, Operation, OutcomeReply, Piece, Presence, Problem, QueryReply, Request, ResetCause,
+    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want, Watch, WatchReply,
+    WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -28,7 +29,7 @@ const SCAN_KEYS_DEFAULT: u32 = 1_000;
 /// while a page is built, which takes a few microseconds per key.
 const SCAN_VALUES_DEFAULT: u32 = 250;
 const SCAN_BYTES_DEFAULT: u32 = 128 << 10;
-/// How long a watch waits for a change by default.
+/// How long a watch or a request to the change feed waits for a change by default.
 const WATCH_WAIT_MS_DEFAULT: u32 = 60_000;
 
 fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
@@ -176,6 +177,17 @@ pub(crate) fn watch(watch: v1::WatchRequest) -> Result<Request, Problem> {
         query: watch.query,
     });
     request(watch.keyspace, key, watch.read, "read", (watch.timeout_ms, None, 0), operation)
+}
+
+pub(crate) fn changes(changes: v1::ChangesRequest) -> Result<Request, Problem> {
+    let operation = Operation::Changes(Changes {
+        cursor: changes.cursor,
+        segment: Segment { index: changes.segment, count: changes.segments.max(1) },
+        limit: if changes.limit == 0 { SCAN_VALUES_DEFAULT } else { changes.limit },
+        wait_ms: changes.wait_ms.unwrap_or(WATCH_WAIT_MS_DEFAULT),
+        query: changes.query,
+    });
+    request(changes.keyspace, Bytes::new(), None, "read", (changes.timeout_ms, None, 0), operation)
 }
 
 pub(crate) fn get_outcome(asked: v1::OutcomeRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -460,11 +472,30 @@ pub(crate) fn watched(
     WatchReply { items, cursor, reset, listing_done, more }: WatchReply,
     directory: &Directory,
 ) -> v1::WatchReply {
+    v1::WatchReply { items: fitted_items(items, directory), cursor, reset, listing_done, more }
+}
+
+pub(crate) fn changed(reply: ChangesReply, directory: &Directory) -> v1::ChangesReply {
+    let ChangesReply { items, cursor, reset, listing_done, more, lag_ms } = reply;
+    let cause = reset.filter(|cause| *cause != ResetCause::NoCursor);
+    v1::ChangesReply {
+        items: fitted_items(items, directory),
+        cursor,
+        reset: reset.is_some(),
+        listing_done,
+        more,
+        lag_ms,
+        reset_reason: cause.map_or_else(String::new, |cause| cause.to_string()),
+    }
+}
+
+/// Converts the items of a long poll. One that is too large keeps only its context.
+fn fitted_items(items: Vec<Item>, directory: &Directory) -> Vec<v1::ScanItem> {
     let fitted = |mut one: Item| {
         let context = one.fit_to_page().map_or_else(Bytes::new, |too_large| too_large.context);
         v1::ScanItem { context, ..item(one, directory) }
     };
-    v1::WatchReply { items: items.into_iter().map(fitted).collect(), cursor, reset, listing_done, more }
+    items.into_iter().map(fitted).collect()
 }
 
 fn encode_values(values: &LoneValues, items: &mut EncodedItems) {

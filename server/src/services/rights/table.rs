@@ -44,6 +44,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Kv/Query", READ),
     ("merganser.v1.Kv/Scan", READ),
     ("merganser.v1.Kv/Watch", READ),
+    ("merganser.v1.Kv/Changes", READ),
     ("merganser.v1.Kv/GetOutcome", READ),
     ("merganser.v1.Kv/BatchGet", READ),
     ("merganser.v1.Kv/BatchWrite", WRITE),

@@ -66,6 +66,7 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
     let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
     let needs_v8 = entries.keyspaces.values().any(|entry| entry.settings.merge_at_write);
     let is_atomic = entries.keyspaces.values().any(|entry| entry.settings.policy == Policy::Atomic);
+    let has_feed = entries.keyspaces.values().any(|entry| entry.settings.change_feed_ms.is_some());
     let has_expiring_lattice = entries
         .keyspaces
         .values()
@@ -82,6 +83,8 @@ pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<()
         "atomic keyspaces need protocol 8"
     } else if has_expiring_lattice && protocol < Protocol::V8 {
         "expiry in a lattice keyspace needs protocol 8"
+    } else if has_feed && protocol < Protocol::V8 {
+        "a change feed needs protocol 8"
     } else {
         return Ok(());
     };

@@ -203,6 +203,7 @@ impl MetadataService {
         }?;
         self.plan_settled_copies(config, &mut plan, revision);
         check_protocol(&plan.entries, protocol)?;
+        self.plan_change_feeds(&mut plan.entries, revision);
         self.plan_conflict_logs(&mut plan.entries, revision);
         if plan.entries != Catalog::default() {
             plan.entries.cluster_settings = plan.entries.cluster_settings.or(founding);

@@ -6,6 +6,7 @@
 pub(super) mod attaching;
 #[cfg(test)]
 mod attaching_test;
+mod change_feeds;
 pub(super) mod change_request;
 mod cluster_settings;
 #[cfg(test)]

@@ -295,6 +295,7 @@ fn a_request_by_a_later_plan_waits_and_its_sender_is_asked_for_the_metadata() {
             unless: None,
             as_fallback: false,
             is_local: false,
+            is_durable: false,
         };
         let mut effects = Vec::new();
         cluster.nodes[0].handle(cluster.now, Event::Message { from, message }, &mut effects);

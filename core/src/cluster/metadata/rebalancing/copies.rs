@@ -197,6 +197,9 @@ impl MetadataService {
         for (name, factor) in moving.flat_map(|moving| &moving.copies) {
             let changed = |entry: &KeyspaceEntry| {
                 let mut settings = entry.settings.clone().with_copies(factor.clone()).canonical();
+                if settings.feed_history.epoch != 0 {
+                    settings.feed_history.former_copies = Some(entry.settings.replication_factor());
+                }
                 if mutant!(config, QuorumNotScaled) {
                     (settings.r, settings.w) =
                         (settings.r.min(entry.settings.r), settings.w.min(entry.settings.w));

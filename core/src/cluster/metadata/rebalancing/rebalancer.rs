@@ -16,6 +16,7 @@ use crate::base::ring::{Arcs, PlanVersion, RingArc};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::{ChangeRequest, Plan};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::layout::{Away, Head, Layout, Move, Phase, Relation, VoteConditions};
 use crate::protocol::admin::AdminProblem;
@@ -54,6 +55,11 @@ impl MetadataService {
     /// Returns whether the change in progress, in some phase, would survive a crash of this node.
     pub(crate) fn is_placed_durably(&self) -> bool {
         self.is_durable(self.layout().placed)
+    }
+
+    /// Returns whether a keyspace's present settings would survive a crash of this node.
+    pub(crate) fn is_entry_durable(&self, entry: &KeyspaceEntry) -> bool {
+        self.is_durable(PlanVersion(entry.revision.counter))
     }
 
     pub(in crate::cluster::metadata) fn is_durable(&self, plan: PlanVersion) -> bool {

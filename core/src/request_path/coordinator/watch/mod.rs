@@ -363,9 +363,10 @@ impl Coordinator {
         });
     }
 
-    /// Makes all watchers send their requests again, so that they are authorized and routed anew.
+    /// Makes all watchers and consumers send their requests again, so that they are authorized and routed anew.
     pub(crate) fn release_polls(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
         self.end_polls(ctx, cluster_view, |poll| Some(poll.empty_reply(cluster_view)));
+        self.release_consumers(ctx, cluster_view);
     }
 
     /// Makes the watchers of these slots list their keys again, because the local copies were changed in bulk.

@@ -9,21 +9,18 @@ use crate::base::key::{self, SortRange};
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
 use crate::model::request::{
-    Acks, GetReply, Item, Level, Operation, Outcome, Problem, Request, SCAN_PAGE_BYTES_MAX, Scan, Show,
-    WatchReply,
+    Item, Level, Operation, Outcome, Request, SCAN_PAGE_BYTES_MAX, Scan, Show, WatchReply,
 };
 use crate::model::storage_key;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::coordinator::scan::read_of_item;
-use crate::request_path::coordinator::{Action, Coordinator};
+use crate::request_path::coordinator::{Action, Coordinator, items};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{Actions, StepContext};
 use bytes::Bytes;
 
 /// The maximum number of changed keys in a reply, and separately of listed keys.
 const KEYS_MAX: usize = 64;
-/// The number of keys that are read before anything is known about the size of their values.
-const FIRST_READS: usize = 4;
 
 /// A reply in progress.
 pub(super) struct Reading {
@@ -98,11 +95,7 @@ impl Reading {
     /// Starts reading as many further keys as are likely to fit in the reply.
     fn read_more(&mut self, actions: &mut Actions<Action>) {
         let read = self.items.iter().take_while(|(_, item)| item.got.is_some()).count();
-        let bytes: usize = self.items[..read].iter().map(|(_, item)| item.size_bytes()).sum();
-        let count = match read {
-            0 => FIRST_READS,
-            _ => (SCAN_PAGE_BYTES_MAX.saturating_sub(bytes) * read / bytes.max(1)).min(4 * read),
-        };
+        let count = items::next_reads(self.items[..read].iter().map(|(_, item)| item));
         for place in read..self.items.len().min(read + count) {
             let operation = read_of_item(self.query.as_ref());
             self.request(actions, Some(place as u32), self.items[place].1.key.clone(), operation);
@@ -161,38 +154,25 @@ impl Coordinator {
         let Some(poll) = self.watches.polls.get_mut(&op) else { return };
         let Stage::Reading(reading) = &mut poll.stage else { return };
         match (outcome, place) {
-            (Outcome::Got(reply), Some(place)) => {
+            (outcome, Some(place)) => {
+                let (entry, item) = (&poll.admitted.target.entry, &mut reading.items[place as usize].1);
                 // Another node may have read an atomic key, so only the reply tells when to look again.
-                let entry = &poll.admitted.target.entry;
-                if entry.settings.policy == Policy::Atomic
+                if let Outcome::Got(reply) = &outcome
+                    && entry.settings.policy == Policy::Atomic
                     && let Some(at) = reply.siblings.first().and_then(|value| value.expires_at)
                 {
-                    let storage_key = storage_key::object(entry.id, &reading.items[place as usize].1.key);
-                    self.watches.subscriptions.recheck(&storage_key, at);
+                    self.watches.subscriptions.recheck(&storage_key::object(entry.id, &item.key), at);
                 }
-                reading.items[place as usize].1.got =
-                    Some(Box::new(Ok(GetReply { acks: Acks::default(), ..reply })))
-            }
-            (Outcome::Queried(reply), Some(place)) => {
-                let item = &mut reading.items[place as usize].1;
-                item.got = Some(Box::new(Ok(reply.into_item())));
-                // A client reads an item that is too large with a get, which would not return the answer.
-                let (size_bytes, limit_bytes) = (item.size_bytes() as u64, SCAN_PAGE_BYTES_MAX as u64);
-                if size_bytes > limit_bytes {
-                    let problem = Problem::TooLarge { what: "result", size_bytes, limit_bytes };
+                if let Err(problem) = items::fill(item, outcome) {
                     return self.end_poll(ctx, cluster_view, op, Outcome::Failed(problem));
                 }
-            }
-            (Outcome::Failed(Problem::InvalidArgument { field: "path", reason }), _) => {
-                let problem = Problem::InvalidArgument { field: "query", reason };
-                return self.end_poll(ctx, cluster_view, op, Outcome::Failed(problem));
             }
             (Outcome::Scanned(page), None) => {
                 page.items().into_iter().for_each(|item| reading.add(None, item.key));
                 reading.rest = page.next.map(|_| page.sort.to.max(page.sort.from));
             }
             // The watcher repeats its request with the same cursor.
-            (failure, _) => return self.end_poll(ctx, cluster_view, op, failure),
+            (failure, None) => return self.end_poll(ctx, cluster_view, op, failure),
         }
         reading.awaited -= 1;
         if reading.awaited == 0 {

@@ -1,0 +1,64 @@
+//! The request and reply of the change feed, which is a long poll for the changed keys of a keyspace.
+
+use super::{Item, Segment};
+use bytes::Bytes;
+
+/// The most segments into which consumers can divide a feed. Each of them reads every log.
+pub const FEED_SEGMENTS_MAX: u32 = 64;
+
+/// The parameters of a request to the change feed. The request has no key.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Changes {
+    /// The cursor of the previous reply. An empty one starts a listing.
+    pub cursor: Bytes,
+    /// The part of the keyspace to follow. It must lie within that of the cursor.
+    pub segment: Segment,
+    /// The maximum number of items, at most [`SCAN_KEYS_MAX`](super::SCAN_KEYS_MAX).
+    pub limit: u32,
+    /// How long to wait if nothing has changed, at most [`WATCH_WAIT_MS_MAX`](super::WATCH_WAIT_MS_MAX).
+    pub wait_ms: u32,
+    /// A query whose answer takes the place of each key's value.
+    pub query: Option<Bytes>,
+}
+
+/// The current states of some keys of a change feed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ChangesReply {
+    /// Keys that were listed or may have changed, each with the result of a get.
+    pub items: Vec<Item>,
+    /// The cursor for the next request.
+    pub cursor: Bytes,
+    /// Set if a listing begins with this reply.
+    pub reset: Option<ResetCause>,
+    /// Whether the listing ends with this reply. Keys that were not delivered since it began have no value.
+    pub listing_done: bool,
+    /// Whether listed keys or changes are known to be waiting.
+    pub more: bool,
+    /// The age of the oldest change that is waiting, or 0 if none is known.
+    pub lag_ms: u64,
+}
+
+/// Why a consumer must list the keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResetCause {
+    /// The request had no cursor.
+    #[error("the request had no cursor")]
+    NoCursor,
+    /// The feed has another epoch.
+    #[error(
+        "the keyspace was truncated or created again, its policy has changed, or its change feed was off"
+    )]
+    OtherEpoch,
+    /// The cursor names the logs of another datacenter.
+    #[error("the cursor belongs to another datacenter")]
+    OtherDatacenter,
+    /// The metadata log has another generation.
+    #[error("the cluster was recovered")]
+    Recovered,
+    /// A log begins after the cursor.
+    #[error("unread changes were removed from a log, because of their age, the log's size or damage")]
+    Trimmed,
+    /// A log has a gap, or ends before the cursor.
+    #[error("disks were lost, restored or replaced, and keys or unread changes may have gone with them")]
+    Lost,
+}
