@@ -271,6 +271,12 @@ fn expired_values_stay_apart() {
 }
 
 #[test]
+fn consumers_miss_no_change() {
+    let outcomes = ["all disks replaced under consumers", "feed reply with items", "feed reset: Trimmed"];
+    assert_profile_holds(Profile::Feed, 60, &outcomes.map(|what| (what, 1)));
+}
+
+#[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {

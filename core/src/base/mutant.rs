@@ -376,9 +376,9 @@ impl Mutant {
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
     /// `OperationOnOwnCopy` in `writes/lattice_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
-    /// `RebuildWaitsForRemote`, and `atomic/schedules_test` the mutants of conditions and atomic keys that are not
-    /// listed here.
-    pub const ALL: [Mutant; 118] = [
+    /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
+    /// listed here, and `feed/feed_test` those of the change feed.
+    pub const ALL: [Mutant; 127] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -497,5 +497,14 @@ impl Mutant {
         Mutant::LocalMajority,
         Mutant::ExpiryByClockAlone,
         Mutant::JoinExpiresEarly,
+        Mutant::FeedReadsOneLog,
+        Mutant::FeedSkipsLateEntries,
+        Mutant::FeedListsFirst,
+        Mutant::FeedRepeatsCopies,
+        Mutant::ExpiryUnlogged,
+        Mutant::LogInLaterBatch,
+        Mutant::LogReadPastUnfinished,
+        Mutant::LogPositionRestarts,
+        Mutant::LogNotCopied,
     ];
 }

@@ -35,7 +35,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    losses (machines are destroyed during a change, and the operator follows the advice),
                    administration (all operators at once, with two datacenters, full disks and losses),
                    atomic (clients use atomic keys, whose histories must be linearizable),
-                   expiry (the values of built-in types expire, on nodes whose clocks differ)
+                   expiry (the values of built-in types expire, on nodes whose clocks differ),
+                   feed (consumers follow change feeds, in every policy and with all faults)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

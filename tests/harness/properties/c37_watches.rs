@@ -16,11 +16,16 @@ pub struct Mirror {
 impl Mirror {
     /// Applies a reply as the API tells clients to.
     pub fn on_reply(&mut self, reply: &WatchReply) {
-        if reply.reset {
+        self.apply(reply.reset, &reply.items, reply.listing_done)
+    }
+
+    /// Applies the parts that the replies of watches and of change feeds share.
+    pub fn apply(&mut self, reset: bool, items: &[Item], listing_done: bool) {
+        if reset {
             self.unconfirmed = self.values.keys().cloned().collect();
         }
-        reply.items.iter().for_each(|item| self.set(item));
-        if reply.listing_done {
+        items.iter().for_each(|item| self.set(item));
+        if listing_done {
             std::mem::take(&mut self.unconfirmed).iter().for_each(|key| drop(self.values.remove(key)));
         }
     }
@@ -33,6 +38,11 @@ impl Mirror {
             }
             _ => self.values.remove(key),
         };
+    }
+
+    /// Returns the values of a key, if it is live.
+    pub fn get(&self, key: &Bytes) -> Option<&Vec<Option<Bytes>>> {
+        self.values.get(key)
     }
 
     /// Compares the mirror with the items of a scan.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34 c46 c53
-//!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33 c41 c43 c46
+//!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33 c41 c43 c46 c55 c56
 //!   on_call      every plugin call                                  c11 c15 c34 c53
 //!   on_crossing  every state that is sent to another datacenter     c44
 //!   on_lag       a node reports its replication lag                 c45
@@ -17,7 +17,7 @@
 //!   on_unserved, on_vote   an atomic key fails, or gets a vote      c51 c52
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
-//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46
+//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46 c54
 //! ```
 //!
 //! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
@@ -72,6 +72,7 @@ pub mod c50_chosen_values;
 pub mod c51_atomic_progress;
 pub mod c52_votes;
 pub mod c53_expiry;
+pub mod c54_feeds;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;
 pub mod c7_hints;

@@ -49,6 +49,9 @@ impl World {
         if ticket.0 & super::atomic::TICKET_BIT != 0 {
             return self.on_atomic_reply(ticket, outcome);
         }
+        if ticket.0 & super::feed::TICKET_BIT != 0 {
+            return self.on_feed_outcome(ticket, outcome);
+        }
         if listers::is_scan_ticket(ticket) {
             return self.on_page_reply(ticket, outcome);
         }

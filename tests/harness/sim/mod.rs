@@ -31,6 +31,7 @@ mod disaster;
 mod documents;
 mod effects;
 pub mod faults;
+mod feed;
 mod front;
 mod full_disks;
 mod lag;

@@ -221,6 +221,12 @@ options! {
     type_ttl_ms,
     /// The share of those operations that extend the life of an existing value.
     extend_permille,
+    /// The number of consumers of change feeds.
+    consumers,
+    /// The retention of the keyspaces' change feeds; 0 means that they have none.
+    feed_ms,
+    /// If 1, a run with consumers ends by replacing every disk (C56).
+    replaces_disks,
 }
 
 impl Options {

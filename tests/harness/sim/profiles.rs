@@ -52,11 +52,13 @@ pub enum Profile {
     Atomic,
     /// The values of built-in types expire again and again, on nodes whose clocks differ.
     Expiry,
+    /// Consumers follow change feeds, in every policy and with all kinds of faults and changes.
+    Feed,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 19] = [
+    pub const ALL: [Profile; 20] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -76,6 +78,7 @@ impl Profile {
         Profile::Administration,
         Profile::Atomic,
         Profile::Expiry,
+        Profile::Feed,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -105,6 +108,7 @@ impl Profile {
             Profile::Administration => options.tune_for_administration(rng),
             Profile::Atomic => options.tune_for_atomic(rng),
             Profile::Expiry => options.tune_for_expiry(rng),
+            Profile::Feed => options.tune_for_feed(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

@@ -107,6 +107,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     options.tune_for_document_mutant();
     options.tune_for_loss_mutant();
     options.tune_for_atomic_mutant();
+    options.tune_for_feed_mutant();
     if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
         // Lattice puts wait for a merge while an earlier batch is being written, and every acknowledgement
         // counts.

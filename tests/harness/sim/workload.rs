@@ -73,6 +73,9 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         settings.ancestors = options.ancestors as u32;
         settings.conflict_log_ms = (options.conflict_log != 0).then_some(86_400_000);
     }
+    if options.feed_ms > 0 {
+        (settings.change_feed_ms, settings.feed_history.epoch) = (Some(options.feed_ms), 1);
+    }
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
         "documents" => settings.merge_at_write = true,

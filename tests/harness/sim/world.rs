@@ -12,6 +12,7 @@ use super::clocks::ClockSamples;
 use super::datacenters::FIRST_PARTITION_US;
 use super::disaster::Disaster;
 use super::faults::Undo;
+use super::feed::Consumers;
 use super::lag::StoredWrites;
 use super::listers::Listers;
 use super::machine::{BootEntropy, BootFailure, Machine};
@@ -86,6 +87,8 @@ pub(super) enum Due {
     Lister,
     /// A watcher sends the request that follows request number `after`.
     Watch { watcher: usize, after: u64, fails_over: bool },
+    /// The same for the consumer of a change feed.
+    Consume { consumer: usize, after: u64, fails_over: bool },
     /// The next step of an upgrade or a key rotation.
     Upgrade,
     /// The next step of the operator who changes the membership.
@@ -166,6 +169,7 @@ pub(super) struct World {
     pub(super) atomic: Atomic,
     pub(super) backups: Backups,
     pub(super) watchers: Watchers,
+    pub(super) consumers: Consumers,
     pub(super) conflict_log: Log,
     pub(super) crossings: Crossings,
     pub(super) stored_writes: StoredWrites,
@@ -260,6 +264,7 @@ impl World {
             atomic: Atomic::new(&options),
             backups: Backups::default(),
             watchers: Watchers::new(rng.fork(9)),
+            consumers: Consumers::new(&options),
             conflict_log: Log::default(),
             crossings: Crossings::default(),
             stored_writes: StoredWrites::new(),
@@ -334,6 +339,7 @@ impl World {
             self.schedule(0, Due::Lag);
         }
         self.start_watchers();
+        self.start_consumers();
         if self.options.backup_period_us != 0 {
             self.run_with_backups()?;
         }
@@ -347,8 +353,10 @@ impl World {
         self.check_atomic_keys()?;
         self.converge()?;
         if self.options.disaster != 0 {
-            return self.check_disaster();
+            self.check_disaster()?;
+            return self.check_feeds();
         }
+        self.check_feeds()?;
         if self.options.backup_period_us == 0 { Ok(()) } else { self.check_restore() }
     }
 
@@ -435,6 +443,7 @@ impl World {
             Due::Operator => self.operate(),
             Due::Administration => self.administer(),
             Due::Watch { watcher, after, fails_over } => self.poll(watcher, after, fails_over),
+            Due::Consume { consumer, after, fails_over } => self.consume(consumer, after, fails_over),
             Due::Lister => self.begin_listing(),
             Due::Upgrade => self.step_upgrade(),
             Due::Move => self.move_members(),

@@ -89,14 +89,14 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether every disk has its votes, so that the loss of one leaves no key without a majority's.
+    /// Returns whether every disk has its votes and its change logs, so that the loss of one leaves a majority's.
     pub(super) fn has_all_votes(&self) -> bool {
         let is_whole = |machine: &Machine| {
             machine.process.as_ref().is_some_and(|process| {
                 process.joined && !process.node.is_rebuilding() && !self.is_declared_lost(machine)
             })
         };
-        !self.options.is_atomic() || self.machines.inside().all(is_whole)
+        !(self.options.is_atomic() || self.options.consumers > 0) || self.machines.inside().all(is_whole)
     }
 
     /// Reads and then deletes every key in a healthy cluster, and checks C37 and C48 to C51.
@@ -107,6 +107,7 @@ impl World {
         let keys = 0..self.atomic.keys.len();
         self.await_records(c51_atomic_progress::on_idle)?;
         (0..self.clients.len()).try_for_each(|client| self.check_atomic_watcher(client))?;
+        self.check_consumers()?;
         for key in keys.clone() {
             self.complete(0, Task::Get(key))?;
             self.complete(0, Task::End(key))?;

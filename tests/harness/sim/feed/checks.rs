@@ -1,0 +1,158 @@
+//! The last stages of a run with consumers: they catch up, all disks are replaced, and those that slept catch up.
+
+use super::{Consumer, LONG_RETENTION_MS, TICKET_BIT};
+use crate::properties::c37_watches::Mirror;
+use crate::properties::{Check, Violation, c54_feeds, violated};
+use crate::sim::settle::{LULL_US, POLL_US};
+use crate::sim::world::{Due, World};
+use bytes::Bytes;
+use merganser_core::base::id::ClientTicket;
+use merganser_core::model::catalog::KeyspaceEntry;
+use merganser_core::model::request::{
+    ChangesReply, Level, Operation, Outcome, Request, SCAN_KEYS_MAX, Scan, Show,
+};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::KeyState;
+use merganser_core::protocol::event::Event;
+use std::collections::BTreeMap;
+
+/// How many seconds a consumer has to catch up. A write-back or a collection may still be due.
+const CATCH_UP_S_MAX: usize = 60;
+/// The time within which a replaced disk is complete again.
+const REBUILD_US_MAX: u64 = 120_000_000;
+
+impl World {
+    /// Checks C54 for the consumers that are awake.
+    pub(in crate::sim) fn check_consumers(&mut self) -> Check {
+        for index in 0..self.consumers.all.len() {
+            if !self.consumers.all[index].is_sleepy {
+                self.check_consumer(index)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks C54 and C56 in a cluster that has converged.
+    pub(in crate::sim) fn check_feeds(&mut self) -> Check {
+        if self.consumers.all.is_empty() {
+            return Ok(());
+        }
+        self.check_consumers()?;
+        if self.options.replaces_disks == 1 && self.moves.factors.keys().all(|it| !self.has_single_copy(it)) {
+            self.replace_all_disks()?;
+        }
+        for (index, after) in Vec::from_iter(self.consumers.all.iter().map(|it| it.request.0).enumerate()) {
+            if std::mem::take(&mut self.consumers.all[index].is_sleepy) {
+                self.schedule(1, Due::Consume { consumer: index, after, fails_over: true });
+            }
+        }
+        self.check_consumers()
+    }
+
+    fn check_consumer(&mut self, index: usize) -> Check {
+        let (begun_us, mut check) = (self.now_us, Ok(()));
+        for _ in 0..CATCH_UP_S_MAX {
+            self.run_for(1_000_000)?;
+            let has_caught_up = self.consumers.all[index].caught_up_us >= Some(begun_us);
+            let differences = if has_caught_up { self.differences(index)? } else { Vec::new() };
+            check = c54_feeds::at_end(index, has_caught_up, &differences);
+            if check.is_ok() {
+                break;
+            }
+        }
+        check
+    }
+
+    /// Describes the keys on which a consumer differs from a scan.
+    fn differences(&mut self, index: usize) -> Result<Vec<String>, Violation> {
+        let Consumer { keyspace, changes, node, .. } = &self.consumers.all[index];
+        let (keyspace, node, mut scanned) = (keyspace.clone(), *node, Mirror::default());
+        let show = Show::Values { bytes_max: 1 << 20 };
+        let mut scan = Scan { segment: changes.segment, limit: SCAN_KEYS_MAX, show, ..Scan::default() };
+        loop {
+            let request =
+                Request::strict(keyspace.clone(), Bytes::new(), Level::Quorum, Operation::Scan(scan.clone()));
+            self.consumers.scanned = None;
+            self.feed(node, Event::Client { ticket: ClientTicket(TICKET_BIT), request })?;
+            self.wait_until(LULL_US, |world| world.consumers.scanned.is_some())?;
+            let page = match self.consumers.scanned.take() {
+                Some(Outcome::Scanned(page)) => page,
+                other => return Ok(vec![format!("the scan ends with {other:?}")]),
+            };
+            scanned.apply(false, &page.items(), false);
+            scan.page = page.next;
+            if scan.page.is_none() {
+                break;
+            }
+        }
+        let (mirror, mut differences) = (&self.consumers.all[index].mirror, Vec::new());
+        for key in self.keys_of(&keyspace) {
+            let (held, found) = (mirror.get(&key), scanned.get(&key));
+            // Exemption: limitations.md, "The change feed": an expiry is reported when its value is collected.
+            if held != found && !self.stored_states(&keyspace, &key).any(|state| state.has_expiry()) {
+                differences.push(format!("{keyspace}/{key:?} is {held:?} instead of {found:?}"));
+            }
+        }
+        Ok(differences)
+    }
+
+    fn keys_of(&self, keyspace: &str) -> Vec<Bytes> {
+        let keys = self.history.keys.iter().filter(|key| key.keyspace == keyspace).map(|key| key.key.clone());
+        if self.options.is_atomic() { self.atomic.keys.clone() } else { keys.collect() }
+    }
+
+    fn stored_states(&self, keyspace: &str, key: &Bytes) -> impl Iterator<Item = KeyState> {
+        let storage_key = storage_key::object(KeyspaceEntry::id_of(keyspace), key);
+        self.machines.inside().filter_map(move |machine| machine.durable_state(&self.options, &storage_key))
+    }
+
+    /// Wipes one disk after another, each when the cluster has recovered from the last.
+    fn replace_all_disks(&mut self) -> Check {
+        self.trace.note(self.now_us, "==", [6, 0, 0], || "replacing all disks".into());
+        self.consumers.lost_disks = Some(self.history.losses.disks());
+        let mut states = BTreeMap::new();
+        for Consumer { keyspace, .. } in &self.consumers.all {
+            for key in self.keys_of(keyspace) {
+                let storage_key = storage_key::object(KeyspaceEntry::id_of(keyspace), &key);
+                states.extend(self.stored_states(keyspace, &key).next().map(|state| (storage_key, state)));
+            }
+        }
+        self.consumers.quiet_states = Some(states);
+        // Every machine that was declared lost has a new disk by now.
+        (0..self.machines.len()).for_each(|node| self.machines[node].was_declared_lost = false);
+        for node in 0..self.machines.len() {
+            let until_us = self.now_us + REBUILD_US_MAX;
+            while !(self.has_all_votes() && self.may_lose_a_disk()) {
+                if self.now_us > until_us {
+                    return violated("C14", format!("a disk is not rebuilt:\n{}", self.describe_transfers()));
+                }
+                self.run_for(POLL_US)?;
+            }
+            self.rejoin_empty(node)?;
+        }
+        self.wait_until(REBUILD_US_MAX, |world| world.has_all_votes() && world.is_converged())?;
+        self.count("all disks replaced under consumers");
+        self.check_consumers()?;
+        self.consumers.quiet_states = None;
+        Ok(())
+    }
+
+    /// Checks C56 for a reply.
+    pub(super) fn check_repeats(&mut self, index: usize, reply: &ChangesReply) -> Check {
+        let Consumer { keyspace, is_sleepy, .. } = &self.consumers.all[index];
+        let Some(before) = self.consumers.quiet_states.as_ref().filter(|_| !is_sleepy) else { return Ok(()) };
+        let is_unchanged = |key: &&Bytes| {
+            let before = before.get(&storage_key::object(KeyspaceEntry::id_of(keyspace), key));
+            before.is_some() && self.stored_states(keyspace, key).all(|state| Some(&state) == before)
+        };
+        let Some(key) = reply.items.iter().map(|item| &item.key).find(is_unchanged) else { return Ok(()) };
+        // Exemption: limitations.md, "The change feed": repairs after a collection, or from another datacenter, repeat
+        // their keys, and so does a listing.
+        let options = &self.options;
+        if options.collect_period_ms > 0 || options.datacenters > 1 || options.feed_ms < LONG_RETENTION_MS {
+            self.count("feed repeated a key after a replacement");
+            return Ok(());
+        }
+        c54_feeds::on_repeat(index, key)
+    }
+}
