@@ -13,8 +13,8 @@ const LAYERS: [&str; 8] =
     ["base", "model", "protocol", "runtime", "cluster", "services", "request_path", "node"];
 /// The modules that `base` re-exports from `merganser-primitives`.
 const PRIMITIVES: [&str; 4] = ["id", "key", "ring", "wire"];
-/// `NodeServices`, plus one field for each of the fifteen components.
-const NODE_FIELDS_MAX: usize = 16;
+/// `NodeServices`, plus one field for each of the sixteen components.
+const NODE_FIELDS_MAX: usize = 17;
 /// The crate root and test-only files.
 const LEFT_OUT: [&str; 4] = ["/lib.rs", "/scenario.rs", "/fixture.rs", "_test.rs"];
 

@@ -1,1 +1,449 @@
-//! Scenario tests of the change feed.
+//! Scenario tests of the change feed. The simulator covers random faults (`--profile feed`).
+
+use crate::base::id::RequestId;
+use crate::base::mutant::Mutant;
+use crate::model::catalog::{Change, Policy, Settings};
+use crate::model::chunk::DiskUse;
+use crate::model::layout::{Edit, Phase};
+use crate::model::request::{
+    Basis, Changes, ChangesReply, Level, Operation, Outcome, Presence, Problem, Request, ResetCause, Segment,
+};
+use crate::model::storage_key;
+use crate::protocol::admin::{AdminReply, AdminRequest, When};
+use crate::protocol::event::Event;
+use crate::protocol::message::Message;
+use crate::scenario::{Cluster, values};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A consumer of keyspace `k`.
+#[derive(Clone)]
+struct Consumer {
+    changes: Changes,
+    values: BTreeMap<Bytes, Vec<String>>,
+    /// The resets and the number of items since the last call of `follow`.
+    resets: Vec<ResetCause>,
+    items: usize,
+}
+
+impl Consumer {
+    fn new() -> Consumer {
+        let changes = Changes { limit: 16, ..Changes::default() };
+        Consumer { changes, values: BTreeMap::new(), resets: Vec::new(), items: 0 }
+    }
+
+    /// Returns a consumer that has listed the keyspace.
+    fn after_listing(cluster: &mut Cluster) -> Consumer {
+        let mut consumer = Consumer::new();
+        assert_eq!(consumer.follow(cluster, 0).0, [ResetCause::NoCursor]);
+        consumer
+    }
+
+    fn request(&self) -> Request {
+        Request::strict("k".into(), Bytes::new(), Level::Keyspace, Operation::Changes(self.changes.clone()))
+    }
+
+    fn next(&mut self, cluster: &mut Cluster, node: usize) -> Result<ChangesReply, Problem> {
+        let reply = match cluster.call(node, self.request()) {
+            Outcome::Changes(reply) => reply,
+            Outcome::Failed(problem) => return Err(problem),
+            other => panic!("{other:?}"),
+        };
+        if let Some(cause) = reply.reset {
+            self.resets.push(cause);
+            self.values.clear();
+        }
+        for item in &reply.items {
+            match item.got.as_deref() {
+                Some(Ok(got)) if got.presence == Presence::Found => {
+                    self.values.insert(item.key.clone(), values(got))
+                }
+                _ => self.values.remove(&item.key),
+            };
+        }
+        self.items += reply.items.len();
+        self.changes.cursor = reply.cursor.clone();
+        Ok(reply)
+    }
+
+    /// Catches up through a node. Returns the resets and the number of items.
+    fn follow(&mut self, cluster: &mut Cluster, node: usize) -> (Vec<ResetCause>, usize) {
+        while self.next(cluster, node).unwrap().more {}
+        (std::mem::take(&mut self.resets), std::mem::take(&mut self.items))
+    }
+}
+
+fn with_feed(nodes: usize, settings: Settings) -> Cluster {
+    let mut cluster = Cluster::new(nodes);
+    let change_feed_ms = settings.change_feed_ms.or(Some(DAY_MS));
+    cluster.keyspace_with("k", Settings { change_feed_ms, sloppy: false, ..settings });
+    cluster.run_for(1_000);
+    cluster
+}
+
+fn lww(nodes: usize) -> Cluster {
+    with_feed(nodes, Settings::new(Policy::Lww))
+}
+
+fn write(cluster: &mut Cluster, node: usize, keys: Range<usize>) {
+    for key in keys {
+        cluster.key = key.to_string().into();
+        cluster.wrote(node, Level::Keyspace, "v", Basis::Blind);
+        // Writes with equal timestamps may be delivered twice.
+        cluster.advance(1);
+    }
+}
+
+fn entries(cluster: &Cluster, node: usize) -> Vec<Bytes> {
+    cluster.disks[node].keys().filter(|key| storage_key::parse_log_entry(key).is_some()).cloned().collect()
+}
+
+fn name(node: usize) -> String {
+    format!("n{node}")
+}
+
+fn commit(cluster: &mut Cluster, via: usize, edits: Vec<Edit>) {
+    let preview = match cluster.admin_request(via, AdminRequest::Preview(edits, When::Now)) {
+        AdminReply::Preview(preview) => preview,
+        other => panic!("{other:?}"),
+    };
+    let request = AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when: When::Now };
+    assert!(matches!(cluster.admin_request(via, request), AdminReply::Layout(_)));
+}
+
+fn wait(cluster: &mut Cluster, is_so: impl Fn(&Cluster) -> bool) {
+    for _ in 0..4_000 {
+        if is_so(cluster) {
+            return;
+        }
+        cluster.advance(50);
+    }
+    panic!("the condition never holds");
+}
+
+fn wait_for_phase(cluster: &mut Cluster, node: usize, phase: Option<Phase>) {
+    wait(cluster, |cluster| cluster.nodes[node].metadata().layout.phase() == phase);
+}
+
+/// Replaces a member by a move, and returns its successor.
+fn replace(cluster: &mut Cluster, node: usize) -> usize {
+    let joiner = cluster.invite(node);
+    commit(cluster, joiner, vec![Edit::Replace(name(node), name(joiner))]);
+    wait_for_phase(cluster, joiner, None);
+    cluster.run_for(2_000);
+    joiner
+}
+
+/// Wipes the disks of some members at once, and waits until they are rebuilt.
+fn rebuild(cluster: &mut Cluster, nodes: &[usize]) {
+    for &node in nodes {
+        cluster.crash(node, true);
+        cluster.disks[node].clear();
+    }
+    nodes.iter().for_each(|node| cluster.boot(*node));
+    cluster.run_for(5_000);
+    wait(cluster, |cluster| nodes.iter().all(|node| !cluster.nodes[*node].is_rebuilding()));
+    cluster.run_for(2_000);
+}
+
+/// Runs a scenario that returns whether the feed was right, without and with a mutant.
+fn assert_detects(mutant: Mutant, is_right: impl Fn(Option<Mutant>) -> bool) {
+    assert!(is_right(None));
+    assert!(!is_right(Some(mutant)), "{mutant:?} survives");
+}
+
+#[test]
+fn a_listing_is_followed_by_each_change_once() {
+    for policy in [Policy::Lww, Policy::Siblings, Policy::Atomic] {
+        let mut cluster = with_feed(5, Settings::new(policy));
+        write(&mut cluster, 0, 0..40);
+        let mut consumer = Consumer::new();
+        assert_eq!(consumer.follow(&mut cluster, 1), (vec![ResetCause::NoCursor], 40));
+        write(&mut cluster, 0, 40..50);
+        let basis = Basis::Context(cluster.get(0, Level::Keyspace).context);
+        cluster.request(0, Level::Keyspace, Operation::Delete { basis, request_id: RequestId([7; 16]) });
+        assert_eq!(consumer.follow(&mut cluster, 2), (vec![], 10));
+        assert_eq!((consumer.follow(&mut cluster, 3).1, consumer.values.len()), (0, 49));
+    }
+}
+
+#[test]
+fn a_waiting_request_ends_soon_after_a_change() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    consumer.changes.wait_ms = 10_000;
+    let ticket = cluster.send(1, consumer.request());
+    cluster.run_for(3_000);
+    assert!(!cluster.outcomes.contains_key(&ticket));
+    write(&mut cluster, 0, 0..1);
+    cluster.run_for(100);
+    assert!(matches!(&cluster.outcomes[&ticket], Outcome::Changes(reply) if reply.items.len() == 1));
+}
+
+#[test]
+fn changes_cost_no_more_in_a_larger_keyspace() {
+    let records_read = |keys| {
+        let mut cluster = lww(3);
+        write(&mut cluster, 0, 0..keys);
+        let mut consumer = Consumer::after_listing(&mut cluster);
+        write(&mut cluster, 0, 0..10);
+        cluster.heads_read.clear();
+        consumer.follow(&mut cluster, 0);
+        cluster.heads_read.values().sum::<usize>()
+    };
+    assert_eq!([10, 500].map(records_read), [30; 2]);
+}
+
+#[test]
+fn a_cursor_splits_into_segments() {
+    let mut cluster = lww(4);
+    let whole = Consumer::after_listing(&mut cluster);
+    write(&mut cluster, 0, 0..60);
+    let mut parts = [0, 1, 2].map(|index| Consumer {
+        changes: Changes { segment: Segment { index, count: 3 }, ..whole.changes.clone() },
+        ..Consumer::new()
+    });
+    assert_eq!(parts.iter_mut().map(|part| part.follow(&mut cluster, 1).1).sum::<usize>(), 60);
+    parts[0].changes.segment = Segment::default();
+    assert!(matches!(parts[0].next(&mut cluster, 1), Err(Problem::InvalidArgument { field: "segment", .. })));
+}
+
+#[test]
+fn altered_and_foreign_cursors_are_refused() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.keyspace_with("other", Settings { change_feed_ms: Some(DAY_MS), ..Settings::new(Policy::Lww) });
+    let outcome = cluster.call(0, Request { keyspace: "other".into(), ..consumer.request() });
+    assert!(
+        matches!(outcome, Outcome::Failed(Problem::InvalidArgument { field: "cursor", .. })),
+        "{outcome:?}"
+    );
+    let cursor = consumer.changes.cursor.clone();
+    for at in 0..cursor.len() {
+        let mut altered = cursor.to_vec();
+        altered[at] ^= 1;
+        for cursor in [altered.into(), cursor.slice(..at.max(1))] {
+            consumer.changes.cursor = cursor;
+            let result = consumer.next(&mut cluster, 0);
+            assert!(
+                matches!(
+                    result,
+                    Err(Problem::InvalidArgument { field: "cursor", .. } | Problem::UnknownSeal)
+                ),
+                "{result:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn limits_are_checked() {
+    let (mut cluster, good) = (lww(1), Consumer::new().changes);
+    for changes in [
+        Changes { limit: u32::MAX, ..good.clone() },
+        Changes { wait_ms: u32::MAX, ..good.clone() },
+        Changes { segment: Segment { index: 0, count: 65 }, ..good.clone() },
+        Changes { segment: Segment { index: 2, count: 2 }, ..good.clone() },
+        Changes { query: Some(Bytes::new()), ..good },
+    ] {
+        let result = Consumer { changes, ..Consumer::new() }.next(&mut cluster, 0);
+        assert!(matches!(result, Err(Problem::InvalidArgument { .. })), "{result:?}");
+    }
+}
+
+#[test]
+fn a_truncation_resets_consumers() {
+    let mut cluster = lww(3);
+    write(&mut cluster, 0, 0..5);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: "k".into(), force: false });
+    cluster.run_for(5_000);
+    assert_eq!(consumer.follow(&mut cluster, 1), (vec![ResetCause::OtherEpoch], 0));
+    assert_eq!(entries(&cluster, 0).len(), 0);
+}
+
+#[test]
+fn ending_a_feed_removes_its_logs_and_cursors() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    write(&mut cluster, 0, 0..5);
+    cluster.crash(2, true);
+    cluster.update(Change { change_feed_ms: Some(None), ..Change::default() });
+    cluster.boot(2);
+    cluster.run_for(8_000);
+    write(&mut cluster, 0, 5..10);
+    assert_eq!([0, 1, 2].map(|node| entries(&cluster, node).len()), [0; 3]);
+    assert!(matches!(
+        consumer.next(&mut cluster, 0),
+        Err(Problem::InvalidArgument { field: "keyspace", .. })
+    ));
+    cluster.update(Change { change_feed_ms: Some(Some(DAY_MS)), ..Change::default() });
+    assert_eq!(consumer.follow(&mut cluster, 1), (vec![ResetCause::OtherEpoch], 10));
+}
+
+#[test]
+fn a_trim_resets_only_consumers_behind_it() {
+    type Trim = fn(&mut Cluster);
+    let by_age: Trim =
+        |cluster| cluster.update(Change { change_feed_ms: Some(Some(1_000)), ..Change::default() });
+    let by_size: Trim = |cluster| {
+        cluster.nodes[1].set_disk_usage(DiskUse { stored_bytes: 1_000, keys: 0, available_bytes: 1_000 })
+    };
+    let by_damage: Trim = |cluster| {
+        let ranges = vec![(entries(cluster, 1)[3].clone(), entries(cluster, 1)[6].clone())];
+        cluster.damage[1].clone_from(&ranges);
+        cluster.queue.push_back((1, Event::Damaged { ranges }));
+    };
+    for trim in [by_age, by_size, by_damage] {
+        let mut cluster = lww(3);
+        let mut behind = Consumer::after_listing(&mut cluster);
+        write(&mut cluster, 0, 0..20);
+        let mut current = Consumer::after_listing(&mut cluster);
+        trim(&mut cluster);
+        cluster.run_for(10_000);
+        assert!(entries(&cluster, 1).len() < 15);
+        assert_eq!(current.follow(&mut cluster, 0), (vec![], 0));
+        cluster.boot(1);
+        cluster.run_for(500);
+        assert_eq!(behind.follow(&mut cluster, 0), (vec![ResetCause::Trimmed], 20));
+    }
+}
+
+#[test]
+fn replacing_every_node_neither_repeats_nor_loses_changes() {
+    for by_move in [false, true] {
+        let mut cluster = lww(4);
+        write(&mut cluster, 0, 0..40);
+        let mut asleep = Consumer::after_listing(&mut cluster);
+        write(&mut cluster, 0, 40..50);
+        let (mut awake, mut last) = (Consumer::after_listing(&mut cluster), 0);
+        for node in 0..4 {
+            match by_move {
+                true => last = replace(&mut cluster, node),
+                false => rebuild(&mut cluster, &[node]),
+            }
+            assert_eq!(awake.follow(&mut cluster, last), (vec![], 0), "{by_move} {node}");
+        }
+        assert_eq!(asleep.follow(&mut cluster, last), (vec![], 10), "{by_move}");
+        assert_eq!(asleep.values, awake.values);
+    }
+}
+
+#[test]
+fn a_down_node_delays_no_change() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.crash(2, true);
+    write(&mut cluster, 0, 0..5);
+    assert_eq!(consumer.follow(&mut cluster, 1), (vec![], 5));
+    cluster.crash(0, true);
+    assert!(matches!(consumer.next(&mut cluster, 1), Err(Problem::NotEnoughReplicas { .. })));
+}
+
+#[test]
+fn two_disks_lost_at_once_reset_consumers() {
+    let mut cluster = lww(5);
+    write(&mut cluster, 0, 0..20);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    rebuild(&mut cluster, &[3, 4]);
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![ResetCause::Lost], 20));
+}
+
+/// Returns three nodes, of which only `holder` has stored a write. The others get no copies of anything.
+fn with_lone_write(mutant: Option<Mutant>, holder: usize) -> (Cluster, Consumer) {
+    let mut cluster = lww(3);
+    cluster.set_mutant(mutant);
+    let consumer = Consumer::after_listing(&mut cluster);
+    cluster.isolate(holder);
+    cluster.wrote(holder, Level::One, "v", Basis::Blind);
+    cluster.blocked_links.clear();
+    (cluster, consumer)
+}
+
+#[test]
+fn a_change_is_read_from_its_logger() {
+    assert_detects(Mutant::FeedSkipsLogger, |mutant| {
+        (0..3).all(|holder| {
+            let (mut cluster, mut consumer) = with_lone_write(mutant, holder);
+            consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
+            consumer.values.len() == 1
+        })
+    });
+}
+
+#[test]
+fn a_listing_reads_every_replica() {
+    assert_detects(Mutant::FeedListsMajority, |mutant| {
+        (0..3).all(|holder| {
+            let (mut cluster, mut consumer) = (with_lone_write(mutant, holder).0, Consumer::new());
+            consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
+            consumer.values.len() == 1
+        })
+    });
+}
+
+#[test]
+fn a_delivered_state_survives_a_lost_disk() {
+    assert_detects(Mutant::FeedDeliversMinority, |mutant| {
+        let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
+        cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+        let ticket = cluster.send(2, consumer.request());
+        let was_delivered = cluster.outcomes.contains_key(&ticket);
+        rebuild(&mut cluster, &[2]);
+        consumer.follow(&mut cluster, 0);
+        !was_delivered && consumer.values.is_empty()
+    });
+}
+
+#[test]
+fn a_repair_is_logged() {
+    assert_detects(Mutant::RepairUnlogged, |mutant| {
+        let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
+        // Without its hints, only anti-entropy can spread the write.
+        cluster.disks[2].retain(|key, _| !storage_key::is_hint(key));
+        cluster.boot(2);
+        let has_key =
+            |cluster: &Cluster| cluster.disks[0].keys().any(|key| storage_key::parse_object(key).is_some());
+        wait(&mut cluster, has_key);
+        rebuild(&mut cluster, &[2]);
+        consumer.follow(&mut cluster, 0);
+        consumer.values.len() == 1
+    });
+}
+
+#[test]
+fn a_copied_log_keeps_its_trim() {
+    assert_detects(Mutant::TrimNotCopied, |mutant| {
+        let mut cluster =
+            with_feed(1, Settings { change_feed_ms: Some(1_000), ..Settings::new(Policy::Lww) });
+        cluster.set_mutant(mutant);
+        let mut consumer = Consumer::after_listing(&mut cluster);
+        write(&mut cluster, 0, 0..5);
+        cluster.run_for(8_000);
+        cluster.update(Change { change_feed_ms: Some(Some(DAY_MS)), ..Change::default() });
+        let successor = replace(&mut cluster, 0);
+        consumer.follow(&mut cluster, successor);
+        consumer.values.len() == 5
+    });
+}
+
+#[test]
+fn a_supplier_that_is_lost_with_its_log_resets_consumers() {
+    assert_detects(Mutant::LostSupplierIgnored, |mutant| {
+        let mut cluster = lww(3);
+        cluster.set_mutant(mutant);
+        write(&mut cluster, 0, 0..20);
+        let mut consumer = Consumer::after_listing(&mut cluster);
+        let joiner = cluster.invite(0);
+        commit(&mut cluster, 0, vec![Edit::Replace(name(2), name(joiner))]);
+        wait_for_phase(&mut cluster, 0, Some(Phase::Join));
+        cluster.crash(2, true);
+        cluster.run_for(20_000);
+        commit(&mut cluster, 0, vec![Edit::Lose(name(2))]);
+        wait_for_phase(&mut cluster, 0, None);
+        consumer.follow(&mut cluster, 0).0 == [ResetCause::Lost]
+    });
+}
