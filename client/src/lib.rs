@@ -36,7 +36,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `stream`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
@@ -57,6 +57,7 @@ mod context;
 mod document;
 mod entry;
 mod error;
+mod feed;
 mod hedge;
 mod keyspace;
 mod keyspace_ref;
@@ -68,6 +69,7 @@ mod operations;
 mod outcome;
 mod pipeline;
 mod plugin_files;
+mod polling;
 mod reach;
 mod readiness;
 mod retry;
@@ -97,6 +99,7 @@ pub use context::Context;
 pub use document::Document;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
+pub use feed::{Feed, FeedEvent};
 pub use keyspace::{Keyspace, Patch, Queried, QueryResult};
 pub use level::{Level, Quorum, Strictness};
 pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};

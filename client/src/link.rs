@@ -185,6 +185,17 @@ impl Link {
         Ok(kv.watch(traced(poll, traceparent)).await.map_err(|status| self.error(&status))?.into_inner())
     }
 
+    /// Makes one poll of the change feed.
+    pub(crate) async fn changes(
+        &self,
+        poll: v1::ChangesRequest,
+        traceparent: &str,
+    ) -> Result<v1::ChangesReply, Error> {
+        let channel = self.poll_channel();
+        let mut kv = KvClient::new(Channel::clone(&channel)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Ok(kv.changes(traced(poll, traceparent)).await.map_err(|status| self.error(&status))?.into_inner())
+    }
+
     fn poll_channel(&self) -> Arc<Channel> {
         let mut channels = self.poll_channels.lock();
         if let Some(channel) = channels.iter().find(|channel| Arc::strong_count(channel) <= POLLS_MAX) {

@@ -340,6 +340,10 @@ impl kv_server::Kv for Node {
         Err(Status::unimplemented("the conformance suite tests watches"))
     }
 
+    async fn changes(&self, _: Request<v1::ChangesRequest>) -> Result<Response<v1::ChangesReply>, Status> {
+        Err(Status::unimplemented("the conformance suite tests the change feed"))
+    }
+
     async fn get_outcome(
         &self,
         request: Request<v1::OutcomeRequest>,

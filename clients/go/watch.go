@@ -2,18 +2,12 @@ package merganser
 
 import (
 	"context"
-	"errors"
 	"iter"
-	"math/rand/v2"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	pb "merganser.example/merganser/merganserv1"
 )
-
-// pollWait is how long a node may hold a poll while nothing changes.
-const pollWait = time.Minute
 
 // Watch iterates over the events of one key. cursor is nil, or that of an [EventSynced] to continue from.
 //
@@ -38,7 +32,7 @@ func (k *Keyspace) WatchPartition(ctx context.Context, keys Range, cursor []byte
 func (k *Keyspace) watch(ctx context.Context, message *pb.WatchRequest) iter.Seq2[Event, error] {
 	message.Keyspace, message.Read, message.Query = k.name, k.quorum(k.read), k.queryField()
 	return func(yield func(Event, error) bool) {
-		w := &watcher{keyspace: k, message: proto.CloneOf(message)}
+		w := &watcher{poller: poller{keyspace: k, place: string(message.Key)}, message: proto.CloneOf(message)}
 		w.emit = func(event Event) bool { return yield(event, nil) }
 		if err := w.run(ctx); err != nil {
 			yield(Event{}, err)
@@ -46,15 +40,11 @@ func (k *Keyspace) watch(ctx context.Context, message *pb.WatchRequest) iter.Seq
 	}
 }
 
-// watcher is a running watch. It finds a node with a poll that returns at once, and which is retried like any
-// read. It then makes long polls at that node until one fails. HTTP/2 keepalives fail the poll of a node that has
-// stopped responding.
+// watcher is a running watch.
 type watcher struct {
 	differences
-	keyspace *Keyspace
-	message  *pb.WatchRequest
-	node     *link // the node of the last poll, if that succeeded
-	started  bool
+	poller
+	message *pb.WatchRequest
 }
 
 // run returns nil once the caller wants no more events.
@@ -64,8 +54,7 @@ func (w *watcher) run(ctx context.Context) error {
 	}
 	for {
 		more, err := w.advance(ctx)
-		if typed, ok := errors.AsType[*Error](err); ok && typed.isRetryable() && w.started && !w.hasEnded(ctx) {
-			w.node = nil
+		if err != nil && w.survives(ctx, err) {
 			more, err = w.emit(Event{Type: EventInterrupted, Err: err}), nil
 		}
 		if !more {
@@ -74,18 +63,14 @@ func (w *watcher) run(ctx context.Context) error {
 	}
 }
 
-func (w *watcher) hasEnded(ctx context.Context) bool {
-	return ctx.Err() != nil || w.keyspace.client.closed.Load()
-}
-
 // advance emits the events of one reply.
 func (w *watcher) advance(ctx context.Context) (more bool, err error) {
-	reply, err := w.poll(ctx)
+	reply, err := w.nextReply(ctx)
 	if err != nil {
 		return false, err
 	}
 	// If an item cannot be read, the range is listed again.
-	w.started, w.message.Cursor = true, nil
+	w.message.Cursor = nil
 	if reply.GetReset_() && !w.beginListing() {
 		return false, nil
 	}
@@ -98,57 +83,24 @@ func (w *watcher) advance(ctx context.Context) (more bool, err error) {
 	return w.endReply(reply.GetListingDone(), reply.GetMore(), reply.GetCursor()), nil
 }
 
-func (w *watcher) poll(ctx context.Context) (*pb.WatchReply, error) {
-	c, wait := w.keyspace.client, pollWait
-	var reply *pb.WatchReply
-	send := func(a attempt) *Error {
-		conn, err := a.node.polls.acquire()
-		if err != nil {
-			return err
-		}
-		defer a.node.polls.release(conn)
-		a.replyBy = a.replyBy.Add(-wait)
-		w.node, w.message.WaitMs, w.message.TimeoutMs = a.node, new(uint32(wait.Milliseconds())), a.timeoutMs()
-		reply, err = unary(a, pb.NewKvClient(conn).Watch, w.message)
+func (w *watcher) nextReply(ctx context.Context) (reply *pb.WatchReply, err error) {
+	err = w.poll(ctx, func(a attempt, kv pb.KvClient, waitMs uint32) (err *Error) {
+		w.message.WaitMs, w.message.TimeoutMs = &waitMs, a.timeoutMs()
+		reply, err = unary(a, kv.Watch, w.message)
 		return err
-	}
-	if w.node != nil {
-		limit := wait + c.attemptTimeout
-		long := &request{client: c, deadline: time.Now().Add(limit), attemptTimeout: limit, nodes: []*link{w.node}}
-		// The deadline of ctx only cancels the poll. If the node knew it, it would end ever shorter polls before it.
-		pollCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		defer cancel()
-		defer context.AfterFunc(ctx, cancel)()
-		if long.try(pollCtx, send) == nil {
-			return reply, nil
-		}
-	}
-	// The watches of a failed node should not all move at once.
-	if w.started && !sleep(ctx, 100*time.Millisecond+rand.N(400*time.Millisecond)) {
-		return nil, wrap(ErrUnavailable, ctx.Err())
-	}
-	wait = 0
-	err := c.newRequest(ctx, reading, string(w.message.Key)).run(ctx, send)
-	return reply, err.orNil()
+	})
+	return reply, err
 }
 
 func (w *watcher) accept(ctx context.Context, item *pb.ScanItem) (more bool, err error) {
-	k, key, reply := w.keyspace, Key(string(item.GetKey()), string(item.GetSortKey())), item.GetReply()
-	if reply == nil {
-		g := k.newGet(key, pb.Want_WANT_RESOLVED)
-		// Without the item's context, the get could miss a write that only the watched node has yet.
-		if g.message.AtLeast = nil; len(item.GetContext()) > 0 {
-			g.message.AtLeast = [][]byte{item.GetContext()}
-		}
-		if err := k.client.newRequest(ctx, reading, key).run(ctx, g.send); err != nil {
-			return false, err
-		}
-		reply, g.reply.Acks = g.reply, nil
+	key, reply, err := w.read(ctx, item)
+	if err != nil {
+		return false, err
 	}
 	state, err := proto.Marshal(reply)
 	if err != nil {
 		return false, wrap(ErrServer, err)
 	}
-	entry, err := k.newEntry(key, reply)
+	entry, err := w.keyspace.newEntry(key, reply)
 	return err == nil && w.record(entry, state), err
 }

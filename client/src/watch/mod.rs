@@ -1,34 +1,25 @@
 //! Watches of one key or of a range of one partition.
 //!
-//! A watch finds a node with a poll that returns at once, and which is retried like any read. It then makes
-//! long polls at that node until one fails. HTTP/2 keepalives fail the poll of a node that has stopped
-//! responding. `differences` turns the replies into events.
+//! `polling` fetches the replies, and `differences` turns them into events.
 
 mod differences;
 
 pub use differences::WatchEvent;
 
 use crate::{
-    client::{RetryMode, Timeouts, server_timeout, timeout_ms},
     error::Error,
     keyspace::Keyspace,
     limits::check_key,
     link::Link,
-    retry,
-    scan::{key_parts, whole_key},
+    polling::{PollTimes, Poller},
+    scan::key_parts,
 };
 use bytes::Bytes;
 use differences::Differences;
 use futures::{Stream, stream};
-use merganser_proto::v1::{self, scan_item::Outcome};
+use merganser_proto::v1;
 use prost::Message as _;
-use rand::Rng as _;
-use std::{mem, ops::Range, sync::Arc, time::Duration, vec};
-
-/// How long a node may hold a poll while nothing changes.
-const WAIT_MS: u32 = 60_000;
-/// The pause after a failure. It is random, so that the watches of a failed node do not all move at once.
-const PAUSE_MS: Range<u64> = 100..500;
+use std::{mem, sync::Arc, vec};
 
 /// A watch, created by [`Keyspace::watch`] or [`Keyspace::watch_partition`].
 ///
@@ -116,42 +107,18 @@ impl Watch {
     /// Streams the events. The stream ends only after an error, which is either permanent or a failure to
     /// start. Drop it to stop watching.
     pub fn events(self) -> impl Stream<Item = Result<WatchEvent, Error>> + Send + Unpin + 'static {
-        let watcher = Watcher {
-            watch: self,
-            source: Source::Unknown,
-            reply: None,
-            differences: Differences::default(),
-        };
+        let poller = Poller::new(self.keyspace.clone(), self.request.key.clone());
+        let watcher = Watcher { watch: self, poller, reply: None, differences: Differences::default() };
         Box::pin(stream::try_unfold(watcher, |mut watcher| async {
             Ok(Some((watcher.next().await?, watcher)))
         }))
     }
-
-    /// Polls one node, which may take `timeout` to read and `wait_ms` to wait for a change.
-    async fn poll(&self, link: Arc<Link>, timeout: Duration, wait_ms: u32) -> Result<Polled, Error> {
-        let (wait_ms, timeout_ms) = (Some(wait_ms), timeout_ms(timeout));
-        let request = v1::WatchRequest { wait_ms, timeout_ms, ..self.request.clone() };
-        let reply = link.watch(request, self.keyspace.client().traceparent()).await?;
-        Ok((Arc::clone(&link.address), reply))
-    }
-}
-
-/// A reply, and the address of its node.
-type Polled = (Arc<str>, v1::WatchReply);
-
-/// Where the next poll goes.
-enum Source {
-    /// No node has replied yet.
-    Unknown,
-    Node(Arc<str>),
-    /// The last poll failed.
-    Lost,
 }
 
 /// A running watch.
 struct Watcher {
     watch: Watch,
-    source: Source,
+    poller: Poller,
     /// The remaining items of the last reply, and its other fields.
     reply: Option<(vec::IntoIter<v1::ScanItem>, v1::WatchReply)>,
     differences: Differences,
@@ -165,12 +132,11 @@ impl Watcher {
                 return Ok(event);
             }
             if let Err(error) = self.advance().await {
-                let has_started = !matches!(mem::replace(&mut self.source, Source::Lost), Source::Unknown);
                 if self.reply.take().is_some() {
                     // The cursor is already past an item that could not be read, so list the range again.
                     self.watch.request.cursor.clear();
                 }
-                let goes_on = has_started && retry::is_retryable(&error);
+                let goes_on = self.poller.survives(&error);
                 return if goes_on { Ok(WatchEvent::Interrupted(error)) } else { Err(error) };
             }
         }
@@ -185,50 +151,30 @@ impl Watcher {
                 self.reply = None;
             }
             None => {
-                let (node, mut reply) = self.poll().await?;
+                let mut reply = self.poll().await?;
                 if reply.reset {
                     self.differences.begin_listing();
                 }
-                (self.source, self.watch.request.cursor) = (Source::Node(node), reply.cursor.clone());
+                self.watch.request.cursor = reply.cursor.clone();
                 self.reply = Some((mem::take(&mut reply.items).into_iter(), reply));
             }
         }
         Ok(())
     }
 
-    async fn poll(&self) -> Result<Polled, Error> {
+    async fn poll(&mut self) -> Result<v1::WatchReply, Error> {
         let Watch { keyspace, request } = &self.watch;
-        let client = keyspace.client();
-        let attempt = client.shared.settings.attempt_timeout;
-        if let Source::Node(node) = &self.source {
-            let wait = Duration::from_millis(WAIT_MS.into());
-            let poll = |link, _| self.watch.poll(link, server_timeout(attempt), WAIT_MS);
-            if let Ok(polled) = client.attempt(node, wait.saturating_add(attempt), &poll).await {
-                return Ok(polled);
-            }
-        }
-        if !matches!(self.source, Source::Unknown) {
-            let pause_ms = client.shared.random.lock().random_range(PAUSE_MS);
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        }
-        let times = Timeouts { total: keyspace.timeout(), attempt, hedged: false };
-        let poll = |link, limit| self.watch.poll(link, limit, 0);
-        client.call_with_retries(Some((keyspace.name(), &request.key)), times, RetryMode::Read, poll).await
+        let send = |link: Arc<Link>, PollTimes { timeout_ms, wait_ms }| async move {
+            let request = v1::WatchRequest { wait_ms: Some(wait_ms), timeout_ms, ..request.clone() };
+            link.watch(request, keyspace.client().traceparent()).await
+        };
+        self.poller.poll(send).await
     }
 
     async fn accept(&mut self, item: v1::ScanItem) -> Result<(), Error> {
-        let (keyspace, key) = (&self.watch.keyspace, whole_key(&item)?);
-        let reply = match item.outcome {
-            Some(Outcome::Reply(reply)) => reply,
-            _ => {
-                // Without the item's context, the get could miss a write that only the watched node has yet.
-                let at_least = Vec::from_iter(Some(item.context).filter(|context| !context.is_empty()));
-                let get = v1::GetRequest { at_least, ..keyspace.get_request(&key, v1::Want::Resolved) };
-                v1::GetReply { acks: None, ..keyspace.get_reply(&get, keyspace.timeout()).await? }
-            }
-        };
+        let (key, reply) = self.poller.read(item).await?;
         let state = reply.encode_to_vec();
-        self.differences.record(keyspace.entry(key, reply)?, &state);
+        self.differences.record(self.watch.keyspace.entry(key, reply)?, &state);
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ export { type Choice, Conflicts, type DryRunOptions, type ExplainOptions, type U
 export { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
 export { Entry, type SavedEntry } from "./entry.js";
 export * from "./errors.js";
+export type { FeedEvent } from "./feed.js";
 export {
   CommonAncestor_Kind as AncestorKind,
   type ConflictEntry,

@@ -5,6 +5,7 @@ import { Conflicts } from "./conflicts.js";
 import { Counter, JsonDocument, JsonMap, StringSet } from "./datatypes.js";
 import { Entry, type SavedEntry } from "./entry.js";
 import { InvalidArgument } from "./errors.js";
+import { changes, type FeedEvent } from "./feed.js";
 import { PatchRequest_Format as Format } from "./generated/merganser/v1/kv.js";
 import { type Bytes, type Key, type KeyParts, toKey } from "./input.js";
 import type { Json } from "./json.js";
@@ -188,6 +189,15 @@ export class Keyspace {
   /** Like `watch`, for the keys of a partition that `scan` would return. */
   async *watchPartition(partition: Bytes, options?: option.WatchPartitionOptions): AsyncGenerator<WatchEvent, never> {
     return yield* watch(this.#store, { key: toKey([partition, ""]).key }, this.#store.options(options));
+  }
+
+  /**
+   * Follows the change feed, until the loop is left or `signal` aborts. The keyspace needs the setting `changeFeedMs`.
+   * Like a watch, the feed reports states, throws only a permanent error or a failure to start, and does not take part
+   * in a session.
+   */
+  async *changes(options?: option.FeedOptions): AsyncGenerator<FeedEvent, never> {
+    return yield* changes(this.#store, this.#store.options(options));
   }
 
   /** Reads any number of keys within one timeout, and returns one result for each, in order. */

@@ -8,15 +8,7 @@ import { channelCredentials } from "./credentials.js";
 import { InvalidArgument, Late, ServerError, TooLarge, Unavailable } from "./errors.js";
 import { fromStatus, isReplyTooLarge } from "./failures.js";
 import { ClusterService, type TopologyReply } from "./generated/merganser/v1/cluster.js";
-import {
-  type GetFrame,
-  type GetReply,
-  type GetRequest,
-  KvService,
-  type Moment,
-  type WatchReply,
-  type WatchRequest,
-} from "./generated/merganser/v1/kv.js";
+import { type GetFrame, type GetReply, type GetRequest, KvService, type Moment } from "./generated/merganser/v1/kv.js";
 import { Pipeline, PIPELINED } from "./pipeline.js";
 
 /** How long a reading of the node's clock is used. Clocks drift apart by a few milliseconds in this time. */
@@ -147,10 +139,10 @@ export class Link {
     });
   }
 
-  /** Makes one poll of a watch. */
-  poll(request: WatchRequest, attempt: Attempt): Promise<WatchReply> {
-    const { path, requestSerialize: encode, responseDeserialize: decode } = KvService.watch;
-    return this.#start(KvService.watch, attempt, (headers, options, done) => {
+  /** Makes one poll of a watch or of the change feed. */
+  poll<Request, Reply>(method: Method<Request, Reply>, request: Request, attempt: Attempt): Promise<Reply> {
+    const { path, requestSerialize: encode, responseDeserialize: decode } = method;
+    return this.#start(method, attempt, (headers, options, done) => {
       let poller = this.#pollers.find(({ calls }) => calls.size < POLLS_MAX);
       if (!poller) this.#pollers.push((poller = { client: this.#connect(), calls: new Set() }));
       const { client, calls } = poller;

@@ -189,3 +189,19 @@ export interface WatchOptions extends ReadOptions {
 }
 
 export type WatchPartitionOptions = WatchOptions & Pick<ScanOptions, "prefix" | "from" | "to">;
+
+export interface FeedOptions extends CallOptions {
+  /** Continues from a `checkpoint` event, in any process. Without it, the feed lists all keys first. */
+  cursor?: Uint8Array;
+  /**
+   * Declares that the caller handles `reset` at any time. Without it, a feed that cannot continue from its cursor
+   * throws `InvalidArgument`, because a caller that ignored the reset would keep deleted keys forever.
+   */
+  allowReset?: boolean;
+  /** Follows one of up to 64 disjoint parts, counted from 0. A cursor also works for any part of its segment. */
+  segment?: { index: number; count: number };
+  /** The most keys between two checkpoints, from 1 to 4,096. Default: 250. */
+  pageLimit?: number;
+  /** See `ScanOptions.query`. */
+  query?: Bytes;
+}

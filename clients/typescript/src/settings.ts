@@ -47,6 +47,7 @@ export interface KeyspaceSettings {
   pluginBudget?: number;
   ancestors?: number;
   conflictLogMs?: number;
+  changeFeedMs?: number;
   compaction?: "size-tiered" | "leveled";
   merge?: "read" | "write";
 }
@@ -94,6 +95,7 @@ const ENCODERS: Encoders = {
   pluginBudget: count,
   ancestors: count,
   conflictLogMs: duration,
+  changeFeedMs: duration,
   compaction: (name, value) => choice(name, value, COMPACTION),
   merge: (name, value) => choice(name, value, MERGE),
 };
@@ -132,6 +134,7 @@ export function decodeKeyspace(keyspace: wire.Keyspace | undefined): KeyspaceInf
       compaction: nameOf(settings.compaction, COMPACTION),
       merge: nameOf(settings.merge, MERGE),
       conflictLogMs: settings.conflictLogMs === undefined ? undefined : Number(settings.conflictLogMs),
+      changeFeedMs: settings.changeFeedMs === undefined ? undefined : Number(settings.changeFeedMs),
       ttlMs: settings.ttlMs === undefined ? undefined : Number(settings.ttlMs),
     },
   };

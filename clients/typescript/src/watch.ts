@@ -1,22 +1,16 @@
-// Watches of one key or of a range of one partition. A watch finds a node with a poll that returns at once, and which
-// is retried like any read. It then makes long polls at that node until one fails. HTTP/2 keepalives fail the poll of
-// a node that has stopped responding.
+// Watches of one key or of a range of one partition. `polling` fetches the replies.
 
 import { createHash } from "node:crypto";
-import { abortError, wait } from "./abort.js";
 import type { Entry } from "./entry.js";
 import type { MerganserError } from "./errors.js";
 import { typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type KeyParts, orEmpty } from "./input.js";
-import { type Attempt, type Link, nodeTimeoutMs } from "./link.js";
 import type { WatchPartitionOptions } from "./options.js";
+import { Poller } from "./polling.js";
 import { optionalQuery, quorum } from "./requests.js";
-import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
 
-/** How long a node may hold a poll while nothing changes. */
-const WAIT_MS = 60_000;
 const KEYS_MAX = 65_536;
 
 /** A caller that applies all events holds a copy of the watched keys. */
@@ -50,59 +44,24 @@ export async function* watch(
     query: optionalQuery(options.query),
     read: quorum(options.read, options.strict),
   });
-  const { cluster } = store;
-  const { signal, traceparent } = options;
+  const poller = new Poller(store, options);
   const differences = new Differences(target.key);
-  let node: Link | undefined;
-  let hasStarted = false;
-
-  const send = async (link: Link, attempt: Attempt, waitMs: number): Promise<wire.WatchReply> => {
-    const timed = { ...request, waitMs, timeoutMs: nodeTimeoutMs(attempt) };
-    const reply = await link.poll(timed, { ...attempt, deadline: attempt.deadline + waitMs });
-    node = link;
-    return reply;
-  };
-  const poll = async (): Promise<wire.WatchReply> => {
-    if (node) {
-      const attempt = cluster.attempt({ deadline: Infinity, signal, traceparent });
-      try {
-        return await send(node, attempt, WAIT_MS);
-      } catch (error) {
-        // The reply to a long poll is not due while nothing changes.
-        cluster.report(node, typed(error), attempt, 0);
-      }
-    }
-    // The watches of a failed node should not all move at once.
-    if (hasStarted) await wait(100 + 400 * Math.random(), signal);
-    return cluster.run({
-      kind: "read",
-      limits: cluster.begin(options),
-      send: (link, attempt) => send(link, attempt, 0),
-    });
-  };
-  const fetch = async (item: wire.ScanItem): Promise<wire.GetReply> => {
-    // Without the item's context, the get could miss a write that only the watched node has yet.
-    const get = { ...store.getRequest(item, options), atLeast: item.context.length > 0 ? [item.context] : [] };
-    return { ...(await store.getReply(get, cluster.begin(options))), acks: undefined };
-  };
 
   for (;;) {
     try {
-      const { items, cursor, reset, listingDone, more } = await poll();
-      hasStarted = true;
+      const polled = await poller.poll<wire.WatchRequest, wire.WatchReply>(wire.KvService.watch, request);
+      const { items, cursor, reset, listingDone, more } = polled;
       // If an item cannot be read, the range is listed again.
       request.cursor = Buffer.alloc(0);
       if (reset) yield* differences.beginListing();
       for (const item of items) {
-        if (signal?.aborted) throw abortError(signal);
-        const reply = item.reply ?? (await fetch(item));
+        const reply = await poller.read(item);
         yield* differences.record(store.checkedEntry(item, reply), wire.GetReply.encode(reply).finish());
       }
       request.cursor = Buffer.from(cursor);
       yield* differences.endReply(listingDone, more, cursor);
     } catch (error) {
-      if (!hasStarted || !isRetryable(typed(error))) throw error;
-      node = undefined;
+      if (!poller.survives(error)) throw error;
       yield { type: "interrupted", error: typed(error) };
     }
   }

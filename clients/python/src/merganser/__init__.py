@@ -19,6 +19,7 @@ from merganser._conflicts import Conflicts, Listing
 from merganser._data import Data, Key
 from merganser._entry import Entry
 from merganser._events import Interrupted, Removed, Reset, Synced, WatchEvent
+from merganser._feed import Checkpoint, Feed, FeedEvent, ListingDone
 from merganser._keyspace import Keyspace
 from merganser._scan import Page, Scan
 from merganser._scope import KeyspaceOptions, Outcome, Quorum
@@ -72,6 +73,7 @@ __all__ = [
     "Apply",
     "BaseNeeded",
     "Changed",
+    "Checkpoint",
     "Client",
     "ClockSkew",
     "Conflict",
@@ -86,6 +88,8 @@ __all__ = [
     "Duration",
     "Entry",
     "Error",
+    "Feed",
+    "FeedEvent",
     "Interrupted",
     "InvalidArgument",
     "InvalidContext",
@@ -98,6 +102,7 @@ __all__ = [
     "Late",
     "LimitReached",
     "Listing",
+    "ListingDone",
     "Map",
     "MissingRight",
     "NoMajority",

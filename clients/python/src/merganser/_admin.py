@@ -40,7 +40,7 @@ TIMEOUT_MIN = 30
 _POLL_INTERVAL = 0.1
 _MODULE_BYTES_MAX = 8 << 20
 _CHUNK_BYTES = 256 << 10
-_DURATIONS = ("ttl", "write_back_delay", "conflict_log")
+_DURATIONS = ("ttl", "write_back_delay", "conflict_log", "change_feed")
 _ENUMS = ("delete_semantics", "durability", "quorums", "on_unvalidated", "compaction", "merge")
 # In an update, the zero value of these fields means "unchanged". It is their default, so a reset sets it.
 _ZERO_BY_RESET = ("plugin_config", "plugin_budget", "delete_semantics", "durability", "key_rate_max")
@@ -70,6 +70,8 @@ class KeyspaceSettings(TypedDict, total=False):
     on_unvalidated: Literal["keep", "refuse"]
     conflict_log: Duration
     """How long resolutions are logged. 0 turns the log off."""
+    change_feed: Duration
+    """How far a consumer of `Keyspace.changes` may fall behind. 0 turns the feed off."""
     compaction: Literal["size_tiered", "leveled"]
     merge: Literal["read", "write"]
     """When a three-way plugin merges concurrent puts."""

@@ -20,7 +20,13 @@ class Reset:
 
     A watch without a cursor begins with this. It occurs again only if the watch was resumed or has more than
     65,536 keys.
+
+    A feed without a cursor begins with this too. Otherwise it occurs there only with `allow_reset`. To keep
+    serving the old keys, mark them instead, and discard those that are still marked at `ListingDone`.
     """
+
+    reason: str = ""
+    """Why a feed could not continue from its cursor, for people."""
 
 
 @dataclass(frozen=True)
@@ -41,7 +47,7 @@ class Synced:
 
 @dataclass(frozen=True)
 class Interrupted:
-    """No node can serve the watch, so the keys may be outdated until the next `Synced`. The watch goes on."""
+    """No node can serve the watch or feed, which goes on. The keys may be outdated until it has caught up."""
 
     error: errors.Error
 

@@ -11,6 +11,7 @@ from merganser._conflicts import Conflicts
 from merganser._data import Data, Key, key_parts, opaque_bytes, to_bytes
 from merganser._decode import invalid
 from merganser._entry import Entry
+from merganser._feed import Feed
 from merganser._modes import Handle, Mode, operation
 from merganser._scan import Scan
 from merganser._scope import KeyspaceOptions, Outcome, Scope
@@ -19,7 +20,7 @@ from merganser._settings import Duration
 from merganser._typed import Counter, Document, Map, Set
 from merganser._update import Change, call_change, update
 from merganser._watch import Watch
-from merganser.v1.kv_pb2 import PatchRequest, ScanRequest, WatchRequest, WriteReply
+from merganser.v1.kv_pb2 import ChangesRequest, PatchRequest, ScanRequest, WatchRequest, WriteReply
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -338,6 +339,38 @@ class Keyspace(Handle[Mode]):
             sort_to=to_bytes("stop", stop),
         )
         return self._watch(request, cursor, query)
+
+    def changes(
+        self,
+        *,
+        cursor: bytes | None = None,
+        allow_reset: bool = False,
+        segment: tuple[int, int] = (0, 1),
+        page_limit: int = 0,
+        query: Data | None = None,
+    ) -> Feed[Mode]:
+        """Follows the keyspace from the `cursor` of a `Checkpoint`, or else lists all keys first.
+
+        The keyspace needs the setting `change_feed`. `allow_reset` declares that the caller handles `Reset`
+        at any time. Without it, a feed that cannot continue from its cursor raises `InvalidArgument`, because
+        a caller that ignored the reset would keep deleted keys forever.
+
+        `segment=(i, n)` selects one of `n` disjoint parts. A cursor also works for any part of its segment.
+        `page_limit` is the most keys between two checkpoints. See `scan` for `query`.
+        """
+        if not 0 <= page_limit <= 4096:
+            raise invalid("page_limit", "it must be from 1 to 4,096, or 0 for the default")
+        if not 0 <= segment[0] < segment[1] <= 64:
+            raise invalid("segment", "it must be (i, n) with 0 <= i < n <= 64")
+        request = ChangesRequest(
+            keyspace=self.name,
+            cursor=opaque_bytes("cursor", cursor or b""),
+            segment=segment[0],
+            segments=segment[1],
+            limit=page_limit,
+            query=None if query is None else to_bytes("query", query),
+        )
+        return Feed(self._scope, request, allow_reset=allow_reset)
 
     def counter(self, key: Key) -> Counter[Mode]:
         """Returns a view of a key in a `lattice:pn-counter` keyspace."""

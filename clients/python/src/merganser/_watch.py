@@ -1,28 +1,19 @@
-"""Watches of one key or of a range of one partition.
-
-A watch finds a node with a poll that returns at once, and which is retried like any read. It then makes long
-polls at that node until one fails. HTTP/2 keepalives fail the poll of a node that has stopped responding.
-"""
+"""Watches of one key or of a range of one partition. `_polling` fetches the replies."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
 
 from merganser import errors
-from merganser._cluster import jitter
 from merganser._entry import Entry
 from merganser._events import Differences, Interrupted, WatchEvent
 from merganser._modes import Asyncio, Blocking, Handle, Mode, finish
-from merganser._node import Node, timeout_ms
-from merganser._retry import is_retryable
+from merganser._polling import Poller
 from merganser._scope import Scope
 from merganser._transport import Method
 from merganser.v1 import kv_pb2 as kv
 
 _WATCH = Method("Kv/Watch", kv.WatchRequest, kv.WatchReply)
-# The seconds for which a node may hold a poll while nothing changes.
-_WAIT = 60
 
 
 class Watch(Handle[Mode]):
@@ -37,16 +28,13 @@ class Watch(Handle[Mode]):
         self._scope = scope
         self._request = request
         self._differences = Differences()
-        self._started = self._closed = False
-        self._cancel_poll: Callable[[], object] = lambda: None
-        self._node: Node | None = None
+        self._poller = Poller(scope, _WATCH, request)
         # The remaining items of the last reply, whether it ends a listing, and whether more changes wait.
         self._reply: tuple[deque[kv.ScanItem], bool, bool] | None = None
 
     def close(self) -> None:
         """Ends the iteration, even if it is waiting in another thread or task. It is not awaited."""
-        self._closed = True
-        self._cancel_poll()
+        self._poller.close()
 
     def __iter__(self: Watch[Blocking]) -> Watch[Blocking]:
         return self
@@ -70,7 +58,7 @@ class Watch(Handle[Mode]):
         return event
 
     async def _next(self) -> WatchEvent[Mode] | None:
-        while not self._closed:
+        while not self._poller.closed:
             if self._differences.events:
                 return self._differences.events.popleft()
             try:
@@ -79,20 +67,20 @@ class Watch(Handle[Mode]):
                 if self._reply is not None:
                     # The cursor is already past an item that could not be read, so list the range again.
                     self._request.cursor = b""
-                self._node = self._reply = None
-                if self._started and is_retryable(error):
+                self._reply = None
+                if self._poller.survives(error):
                     self._differences.events.append(Interrupted(error))
-                elif not self._closed:
+                elif not self._poller.closed:
                     raise
         return None
 
     async def _advance(self) -> None:
         """Takes the next item of the last reply, or else polls."""
         if self._reply is None:
-            reply = await self._poll()
+            reply = await self._poller.poll()
             if reply.reset:
                 self._differences.begin_listing()
-            self._started, self._request.cursor = True, reply.cursor
+            self._request.cursor = reply.cursor
             self._reply = deque(reply.items), reply.listing_done, reply.more
         items, listing_done, more = self._reply
         if items:
@@ -102,39 +90,7 @@ class Watch(Handle[Mode]):
             self._differences.end_reply(listing_done, more, self._request.cursor)
             self._reply = None
 
-    async def _poll(self) -> kv.WatchReply:
-        cluster, node = self._scope.cluster, self._node
-        # A forked child has its own nodes.
-        if node is not None and node in cluster.nodes().local:
-            try:
-                return await self._poll_node(node, cluster.settings.attempt_timeout, _WAIT)
-            except errors.Error as error:
-                if self._closed:
-                    raise
-                cluster.note_failure(node, error)
-                self._node = None
-        if self._started:
-            # The watches of a failed node should not all move at once.
-            await cluster.pause(0.1 + 0.4 * jitter())
-        return await cluster.read(self._poll_node, self._scope.timeout)
-
-    async def _poll_node(self, node: Node, limit: float, wait: int = 0) -> kv.WatchReply:
-        def on_sent(cancel: Callable[[], object]) -> None:
-            self._cancel_poll = cancel
-            if self._closed:
-                cancel()
-
-        self._request.wait_ms, self._request.timeout_ms = wait * 1000, timeout_ms(limit)
-        reply = await node.transport.poll(_WATCH, self._request, wait + limit, on_sent)
-        self._node = node
-        return reply
-
     async def _accept(self, item: kv.ScanItem) -> None:
-        scope, key, reply = self._scope, (item.key, item.sort_key), item.reply
-        if not item.HasField("reply"):
-            get = scope.get_request(key)
-            # Without the item's context, the get could miss a write that only the watched node has yet.
-            get.at_least[:] = [item.context] if item.context else []
-            reply = await scope.cluster.read(lambda node, limit: node.get(get, limit), scope.timeout)
-            reply.ClearField("acks")
-        self._differences.record(Entry(scope, key, reply), reply.SerializeToString())
+        reply = await self._poller.read(item)
+        entry: Entry[Mode] = Entry(self._scope, (item.key, item.sort_key), reply)
+        self._differences.record(entry, reply.SerializeToString())

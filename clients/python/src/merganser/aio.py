@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from merganser import _admin, _client, _conflicts, _entry, _events, _keyspace, _scan, _typed, _watch
+from merganser import _admin, _client, _conflicts, _entry, _events, _feed, _keyspace, _scan, _typed, _watch
 from merganser._cluster import Cluster
 from merganser._modes import Asyncio
 from merganser._settings import ConnectOptions, Settings
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     Counter = _typed.Counter[Asyncio]
     Document = _typed.Document[Asyncio]
     Entry = _entry.Entry[Asyncio]
+    Feed = _feed.Feed[Asyncio]
+    FeedEvent = _feed.FeedEvent[Asyncio]
     Keyspace = _keyspace.Keyspace[Asyncio]
     Map = _typed.Map[Asyncio]
     Page = _scan.Page[Asyncio]
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
 else:
     Admin, Client, Entry, Keyspace = _admin.Admin, _client.Client, _entry.Entry, _keyspace.Keyspace
     Counter, Document, Map, Set = _typed.Counter, _typed.Document, _typed.Map, _typed.Set
+    Feed, FeedEvent = _feed.Feed, _feed.FeedEvent
     Page, Scan = _scan.Page, _scan.Scan
     Conflicts, Watch, WatchEvent = _conflicts.Conflicts, _watch.Watch, _events.WatchEvent
 
@@ -43,6 +46,8 @@ __all__ = [
     "Counter",
     "Document",
     "Entry",
+    "Feed",
+    "FeedEvent",
     "Keyspace",
     "Map",
     "Page",
