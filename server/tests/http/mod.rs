@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod browser;
+mod changes;
 mod client;
 mod conditions;
 mod conflicts;

@@ -13,6 +13,7 @@
 mod admin;
 mod body;
 mod browser;
+mod changes;
 mod conditions;
 mod conflicts;
 mod connection;
@@ -164,6 +165,7 @@ impl Api {
             // Boxed, so that their sizes do not add to the cost of a get.
             Action::Admin(action) => Box::pin(admin::run(action, self, call)).await?,
             Action::Conflict(action) => Box::pin(conflicts::run(action, self, call)).await?,
+            Action::Changes => Box::pin(changes::run(self, call)).await?,
             Action::Watch(scope) => return Box::pin(watch::run(scope, self, call)).await,
             Action::Describe => response(json::CONTENT_TYPE, openapi::document()),
         };

@@ -29,7 +29,7 @@ use tonic::body::Body;
 
 pub(super) const CONTENT_TYPE: &str = "text/event-stream";
 /// The longest silence. It is below the idle timeouts of this node and of common proxies.
-const HEARTBEAT: Duration = Duration::from_secs(25);
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(25);
 
 pub(super) const PARTITION: &Param =
     &Param { name: KEY.name, place: Place::Required, kind: Kind::Bytes, about: "It names the partition." };

@@ -1,6 +1,7 @@
 //! The routes that read, write and watch keys.
 
 use super::{Action, Body, Reply, Route};
+use crate::transports::http::changes;
 use crate::transports::http::conditions::{IF_MATCH, IF_NONE_MATCH};
 use crate::transports::http::documents::{CAN_SEND_BASE, REFUSE_OVERLAP, WITH_BASE};
 use crate::transports::http::keys::{self, Action as Key, Write};
@@ -254,5 +255,25 @@ pub(super) const ROUTES: &[Route] = &[
         ],
         body: Body::None,
         reply: Reply::Events,
+    },
+    Route {
+        method: "GET",
+        path: "/v1/keyspaces/{keyspace}/changes",
+        id: "changes",
+        summary: "Returns the next keys of the change feed. Process them, and then save the reply's `cursor`.",
+        rpc: Some("/merganser.v1.Kv/Changes"),
+        action: Action::Changes,
+        params: &[
+            KEYSPACE,
+            changes::CURSOR,
+            changes::SEGMENTS,
+            changes::SEGMENT,
+            keys::ITEM_QUERY,
+            keys::LIMIT,
+            changes::WAIT,
+            TIMEOUT,
+        ],
+        body: Body::None,
+        reply: Reply::Json("ChangesReply"),
     },
 ];

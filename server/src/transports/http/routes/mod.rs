@@ -42,6 +42,7 @@ pub(super) struct Route {
 pub(super) enum Action {
     Key(Key),
     Watch(Scope),
+    Changes,
     Conflict(Conflict),
     Admin(Admin),
     Describe,
