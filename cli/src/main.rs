@@ -10,12 +10,14 @@ mod backup;
 mod batch;
 mod bench;
 mod cert;
+mod changes;
 mod cluster;
 mod command_line;
 mod config;
 mod conflicts;
 mod connect;
 mod context_file;
+mod cursor_file;
 mod dev;
 mod doctor;
 mod failure;
@@ -94,6 +96,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Outcome(args) => connect::block_on(outcome::run(args, global, output)),
         Command::Count(args) => connect::block_on(scan::count(args, global, output)),
         Command::Scan(args) => connect::block_on(scan::scan(args, global, output)),
+        Command::Changes(args) => connect::block_on(changes::run(args, global, output)),
         Command::Watch(args) => connect::block_on(watch_keys::run(args, global, output)),
         Command::Explain(args) => connect::block_on(conflicts::explain(args, global, output)),
         Command::Conflicts(args) => connect::block_on(conflicts::run(args, global, output)),

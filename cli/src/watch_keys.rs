@@ -5,24 +5,18 @@
 
 use crate::{
     args::Global,
-    failure::{Exit, Failure},
+    cursor_file::CursorFile,
+    failure::Exit,
     key::{self, KeyArgs},
     output::{Output, bytes_json},
     scan,
-    whole_file::{self, ReadableBy},
 };
 use anyhow::Result;
 use clap::Args;
 use futures::TryStreamExt as _;
-use merganser_client::{Level, WatchEvent};
+use merganser_client::{Entry, Level, WatchEvent};
 use serde_json::{Value, json};
-use std::{
-    ffi::OsString,
-    path::{Path, PathBuf},
-};
-
-/// The beginning of a cursor file. The cursor follows in hex.
-const HEADER: &str = "merganser-cursor 1:";
+use std::{ffi::OsString, io, path::PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
@@ -49,7 +43,8 @@ pub(crate) struct WatchArgs {
 }
 
 pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Result<Exit> {
-    let cursor = args.cursor_file.as_deref().map(read_cursor).transpose()?.unwrap_or_default();
+    let cursor_file = CursorFile::of_watch(args.cursor_file.as_deref());
+    let cursor = cursor_file.read()?;
     let keyspace =
         global.connect().await?.keyspace(&args.at.keyspace).with_read_level(args.read.unwrap_or_default());
     let mut watch = match (args.at.key()?, &args.prefix) {
@@ -60,14 +55,6 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
     if let Some(path) = &args.query {
         watch = watch.query(path.clone());
     }
-    let save = |cursor: &[u8]| match &args.cursor_file {
-        Some(path) => whole_file::replace(
-            path,
-            format!("{HEADER} {}\n", hex::encode(cursor)).as_bytes(),
-            ReadableBy::All,
-        ),
-        None => Ok(()),
-    };
     // Whether the reader may hold keys from before, and whether it has been told that it is up to date.
     let (mut has_keys, mut is_synced) = (!cursor.is_empty(), false);
     let mut events = watch.resume(cursor).events();
@@ -76,7 +63,7 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
     {
         match event {
             WatchEvent::Reset => {
-                save(&[])?;
+                cursor_file.save(&[])?;
                 if output.json || has_keys {
                     output.result(
                         || "(reset: keys that do not follow are gone)".into(),
@@ -85,20 +72,10 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
                 }
                 (has_keys, is_synced) = (true, false);
             }
-            WatchEvent::Changed(entry) => {
-                output.result(
-                    || scan::entry_line(&entry),
-                    || event_json("changed", entry.key(), scan::item_json(&entry)),
-                )?;
-            }
-            WatchEvent::Removed { key } => {
-                output.result(
-                    || format!("{}\t(deleted)", key::shown(&key)),
-                    || event_json("removed", &key, json!({})),
-                )?;
-            }
+            WatchEvent::Changed(entry) => print_changed(&entry, output)?,
+            WatchEvent::Removed { key } => print_removed(&key, output)?,
             WatchEvent::Synced { cursor } => {
-                save(&cursor)?;
+                cursor_file.save(&cursor)?;
                 match std::mem::replace(&mut is_synced, true) {
                     false if output.json => output.result(String::new, || json!({ "event": "synced" }))?,
                     false => output.note("up to date; waiting for changes"),
@@ -114,53 +91,17 @@ pub(crate) async fn run(args: WatchArgs, global: &Global, output: Output) -> Res
     Ok(Exit::Ok)
 }
 
+pub(crate) fn print_changed(entry: &Entry, output: Output) -> io::Result<()> {
+    output.result(|| scan::entry_line(entry), || event_json("changed", entry.key(), scan::item_json(entry)))
+}
+
+pub(crate) fn print_removed(key: &[u8], output: Output) -> io::Result<()> {
+    output.result(|| format!("{}\t(deleted)", key::shown(key)), || event_json("removed", key, json!({})))
+}
+
 fn event_json(event: &str, key: &[u8], mut fields: Value) -> Value {
     let (key, sort_key) = merganser_client::key_parts(key);
     (fields["event"], fields["key"], fields["sort_key"]) =
         (event.into(), bytes_json(key), bytes_json(sort_key));
     fields
-}
-
-/// Returns the saved cursor, which is empty if the file is missing or blank. Any other file is refused, because it
-/// would be overwritten.
-fn read_cursor(path: &Path) -> Result<Vec<u8>, Failure> {
-    let refused = |why: String| {
-        Failure::new(
-            "cursor_file",
-            format!("cursor file {}: {why}", path.display()),
-            "name a new file to start from the current state",
-        )
-    };
-    if !path.exists() {
-        return Ok(Vec::new());
-    }
-    if !path.is_file() {
-        return Err(refused("it is not a regular file".into()));
-    }
-    let text = merganser_text::read(path, merganser_text::SMALL_FILE_BYTES_MAX)
-        .map_err(|error| refused(error.to_string()))?;
-    let digits = text.trim().strip_prefix(HEADER).or(text.trim().is_empty().then_some(""));
-    digits
-        .and_then(|digits| hex::decode(digits.trim()).ok())
-        .ok_or_else(|| refused("it does not hold a cursor".into()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_cursor_file_or_a_blank_one_is_accepted() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        for (text, cursor) in [
-            ("\u{feff}merganser-cursor 1: 00ff\r\n", Some(vec![0, 255])),
-            ("merganser-cursor 1: \n", Some(Vec::new())),
-            ("", Some(Vec::new())),
-            ("merganser-cursor 1: 0", None),
-            ("cafe", None),
-        ] {
-            std::fs::write(&file, text).unwrap();
-            assert_eq!(read_cursor(file.path()).ok(), cursor, "{text}");
-        }
-    }
 }

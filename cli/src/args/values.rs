@@ -44,6 +44,14 @@ pub(crate) fn conflict_log(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses how long a change feed keeps its entries. `off` and `0` give zero.
+pub(crate) fn change_feed(text: &str) -> Result<Duration, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "off" | "0" => Ok(Duration::ZERO),
+        _ => duration_up_to(text, YEAR_MS).map_err(|why| format!("{why}, or off")),
+    }
+}
+
 /// Parses how long a key's owner waits before it writes back a resolution.
 pub(crate) fn write_back_delay(text: &str) -> Result<Duration, String> {
     duration_up_to(text, WRITE_BACK_DELAY_MS_MAX.into())

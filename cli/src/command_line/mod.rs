@@ -55,6 +55,8 @@ pub(crate) enum Command {
     Count(crate::scan::CountArgs),
     /// Print a key or a partition, and then each change until Ctrl-C. With --json, each event is one line.
     Watch(crate::watch_keys::WatchArgs),
+    /// Print the keys of a keyspace that changed since the last run. With --json, each event is one line.
+    Changes(crate::changes::ChangesArgs),
     /// Show a key's versions, what each replica holds, and what the policy answers. This repairs nothing.
     Explain(crate::conflicts::ExplainArgs),
     /// List and resolve conflicts, and review and undo resolutions.

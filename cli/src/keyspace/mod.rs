@@ -47,7 +47,8 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
         /// Reset settings to their defaults: siblings-max, delete, durability, write-back-delay, quorums,
-        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget, ancestors, conflict-log, compaction.
+        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget, ancestors, conflict-log, compaction,
+        /// change-feed.
         #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = crate::args::list_item)]
         reset: Vec<String>,
         /// Apply the change only if the keyspace still has this revision, as `keyspace show` prints it.
@@ -182,6 +183,10 @@ struct Settings {
     /// values that were deleted since; `off` deletes it [default: 7d with --merge write, otherwise off].
     #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log)]
     conflict_log: Option<std::time::Duration>,
+    /// Keep a change feed for `merganser changes` and the clients. A consumer that falls further behind than this
+    /// time, such as 24h, must list all keys again; `off` ends the feed [default: off].
+    #[arg(long, value_name = "TIME", value_parser = crate::args::change_feed)]
+    change_feed: Option<std::time::Duration>,
     /// How the storage engine merges the keyspace's files [default: size-tiered].
     #[arg(long, value_enum)]
     compaction: Option<Strategy>,
@@ -284,7 +289,7 @@ impl Settings {
                 Some(MergeAt::Read) => Merge::Read,
             } as i32,
             conflict_log_ms: self.conflict_log.map(|kept| u64::try_from(kept.as_millis())).transpose()?,
-            change_feed_ms: None,
+            change_feed_ms: self.change_feed.map(|kept| u64::try_from(kept.as_millis())).transpose()?,
             compaction: match self.compaction {
                 None => Compaction::Unspecified,
                 Some(Strategy::SizeTiered) => Compaction::SizeTiered,
@@ -318,6 +323,7 @@ impl Settings {
             "delete" => "delete_semantics".to_owned(),
             "write-back-delay" | "write-back-never" => "write_back_delay_ms".into(),
             "conflict-log" => "conflict_log_ms".into(),
+            "change-feed" => "change_feed_ms".into(),
             "ttl" => "ttl_ms".into(),
             name => name.replace('-', "_"),
         };

@@ -109,6 +109,9 @@ fn show(keyspace: &proto::Keyspace) -> String {
     if let Some(kept_ms @ 1..) = settings.conflict_log_ms {
         rows.push(("conflict log", format!("kept for {}", duration(kept_ms))));
     }
+    if let Some(kept_ms @ 1..) = settings.change_feed_ms {
+        rows.push(("change feed", format!("kept for {}", duration(kept_ms))));
+    }
     if !keyspace.restoring.is_empty() {
         rows.push(("restoring", format!("from {}; incomplete", keyspace.restoring)));
     }
@@ -215,6 +218,7 @@ pub(super) fn keyspace_json(keyspace: &proto::Keyspace) -> Value {
         "ancestors": settings.ancestors.unwrap_or(0),
         "merge": merge_name(settings.merge()),
         "conflict_log_ms": settings.conflict_log_ms.unwrap_or(0),
+        "change_feed_ms": settings.change_feed_ms.unwrap_or(0),
         "compaction": compaction_name(settings.compaction()),
         "previous_policy": Some(&keyspace.previous_policy).filter(|policy| !policy.is_empty()),
         "former_plugins": former.collect::<Vec<_>>(),
