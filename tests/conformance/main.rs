@@ -35,6 +35,7 @@ mod datacenters;
 mod driver;
 mod examples;
 mod faults;
+mod feed;
 mod merges;
 mod pipelines;
 mod retries;
@@ -111,6 +112,11 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         watch::synced_follows_the_backlog,
         watch::failures_lose_nothing,
         watch::idle_watches_hold_up_no_call,
+        feed::a_cursor_follows_its_items,
+        feed::options_reach_the_node,
+        feed::a_reset_must_be_allowed,
+        feed::failures_lose_nothing,
+        feed::no_cursor_passes_an_unread_item,
         datacenters::levels_reach_the_node,
         datacenters::copies_make_the_round_trip,
         datacenters::a_named_datacenter_is_found,

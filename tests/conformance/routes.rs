@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// Returns a line for each cell that fails.
-async fn run_table(driver: &mut Driver, connect: &Value, observer: &Client) -> Result<String> {
+async fn run_table(driver: &mut Driver, connect: &Value, client: &Client) -> Result<String> {
     driver.ok(connect.clone()).await?;
     let route = driver.client;
     let mut failures = String::new();
@@ -25,8 +25,8 @@ async fn run_table(driver: &mut Driver, connect: &Value, observer: &Client) -> R
     for row in TABLE.iter().filter(|row| row.name.contains(&chosen)) {
         for &policy in row.policies {
             let key = Key::new(policy.keyspace(), format!("{route} {}", row.name));
-            let observer = observer.keyspace(policy.keyspace());
-            let mut cell = Cell { driver, policy, key, observer, connect };
+            let observer = client.keyspace(policy.keyspace());
+            let mut cell = Cell { driver, policy, key, observer, client, connect };
             if let Err(error) = (row.check)(&mut cell).await {
                 failures += &format!("{}, {route}, {policy:?}: {error:#}\n", row.name);
             }

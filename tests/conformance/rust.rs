@@ -7,8 +7,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use merganser_client::{
-    Client, Conflicts, Context, Entry, Error, Keyspace, Patch, RequestId, State, Tls, Token, Uncertain,
-    WatchEvent, Write, Written, key_parts,
+    Client, Conflicts, Context, Entry, Error, FeedEvent, Keyspace, Patch, RequestId, State, Tls, Token,
+    Uncertain, WatchEvent, Write, Written, key_parts,
     proto::{self, KeyspaceSettings, dry_run_request::Candidate, resolve_request::Choice},
 };
 use serde_json::{Value, json};
@@ -88,6 +88,12 @@ impl RustDriver {
                 };
                 done(admin().update_keyspace(name, settings, Vec::new()).await?)
             }
+            "set_change_feed" => {
+                let change_feed_ms = command["change_feed_ms"].as_u64();
+                let settings = KeyspaceSettings { change_feed_ms, ..Default::default() };
+                let keyspace = admin().update_keyspace(name, settings, Vec::new()).await?;
+                json!({"change_feed_ms": keyspace.settings.unwrap().change_feed_ms()})
+            }
             "rollback_keyspace" => done(admin().rollback_keyspace(name).await?),
             "events" => self.events().await?,
             op @ ("conflicts" | "explain" | "conflict_log" | "undo" | "resolve" | "dry_run") => {
@@ -140,6 +146,7 @@ impl RustDriver {
                 json!({"result": encode(&keys.query(key, decode(&command["path"])).await?.result)})
             }
             ("scan", _) => scan(&keys, command).await?,
+            ("changes", _) => changes(&keys, command).await?,
             ("batch_get", _) => {
                 let wanted = command["keys"].as_array().unwrap().iter().map(decode);
                 items(keys.batch_get(wanted).await, describe)
@@ -253,6 +260,43 @@ async fn connect(command: &Value) -> Result<Client, Error> {
         builder = builder.attempts_max(attempts as u32);
     }
     builder.connect(command["addresses"].as_array().unwrap().iter().map(text)).await
+}
+
+async fn changes(keys: &Keyspace, command: &Value) -> Result<Value, Error> {
+    let number = |field: &str| command[field].as_u64().unwrap_or(0) as u32;
+    let mut feed = keys.changes().resume(decode(&command["cursor"])).page_limit(number("page_limit"));
+    feed = feed.segment(number("segment"), number("segments"));
+    if command["allow_reset"] == true {
+        feed = feed.allow_reset();
+    }
+    if let Some(path) = command.get("query") {
+        feed = feed.query(decode(path));
+    }
+    let of_key = |kind: &str, key: &[u8], values: Value| {
+        let (key, sort_key) = key_parts(key);
+        json!({"type": kind, "key": encode(key), "sort_key": encode(sort_key), "values": values})
+    };
+    let (mut feed, mut events, mut checkpoints) = (feed.events(), Vec::new(), 0);
+    while let Some(event) = feed.try_next().await? {
+        events.push(match &event {
+            FeedEvent::Reset { reason } => json!({"type": "reset", "reason": reason}),
+            FeedEvent::Changed(entry) => of_key("changed", entry.key(), describe(entry)["values"].take()),
+            FeedEvent::Removed { key } => of_key("removed", key, Value::Null),
+            FeedEvent::ListingDone => json!({"type": "listing_done"}),
+            FeedEvent::Checkpoint { cursor, caught_up, lag } => {
+                let lag_ms = lag.as_millis() as u64;
+                json!({"type": "checkpoint", "cursor": encode(cursor), "caught_up": caught_up, "lag_ms": lag_ms})
+            }
+            FeedEvent::Interrupted(error) => json!({"type": "interrupted", "error": error.code()}),
+        });
+        if let FeedEvent::Checkpoint { caught_up, .. } = event {
+            checkpoints += 1;
+            if command["checkpoints"].as_u64().map_or(caught_up, |wanted| checkpoints == wanted) {
+                break;
+            }
+        }
+    }
+    Ok(json!({"events": events}))
 }
 
 async fn perform_typed(keys: &Keyspace, key: &[u8], op: &str, command: &Value) -> Result<Value, Error> {

@@ -59,6 +59,7 @@ pub(crate) enum Answer {
     Frames(Vec<v1::get_frame::Frame>),
     Page(v1::ScanReply),
     Polled(v1::WatchReply),
+    Changes(v1::ChangesReply),
 }
 
 impl Answer {
@@ -79,6 +80,7 @@ pub(crate) struct Seen {
     /// `None` for an administrative change or a poll.
     pub(crate) asked: Option<Asked>,
     poll: Option<v1::WatchRequest>,
+    pub(crate) changes: Option<v1::ChangesRequest>,
 }
 
 impl Seen {
@@ -251,13 +253,11 @@ struct Node {
 impl Node {
     /// Records a request and takes its answer. A write for an earlier boot is refused and not recorded.
     fn take(&self, headers: &MetadataMap, asked: Option<Asked>) -> Answer {
-        self.record(Seen {
-            node: self.index,
-            at: Instant::now(),
-            headers: headers.clone(),
-            asked,
-            poll: None,
-        })
+        self.record(Seen { asked, ..self.arrival(headers.clone()) })
+    }
+
+    fn arrival(&self, headers: MetadataMap) -> Seen {
+        Seen { node: self.index, at: Instant::now(), headers, asked: None, poll: None, changes: None }
     }
 
     fn record(&self, seen: Seen) -> Answer {
@@ -409,7 +409,7 @@ impl kv_server::Kv for Node {
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Reply<v1::WatchReply> {
         let (headers, _, poll) = request.into_parts();
         let is_first = poll.cursor.is_empty();
-        let seen = Seen { node: self.index, at: Instant::now(), headers, asked: None, poll: Some(poll) };
+        let seen = Seen { poll: Some(poll), ..self.arrival(headers) };
         Ok(Response::new(match Node::deliver(self.record(seen)).await? {
             Answer::Polled(reply) => reply,
             _ if is_first => v1::WatchReply {
@@ -420,6 +420,14 @@ impl kv_server::Kv for Node {
             },
             _ => std::future::pending().await,
         }))
+    }
+
+    async fn changes(&self, request: Request<v1::ChangesRequest>) -> Reply<v1::ChangesReply> {
+        let (headers, _, poll) = request.into_parts();
+        match Node::deliver(self.record(Seen { changes: Some(poll), ..self.arrival(headers) })).await? {
+            Answer::Changes(reply) => Ok(Response::new(reply)),
+            _ => unscripted(),
+        }
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Reply<v1::ScanReply> {

@@ -30,7 +30,7 @@ fn item(sort_key: &str, values: &[&'static str]) -> v1::ScanItem {
 }
 
 /// Parses a reply such as `reset a=1 -b ?c done @cursor`, in which `b` is gone and `c` must be fetched.
-fn reply(words: &'static str) -> v1::WatchReply {
+pub(crate) fn reply(words: &'static str) -> v1::WatchReply {
     let mut reply = v1::WatchReply::default();
     for word in words.split(' ') {
         match (word.split_at(1), word.split_once('=')) {
@@ -49,16 +49,20 @@ fn reply(words: &'static str) -> v1::WatchReply {
     reply
 }
 
-/// Takes the next events, and returns them in the notation of [`reply`], with `!code` for an interruption.
-pub(crate) async fn events(driver: &mut Driver) -> Result<String> {
+/// Returns an event in the notation of [`reply`], with `!code` for an interruption.
+pub(crate) fn word(event: &Value) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let word = |event: &Value| match text(&event["type"]).as_str() {
+    match text(&event["type"]).as_str() {
         "changed" => format!("{}={:.40}", text(&event["sort_key"]), text(&event["values"][0])),
         "removed" => format!("-{}", text(&event["sort_key"])),
-        "synced" => format!("@{}", text(&event["cursor"])),
+        "synced" | "checkpoint" => format!("@{}", text(&event["cursor"])),
         "interrupted" => format!("!{}", text(&event["error"])),
         other => other.to_owned(),
-    };
+    }
+}
+
+/// Takes the next events, and returns them as [`word`]s.
+pub(crate) async fn events(driver: &mut Driver) -> Result<String> {
     let reply = driver.ok(json!({"op": "events"})).await?;
     Ok(Vec::from_iter(reply["events"].as_array().context("no events")?.iter().map(word)).join(" "))
 }

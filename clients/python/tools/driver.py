@@ -116,6 +116,21 @@ def event_of(event: merganser.WatchEvent[Any]) -> Json:
             return {"type": "reset"}
 
 
+def feed_event_of(event: merganser.FeedEvent[Any]) -> Json:
+    match event:
+        case merganser.Entry() | merganser.Removed():
+            return event_of(event) | {"key": encode(event.key)}
+        case merganser.Checkpoint():
+            progress = {"caught_up": event.caught_up, "lag_ms": round(event.lag * 1000)}
+            return {"type": "checkpoint", "cursor": encode(event.cursor), **progress}
+        case merganser.Reset():
+            return {"type": "reset", "reason": event.reason}
+        case merganser.ListingDone():
+            return {"type": "listing_done"}
+        case merganser.Interrupted():
+            return event_of(event)
+
+
 def contents_of(versions: Any) -> list[str | Json | None]:
     return [encode(version.content.value) for version in versions]
 
@@ -178,6 +193,12 @@ class Driver:
                 await done(self.db.admin.rollback_keyspace(command["name"]))
             case "events", _:
                 return {"events": await self.events()}
+            case "changes", _:
+                return {"events": await self.changes(command)}
+            case "set_change_feed", _:
+                seconds = command["change_feed_ms"] / 1000
+                keyspace = await done(self.db.admin.configure_keyspace(command["name"], change_feed=seconds))
+                return {"change_feed_ms": keyspace.settings.change_feed_ms}
             case "conflicts" | "explain" | "conflict_log" | "undo" | "resolve" | "dry_run", _:
                 return await self.on_conflicts(self.keyspace(command).conflicts, command)
             case "configure_keyspace", _:
@@ -349,6 +370,23 @@ class Driver:
         while not events or events[-1]["type"] not in ("synced", "interrupted"):
             events.append(event_of(await anext(self.watch) if self.use_asyncio else next(self.watch)))
         return events
+
+    async def changes(self, command: Json) -> list[Json]:
+        feed = self.keyspace(command).changes(
+            cursor=decode_cursor(command),
+            allow_reset=command.get("allow_reset", False),
+            segment=(command.get("segment", 0), command.get("segments", 1)),
+            page_limit=command.get("page_limit", 0),
+            query=command.get("query"),
+        )
+        events, checkpoints = [], 0
+        while True:
+            event = await anext(feed) if self.use_asyncio else next(feed)
+            events.append(feed_event_of(event))
+            if isinstance(event, merganser.Checkpoint):
+                checkpoints += 1
+                if checkpoints == command["checkpoints"] if "checkpoints" in command else event.caught_up:
+                    return events
 
     def in_background(self, watch: Any) -> tuple[Any, Any]:
         if self.use_asyncio:

@@ -10,6 +10,7 @@ import type {
   Entry,
   Json,
   Key,
+  KeyParts,
   Keyspace,
   Quorum,
   Result,
@@ -73,6 +74,11 @@ interface Command {
   cursor?: Data;
   compaction: "leveled";
   conflict_log_ms: number;
+  change_feed_ms: number;
+  allow_reset?: boolean;
+  segment?: number;
+  segments?: number;
+  checkpoints?: number;
   id: string;
   pick?: number;
   force?: boolean;
@@ -177,6 +183,12 @@ async function perform(command: Command): Promise<object> {
       return kept(db).rollbackKeyspace(command.name).then(nothing);
     case "events":
       return { events: await collect(nextEvents()) };
+    case "changes":
+      return { events: await collect(changes(keyspaceOf(command), command)) };
+    case "set_change_feed": {
+      const { settings } = await kept(db).configureKeyspace(command.name, { changeFeedMs: command.change_feed_ms });
+      return { change_feed_ms: settings.changeFeedMs ?? 0 };
+    }
     case "conflicts":
     case "explain":
     case "conflict_log":
@@ -341,6 +353,31 @@ async function* nextEvents(): AsyncGenerator<object> {
     else {
       yield type === "synced" ? { type, cursor: encode(event.cursor) } : { type, error: event.error.code };
       return;
+    }
+  }
+}
+
+async function* changes(keyspace: Keyspace, command: Command): AsyncGenerator<object> {
+  const feed = keyspace.changes({
+    cursor: Buffer.from(decode(command.cursor ?? "")),
+    allowReset: command.allow_reset,
+    segment: { index: command.segment ?? 0, count: command.segments ?? 1 },
+    pageLimit: command.page_limit,
+    query: command.query,
+  });
+  const keyFields = ({ key, sortKey }: KeyParts): object => ({ key: encode(key), sort_key: encode(sortKey) });
+  let checkpoints = 0;
+  for await (const event of feed) {
+    const { type } = event;
+    if (type === "reset") yield event;
+    else if (type === "changed") yield { type, ...keyFields(event.entry), ...valuesOf(event.entry) };
+    else if (type === "removed") yield { type, ...keyFields(event) };
+    else if (type === "listingDone") yield { type: "listing_done" };
+    else if (type === "interrupted") yield { type, error: event.error.code };
+    else {
+      yield { type, cursor: encode(event.cursor), caught_up: event.caughtUp, lag_ms: event.lagMs };
+      checkpoints++;
+      if (command.checkpoints ? checkpoints === command.checkpoints : event.caughtUp) return;
     }
   }
 }

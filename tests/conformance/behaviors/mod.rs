@@ -6,6 +6,7 @@
 mod arguments;
 mod atomic;
 mod documents;
+mod feed;
 mod ranges;
 mod replicated_types;
 mod retries;
@@ -21,7 +22,7 @@ use Policy::{Atomic, Lattice, Lww, MergeAtRead, Resolver, Siblings, Undecided};
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 use merganser_client::{
-    Entry, Keyspace,
+    Client, Entry, Keyspace,
     proto::{KeyspaceSettings, Merge},
 };
 use serde_json::{Value, json};
@@ -80,6 +81,9 @@ pub(crate) const TABLE: &[Row] = table! {
     ranges::bounds => &[Lww, Atomic],
     ranges::large_siblings => &[Siblings],
     ranges::watch_backlog => &[Lww, Lattice, Atomic],
+    feed::states => &[Siblings, Lww, MergeAtRead, Lattice, Atomic],
+    feed::segments => &[Lww],
+    feed::bad_cursors => &[Lww],
 };
 
 pub(crate) struct Row {
@@ -149,6 +153,8 @@ pub(crate) struct Cell<'a> {
     pub(crate) key: Key,
     /// Another client, which prepares data and sees what the route has stored.
     pub(crate) observer: Keyspace,
+    /// The observer's client.
+    pub(crate) client: &'a Client,
     /// The command that gives the driver a new client.
     pub(crate) connect: &'a Value,
 }

@@ -43,10 +43,15 @@ impl Cli {
         })
     }
 
-    fn build(&self, verb: &str, command: &Value) -> Command {
+    fn program(&self) -> Command {
         let mut program = Command::new(executable());
         program.current_dir(&self.directory).kill_on_drop(true);
         program.args(["--json", "--timeout", "60s", "--node", &self.nodes, "--tls"]).arg(&self.certificates);
+        program
+    }
+
+    fn build(&self, verb: &str, command: &Value) -> Command {
+        let mut program = self.program();
         program.args([verb, text(&command["keyspace"]), "--key-hex", &hex::encode(decode(&command["key"]))]);
         for field in FLAGS {
             if let Some(value) = argument(command, field) {
@@ -68,6 +73,8 @@ impl Cli {
     pub(super) async fn request(&self, command: &Value) -> Result<Value> {
         let op = text(&command["op"]);
         let verb = match op {
+            "changes" => return self.changes(command).await,
+            "set_change_feed" => return self.set_change_feed(command).await,
             "delete" => "del",
             "merge_patch" => "patch",
             _ => op,
@@ -114,6 +121,42 @@ impl Cli {
             _ => written(&printed),
         };
         Ok(json!({"ok": result}))
+    }
+
+    async fn set_change_feed(&self, command: &Value) -> Result<Value> {
+        let mut program = self.program();
+        program.args(["keyspace", "set", text(&command["name"]), "--change-feed"]);
+        let output = program.arg(format!("{}ms", command["change_feed_ms"])).output().await?;
+        let printed: Value = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+        Ok(if printed["error"].is_object() { failure(&printed) } else { json!({"ok": printed}) })
+    }
+
+    /// Prints the change feed until it has caught up. Each checkpoint gets the last cursor, from the file.
+    async fn changes(&self, command: &Value) -> Result<Value> {
+        const HEADER: &str = "merganser-changes-cursor 1: ";
+        let file = self.directory.path().join("cursor");
+        fs::write(&file, format!("{HEADER}{}", hex::encode(decode(&command["cursor"]))))?;
+        let mut program = self.program();
+        program.args(["changes", text(&command["keyspace"]), "--cursor-file", "cursor"]);
+        if let Some(count) = argument(command, "segments") {
+            program.arg("--segment").arg(format!("{}/{count}", command["segment"]));
+        }
+        if let Some(query) = argument(command, "query") {
+            program.args(["--query", &query]);
+        }
+        let output = program.output().await?;
+        let cursor = json!({"hex": fs::read_to_string(file)?.trim().strip_prefix(HEADER)});
+        let mut events = Vec::new();
+        for line in str::from_utf8(&output.stdout)?.lines() {
+            let event: Value = serde_json::from_str(line)?;
+            if event["error"].is_object() {
+                return Ok(failure(&event));
+            }
+            let (key, sort_key) = (bytes(&event["key"]), bytes(&event["sort_key"]));
+            events.push(json!({"type": event["event"], "key": key, "sort_key": sort_key, "values": values(&event), "cursor": cursor}));
+        }
+        ensure!(output.status.success(), "{output:?}");
+        Ok(json!({"ok": {"events": events}}))
     }
 
     /// Runs a watch until it is up to date. Its cursor is the text of the cursor file.

@@ -9,7 +9,7 @@ use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 14] = [
+const PARAMETERS: [&str; 16] = [
     "query",
     "extend_ttl",
     "sort_key",
@@ -21,6 +21,8 @@ const PARAMETERS: [&str; 14] = [
     "from",
     "to",
     "cursor",
+    "segment",
+    "segments",
     "refuse_overlap",
     "can_send_base",
     "with_base",
@@ -148,6 +150,8 @@ impl Http {
                 .body(decode(&command["operation"])),
             "query" => self.build(Method::GET, &format!("keys/{key}/query"), command)?,
             "scan" => return self.scan(command).await,
+            "changes" => return self.changes(command).await,
+            "set_change_feed" => return self.set_change_feed(command).await,
             _ => bail!("HTTP has no {op}"),
         };
         let response = request.send().await?;
@@ -195,6 +199,53 @@ impl Http {
                 return Ok(json!({"ok": {"items": items}}));
             }
             path = format!("{first}&page={}", text(&page["next"]));
+        }
+    }
+
+    async fn set_change_feed(&self, command: &Value) -> Result<Value> {
+        let url = format!("https://{}/v1/keyspaces/{}", self.address, text(&command["name"]));
+        let body = json!({"change_feed_ms": command["change_feed_ms"]}).to_string();
+        let request =
+            self.client.patch(url).header("Content-Type", "application/merge-patch+json").body(body);
+        let reply: Value = serde_json::from_slice(&request.send().await?.bytes().await?)?;
+        if reply["problem"].is_string() {
+            return Ok(failure(&reply));
+        }
+        Ok(json!({"ok": {"change_feed_ms": reply["settings"]["change_feed_ms"].as_u64().unwrap_or(0)}}))
+    }
+
+    /// Polls the change feed until no more changes wait.
+    async fn changes(&self, command: &Value) -> Result<Value> {
+        let (mut command, mut events) = (command.clone(), Vec::new());
+        command["cursor"] = hex::encode(decode(&command["cursor"])).into();
+        loop {
+            let response = self.build(Method::GET, "changes?wait_ms=0", &command)?.send().await?;
+            let reply: Value = serde_json::from_slice(&response.bytes().await?)?;
+            // A first poll is sent back if any keyspace is changed meanwhile, as other cells do.
+            if reply["problem"] == "overloaded" {
+                continue;
+            }
+            if reply["problem"].is_string() {
+                return Ok(failure(&reply));
+            }
+            if reply["reset"] == true {
+                events.push(json!({"type": "reset"}));
+            }
+            for item in list(&reply["items"]) {
+                let kind = if item["reply"]["state"] == "found" { "changed" } else { "removed" };
+                let values = values(&item["reply"]);
+                events.push(
+                    json!({"type": kind, "key": item["key"], "sort_key": item["sort_key"], "values": values}),
+                );
+            }
+            if reply["listing_done"] == true {
+                events.push(json!({"type": "listing_done"}));
+            }
+            events.push(json!({"type": "checkpoint", "cursor": {"hex": reply["cursor"]}}));
+            if reply["more"] == false {
+                return Ok(json!({"ok": {"events": events}}));
+            }
+            command["cursor"] = reply["cursor"].clone();
         }
     }
 

@@ -54,6 +54,8 @@ type command struct {
 	Pick                               *int
 	Pipelined                          *bool
 	Count, Concurrency                 int
+	Checkpoints                        int
+	Segment, Segments                  uint32
 	Amount                             int64
 	JSON                               json.RawMessage
 
@@ -71,6 +73,8 @@ type command struct {
 	AttemptTimeoutMs int64   `json:"attempt_timeout_ms"`
 	AttemptsMax      int     `json:"attempts_max"`
 	ConflictLogMs    *uint64 `json:"conflict_log_ms"`
+	ChangeFeedMs     *uint64 `json:"change_feed_ms"`
+	AllowReset       bool    `json:"allow_reset"`
 	PageLimit        uint32  `json:"page_limit"`
 	SiblingsMax      uint32  `json:"siblings_max"`
 }

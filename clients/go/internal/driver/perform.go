@@ -142,6 +142,12 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		d.watch(keys.WatchPartition(ctx, rangeOf(c), []byte(c.Cursor)))
 	case "events":
 		out["events"], err = d.events()
+	case "changes":
+		out["events"], err = changes(ctx, keys, c)
+	case "set_change_feed":
+		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{ChangeFeedMs: c.ChangeFeedMs})
+		out["change_feed_ms"] = keyspace.GetSettings().GetChangeFeedMs()
+		return err
 	case "idle_watches":
 		for range c.Count {
 			d.idle.Go(func() { idleWatch(ctx, keys, key) })
