@@ -10,6 +10,7 @@
 mod addresses;
 mod backup;
 mod certificates;
+mod changes;
 mod conflicts;
 mod crash;
 mod curl;
@@ -31,6 +32,7 @@ mod memory_cap;
 mod network_partition;
 mod operator;
 mod operators;
+mod order_index;
 mod pipes;
 mod plugin_checks;
 mod plugins;
