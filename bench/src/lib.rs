@@ -25,6 +25,7 @@ mod compare;
 mod conflicts;
 mod datacenters;
 mod disk;
+mod feed;
 mod http;
 mod load;
 mod merges;
@@ -143,6 +144,13 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
+    /// Measure what reading the change feed costs, its delay, and what it adds to a put.
+    Feed {
+        #[command(flatten)]
+        sizes: feed::Sizes,
+        #[command(flatten)]
+        how: RunOptions,
+    },
     /// Measure latency and WAN traffic with two datacenters, also during a network partition.
     Datacenters {
         #[command(flatten)]
@@ -249,6 +257,9 @@ async fn run(command: Command) -> Result<()> {
         }
         Command::Watch { watches, how } => {
             watch::run(&watches, &cluster::binary()?, &how.settings()?, how.json).await
+        }
+        Command::Feed { sizes, how } => {
+            feed::run(&sizes, &cluster::binary()?, &how.settings()?, how.json).await
         }
         Command::Datacenters { datacenters, how } => {
             datacenters::run(&datacenters, &cluster::binary()?, &how.settings()?.dir, how.json).await
