@@ -69,10 +69,11 @@ fn warnings_fail_only_if_they_are_denied() {
     }
     let pushed = plugin(directory.path(), "push denying.wasm");
     let said = String::from_utf8_lossy(&pushed.stderr);
-    assert!(
-        said.contains("DENIED  L4") && said.contains("remedy:") && said.contains("--unchecked"),
-        "{said}"
-    );
+    assert!(said.contains("DENIED  L4") && said.contains("remedy:") && said.contains("--allow L4"), "{said}");
+    // This one passes the check, and fails at the missing directory of certificates.
+    let pushed = plugin(directory.path(), "push denying.wasm --allow L4 --tls missing");
+    let said = String::from_utf8_lossy(&pushed.stderr);
+    assert!(said.contains("warning: the plugin violates L4") && !said.contains("DENIED"), "{said}");
 }
 
 #[tokio::test]

@@ -60,11 +60,16 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     deny_warnings: Option<bool>,
     /// Accept the warnings about these laws, such as L4, although warnings are denied.
-    #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = |law: &str| law.trim().parse::<Law>())]
+    #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = law)]
     allow: Vec<Law>,
     /// Run only the counterexamples in this file, which holds the output of `plugin check --json`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["sample", "operation", "seed", "cases", "deadline", "key", "deny_warnings", "allow"])]
     replay: Option<PathBuf>,
+}
+
+/// Parses the number of a law, such as `L4`.
+pub(super) fn law(text: &str) -> Result<Law, <Law as std::str::FromStr>::Err> {
+    text.trim().parse()
 }
 
 pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
@@ -152,19 +157,26 @@ pub(super) fn before_push(
     module: &[u8],
     values: &[PathBuf],
     operations: &[PathBuf],
+    allow: &[Law],
     output: Output,
 ) -> Result<()> {
     let (host, loaded) = local::load("the module", module, output)?;
     let options = Options { deadline: Some(DEADLINE_BEFORE_PUSH), ..Options::new(1, CASES_BEFORE_PUSH) };
     let (values, operations) = (samples(values, output)?, samples(operations, output)?);
-    let report = check(&host, &loaded, &Corpus { values, operations, ..Corpus::default() }, options, output);
+    let mut report =
+        check(&host, &loaded, &Corpus { values, operations, ..Corpus::default() }, options, output);
+    report.settings.allow.extend(allow);
     if let Some((index, why)) = report.rejected_samples.first() {
         let what = format!("the plugin rejects sample {}: {why}", index + 1);
         let hint = "make it read that value, or leave out the sample";
         return Err(Failure::new("invalid_value", what, hint).into());
     }
     if report.refused() || !report.denied().is_empty() {
-        let hint = "investigate with `merganser plugin check`, or upload it anyway with `--unchecked`";
+        let flag = match report.denied().first() {
+            Some(law) if !report.refused() => format!("--allow {}", law.number()),
+            _ => "--unchecked".into(),
+        };
+        let hint = format!("investigate with `merganser plugin check`, or upload it anyway with `{flag}`");
         return Err(Failure::new("unlawful", format!("the plugin violates a law:\n{report}"), hint).into());
     }
     // What the short deadline left untried is for the cluster's check to report.

@@ -34,6 +34,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use merganser_client::{Error, proto, proto::law_check::Outcome};
+use merganser_plugin_host::laws::Law;
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -107,6 +108,9 @@ struct PushArgs {
     /// Upload the plugin even if it violates a law or has a denied warning. The cluster still checks it.
     #[arg(long)]
     unchecked: bool,
+    /// Accept the warnings about these laws, such as L4, although warnings are denied.
+    #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = check::law, conflicts_with = "unchecked")]
+    allow: Vec<Law>,
     /// A file with a valid sample value for the check before the upload, or a directory of such files.
     #[arg(long, value_name = "PATH", conflicts_with = "unchecked")]
     sample: Vec<PathBuf>,
@@ -155,7 +159,7 @@ fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
 async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     let (_, module) = module(&args.path, output)?;
     if !args.unchecked {
-        check::before_push(&module, &args.sample, &args.operation, output)?;
+        check::before_push(&module, &args.sample, &args.operation, &args.allow, output)?;
     }
     let timeout = Duration::from_secs(PUSH_S_BASE + ((PUSH_S_PER_MIB * module.len() as u64) >> 20));
     let admin = global.admin().await?.with_timeout(global.timeout.unwrap_or(timeout));

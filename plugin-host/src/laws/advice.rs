@@ -9,6 +9,9 @@ pub const SETTINGS_FILE: &str = "merganser-plugin.toml";
 const SUMS: &str = "Sums need a replicated type, such as `pn-counter`: two clients that each lower 10 to 9 look like \
                     one, so no merge of values can count both.";
 
+const FORMATS: &str = "If the plugin reads two formats and writes one, as during an upgrade, implement `fingerprint`: \
+                       decode the state, and return its encoding in one of them.";
+
 /// The consequence of a violation, and its remedy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advice {
@@ -47,8 +50,10 @@ pub(super) fn of(law: Law, world: World) -> Advice {
         ),
         (Law::Idempotent, _) => advice(
             "Replicas exchange states repeatedly, and each exchange changes the value.",
-            "Combine by maximum or union. Sums need a replicated type that keeps a total for each actor, such as \
-             `pn-counter`.",
+            format!(
+                "Combine by maximum or union. Sums need a replicated type that keeps a total for each actor, such as \
+                 `pn-counter`. {FORMATS}"
+            ),
         ),
         (Law::Associative, _) => advice(
             "Replicas that merge the same writes in different groups disagree.",
@@ -114,8 +119,9 @@ pub(super) fn timeout() -> Advice {
 
 pub(super) fn rewritten() -> Advice {
     advice(
-        "A merge changes or drops data that a client stored, such as a field that the plugin does not know.",
-        "Keep that data, or let `validate` reject it, so that the writer gets an error.",
+        "Unless only its format changes, a merge alters or drops stored data, such as a field that the plugin does not \
+         know.",
+        format!("Keep that data, or let `validate` reject it, so that the writer gets an error. {FORMATS}"),
     )
 }
 
@@ -169,6 +175,13 @@ pub(super) fn hidden_loss() -> Advice {
     advice(
         "The writer is told that nothing was lost, so `update` does not repeat the edit.",
         "Add the path to `discarded` in the report.",
+    )
+}
+
+pub(super) fn hidden_coincidence() -> Advice {
+    advice(
+        "Two clients that each raise 5 to 6 are both told that their edit took effect, so `update` loses an increment.",
+        "Where both sides differ from the base and equal each other, add the path to `coincided` in the report.",
     )
 }
 

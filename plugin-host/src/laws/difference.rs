@@ -11,7 +11,9 @@ use crate::call::Answer;
 use crate::text::printable;
 
 /// The most bytes of one value that are shown.
-const SHOWN_MAX: usize = 160;
+pub(super) const SHOWN_MAX: usize = 160;
+/// How many bytes of a long value are shown before the first one that differs.
+const CONTEXT_BYTES: usize = 32;
 /// The most lines of a difference.
 const LINES_MAX: usize = 8;
 
@@ -52,7 +54,7 @@ pub fn difference(left: &[u8], right: &[u8]) -> Vec<String> {
         lines = by_line(left, right);
     }
     if lines.is_empty() && left != right {
-        let at = left.iter().zip(right).take_while(|(left, right)| left == right).count();
+        let at = common_prefix(left, right);
         lines = [('-', left), ('+', right)]
             .map(|(sign, bytes)| format!("{sign} from byte {at}: {}", shown(&bytes[at..])))
             .into();
@@ -62,6 +64,10 @@ pub fn difference(left: &[u8], right: &[u8]) -> Vec<String> {
         lines.push("…".into());
     }
     lines
+}
+
+fn common_prefix(left: &[u8], right: &[u8]) -> usize {
+    left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }
 
 /// Returns the removed and added lines in their order, and stops once there are more than [`LINES_MAX`].
@@ -96,9 +102,17 @@ fn by_path(path: &str, left: Option<&Value>, right: Option<&Value>, lines: &mut 
         }
         _ => {
             let path = printable(if path.is_empty() { "/" } else { path }, SHOWN_MAX);
-            for (sign, value) in [('-', left), ('+', right)] {
+            let texts = [left, right].map(|value| value.map(Value::to_string));
+            let equal = match &texts {
+                [Some(left), Some(right)] => common_prefix(left.as_bytes(), right.as_bytes()),
+                _ => 0,
+            };
+            // The difference must not be in the part that is cut off.
+            let skipped = if equal + CONTEXT_BYTES > SHOWN_MAX { equal - CONTEXT_BYTES } else { 0 };
+            let place = if skipped == 0 { path } else { format!("{path}, from byte {skipped}") };
+            for (sign, text) in ['-', '+'].into_iter().zip(texts) {
                 lines.extend(
-                    value.map(|value| format!("{sign} {path}: {}", shown(value.to_string().as_bytes()))),
+                    text.map(|text| format!("{sign} {place}: {}", shown(&text.as_bytes()[skipped..]))),
                 );
             }
         }
@@ -121,6 +135,13 @@ mod tests {
         for (left, right, expected) in rows {
             assert_eq!(difference(left.as_bytes(), right.as_bytes()), expected);
         }
+    }
+
+    #[test]
+    fn the_end_of_a_long_array_is_shown() {
+        let [left, right] = [1, 2].map(|last| format!("[{}{last}]", "0,".repeat(200)));
+        let lines = difference(left.as_bytes(), right.as_bytes());
+        assert!(lines[0].starts_with("- /, from byte 369: ") && lines[1].ends_with("0,2]`"), "{lines:?}");
     }
 
     #[test]

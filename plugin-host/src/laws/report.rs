@@ -6,7 +6,7 @@ use crate::call::{Base, Sibling, Stats};
 use crate::laws::advice::{self, Advice};
 use crate::laws::case::{Case, Step};
 use crate::laws::checker::Violation;
-use crate::laws::difference::shown;
+use crate::laws::difference::{SHOWN_MAX, difference, shown};
 use crate::laws::law::{Law, has_siblings};
 use crate::laws::settings::Settings;
 use crate::plugin::{PluginHash, World};
@@ -91,6 +91,26 @@ fn step_lines(steps: &[Step]) -> Vec<String> {
     lines.collect()
 }
 
+impl Counterexample {
+    /// Lists how the first two items differ from the base, or from each other, if they are too long to be shown whole.
+    fn edit_lines(&self) -> Vec<String> {
+        let items = self.labels.iter().zip(&self.case.items);
+        let mut values =
+            items.filter_map(|(label, item)| Some((label.as_str(), item.content.as_ref()?))).take(2);
+        let first = match &self.case.base {
+            Some(Base::Value { value, .. }) => Some(("the base", value)),
+            _ => values.next(),
+        };
+        let Some((origin, old)) = first else { return Vec::new() };
+        let mut lines = Vec::new();
+        for (label, new) in values.filter(|(_, new)| *new != old && new.len().max(old.len()) > SHOWN_MAX) {
+            lines.push(format!("from {origin} to {label}:"));
+            lines.extend(difference(old, new).iter().map(|line| format!("  {line}")));
+        }
+        lines
+    }
+}
+
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Case { key, items, base, steps, generator_seed } = &self.case;
@@ -103,6 +123,7 @@ impl fmt::Display for Counterexample {
         if inputs.len() > LINES_MAX {
             writeln!(f, "      … and {} more", inputs.len() - LINES_MAX)?;
         }
+        self.edit_lines().iter().try_for_each(|line| writeln!(f, "      {line}"))?;
         writeln!(f, "      {}:", self.reason)?;
         for (caption, text) in self.captions.iter().zip([&self.left, &self.right]) {
             writeln!(f, "        {:11} {text}", format!("{caption}:"))?;

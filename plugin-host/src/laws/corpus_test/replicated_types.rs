@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::Expected::{Lawful, Refused, Warned};
-use super::{Law, NOTHING, Native, Operation, World, assert_all, text};
+use super::{
+    Corpus, Law, NOTHING, Native, Operation, Options, World, assert_all, search, text, with_checker,
+};
 
 /// Each increment, as its dot, its request id and its amount.
 type Entries = BTreeSet<((u64, u64), Vec<u8>, u8)>;
@@ -150,4 +152,19 @@ fn broken_queries_fingerprints_and_retirements_are_found() {
         ("retire drops increments", Refused(Law::Inflation), drops_actors),
         ("fingerprint omits the amounts", Refused(Law::Canonical), dots_only),
     ]);
+}
+
+#[test]
+fn a_second_format_needs_a_fingerprint() {
+    // The other format has a leading space.
+    let reads_both =
+        Native { validate: |state| (COUNTER.validate)(state.strip_prefix(' ').unwrap_or(state)), ..COUNTER };
+    let check = |plugin: &Native| {
+        let corpus = Corpus { values: vec![" [[[9,1],[],5]]".into()], ..Corpus::default() };
+        with_checker(plugin, |checker| search::run(checker, &corpus, Options::new(1, 50)))
+    };
+    let report = check(&reads_both).to_string();
+    assert!(report.contains("as during an upgrade, implement `fingerprint`"), "{report}");
+    let report = check(&Native { fingerprint: |state| Some(encode(&decode(Some(state)))), ..reads_both });
+    assert!(!report.refused() && report.warnings().count() == 0, "{report}");
 }

@@ -56,6 +56,8 @@ pub(super) enum Kind {
     BothLost,
     /// The sides conflict, and one has won. That is no fault, unless the plugin's report denies it.
     Discarded,
+    /// Both sides made the same change, and the result has it once. Again, only a report can deny that.
+    Coincided,
 }
 
 #[derive(Debug, Clone)]
@@ -76,7 +78,8 @@ pub(super) fn losses(
     sides: [&Value; 2],
     result: &Value,
 ) -> Vec<Loss> {
-    let mut comparison = Comparison { edits, format, path: Vec::new(), losses: Vec::new() };
+    let mut comparison =
+        Comparison { edits, format, path: Vec::new(), losses: Vec::new(), is_one_sided: false };
     comparison.compare(base, sides.map(Some), Some(result));
     comparison.losses
 }
@@ -86,6 +89,8 @@ struct Comparison<'a> {
     format: Format,
     path: Vec<Segment>,
     losses: Vec<Loss>,
+    /// One version stands for both sides, so that they are equal is no coincidence.
+    is_one_sided: bool,
 }
 
 fn same(one: Part<'_>, other: Part<'_>) -> bool {
@@ -103,10 +108,38 @@ pub(super) fn is_default(json: &Value) -> bool {
 
 impl Comparison<'_> {
     fn note(&mut self, kind: Kind, value: &Value) {
-        // One discarded change is enough to test a report.
-        if kind != Kind::Discarded || self.losses.iter().all(|loss| loss.kind != kind) {
+        // One overlap of each kind is enough to test a report.
+        if !matches!(kind, Kind::Discarded | Kind::Coincided)
+            || self.losses.iter().all(|loss| loss.kind != kind)
+        {
             self.losses.push(Loss { kind, path: self.path.clone(), value: value.clone() });
         }
+    }
+
+    /// Notes an overlap that the report must list, unless the later of two values is meant to win here.
+    fn note_overlap(&mut self, kind: Kind, value: &Value) {
+        let is_ordered =
+            matches!(self.edits.rule(&self.path), Some(Rule::Rises | Rule::Falls | Rule::Timestamp));
+        if !is_ordered && !self.is_one_sided {
+            self.note(kind, value);
+        }
+    }
+
+    /// Notes the change that both sides made from `base` to `new`.
+    fn coincidence(&mut self, base: Part<'_>, new: Part<'_>) {
+        match (base, new) {
+            (Some(Value::Object(_)) | None, Some(Value::Object(_))) if !self.is_whole() => {
+                self.descend(base, [new; 2], new);
+            }
+            // A typed parser sees no change between an absent member and its default.
+            (None, Some(value)) | (Some(value), None) if is_default(value) => {}
+            (_, Some(value)) | (Some(value), None) => self.note_overlap(Kind::Coincided, value),
+            (None, None) => {}
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        self.edits.rule(&self.path) == Some(Rule::Whole)
     }
 
     fn below(&mut self, segment: Segment, compare: impl FnOnce(&mut Self)) {
@@ -118,12 +151,14 @@ impl Comparison<'_> {
     }
 
     fn compare(&mut self, base: Part<'_>, [left, right]: [Part<'_>; 2], result: Part<'_>) {
-        let is_whole = self.edits.rule(&self.path) == Some(Rule::Whole);
         if same(left, base) {
             self.expect(base, right, result);
         } else if same(right, base) || same(left, right) {
             self.expect(base, left, result);
-        } else if is_whole || !self.descend(base, [left, right], result) {
+            if !self.is_one_sided && !same(right, base) && same(left, result) {
+                self.coincidence(base, left);
+            }
+        } else if self.is_whole() || !self.descend(base, [left, right], result) {
             self.conflict(base, [left, right], result);
         }
     }
@@ -138,7 +173,10 @@ impl Comparison<'_> {
             }
             (None, _) => {}
             (Some(value), Some(_)) => {
-                if !self.descend(base, [expected; 2], result) && !same(expected, result) {
+                let was_one_sided = std::mem::replace(&mut self.is_one_sided, true);
+                let has_parts = self.descend(base, [expected; 2], result);
+                self.is_one_sided = was_one_sided;
+                if !has_parts && !same(expected, result) {
                     self.note(if same(base, result) { Kind::Reverted } else { Kind::Altered }, value);
                 }
             }
@@ -148,11 +186,7 @@ impl Comparison<'_> {
     fn conflict(&mut self, base: Part<'_>, sides: [Part<'_>; 2], result: Part<'_>) {
         let Some(value) = sides[0].or(sides[1]) else { return };
         if sides.iter().any(|side| same(*side, result)) {
-            let rule = self.edits.rule(&self.path);
-            if !matches!(rule, Some(Rule::Rises | Rule::Falls | Rule::Timestamp)) {
-                self.note(Kind::Discarded, value);
-            }
-            return;
+            return self.note_overlap(Kind::Discarded, value);
         }
         let [old, left, right, found] = [base, sides[0], sides[1], result].map(|part| part?.as_f64());
         let is_rounded = |side: Option<f64>| {
@@ -230,6 +264,12 @@ impl Comparison<'_> {
         // If both sides removed an element, what they added may be two edits of it, of which either may win.
         let is_conflict = versions[1] != versions[2]
             && !with(|[base, left, right, _]| left < base && right < base).is_empty();
+        // Both replaced an element alike, as in `stock=9` for `stock=10`.
+        if !with(|counts| counts == [1, 0, 0, 0]).is_empty()
+            && let Some(element) = with(|counts| counts == [0, 1, 1, 1]).first()
+        {
+            self.below(Segment::Element, |this| this.note_overlap(Kind::Coincided, element));
+        }
         let unexpected = with(|[base, left, right, _]| base + left + right == 0);
         let added = [
             with(|[base, left, _, result]| base == 0 && left > 0 && result > 0),

@@ -122,6 +122,7 @@ fn keeps_data(checker: &Checker<'_>, case: &Case) -> Outcome {
     for loss in losses(&checker.edits, format, old.as_ref(), sides, &tree) {
         let is_fault = match loss.kind {
             Kind::Discarded => report.is_some() && !admits_a_loss,
+            Kind::Coincided => report == Some(Report::default()) && *base != Some(Base::Lost),
             Kind::Deduplicated => keeps_repetitions(checker, case, format)?,
             _ if base.is_some() => true,
             _ => Union { checker, case, format, sides, result: &tree }.is_fault(&loss)?,
@@ -177,6 +178,9 @@ fn explain(loss: &Loss, base: Option<&Base>, format: Format, result: &Bytes) -> 
         (Kind::Discarded, _) => {
             ("one side's change is discarded, but the report lists nothing", advice::hidden_loss())
         }
+        (Kind::Coincided, _) => {
+            ("both sides made the same change, but the report lists nothing", advice::hidden_coincidence())
+        }
         (Kind::Altered, _) => ("the result has a value that nobody wrote", advice::altered()),
         (Kind::BothLost, Some(_)) => ("the sides conflict, and both changes are lost", advice::both_lost()),
         (Kind::Deduplicated, _) => ("a repeated element occurs less often", advice::lost_edit(parent)),
@@ -191,6 +195,7 @@ fn explain(loss: &Loss, base: Option<&Base>, format: Format, result: &Bytes) -> 
     };
     let expected = match loss.kind {
         Kind::Discarded => format!("a report of the conflict{place}"),
+        Kind::Coincided => format!("a report of the equal change{place}"),
         Kind::Deduplicated => format!("every {value}{place}"),
         Kind::Restored => format!("no {value}{place}"),
         Kind::BothLost => format!("either change, such as {value}{place}"),

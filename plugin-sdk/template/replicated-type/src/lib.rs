@@ -71,6 +71,12 @@ impl ReplicatedType for Rating {
         Ok(encode(&joined))
     }
 
+    /// Tells `merganser plugin check` that a state stays the same if only its format changes. A later version can then
+    /// read two formats, and write one of them.
+    fn fingerprint(_: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
+        Ok(Some(encode(&decode(state)?)))
+    }
+
     fn apply(_: &KeyInfo, state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejection> {
         let &[digit @ b'1'..=b'5'] = operation.body.trim_ascii() else {
             return Err(Rejection::malformed("a vote is a number of stars from 1 to 5"));

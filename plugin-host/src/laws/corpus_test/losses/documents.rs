@@ -2,12 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use super::super::Expected::{Lawful, Refused, Warned};
 use super::super::three_way::{as_answer, changed, keep, later};
-use super::super::{Answer, Base, Expected, Law, Native, Sibling, Verdict, assert_all, check};
+use super::super::{
+    Answer, Base, Expected, Law, Native, Sibling, Verdict, World, assert_all, check, with_checker,
+};
 use super::{ThreeWay, chosen, opening, parsed, three_way};
+use crate::laws::case::Case;
+use crate::laws::checker::{Stop, Violation};
+use crate::laws::loss;
+use crate::laws::report::Counterexample;
 use crate::report::Report;
 
 const LOSES: Expected = Warned(Law::Lossless);
@@ -285,4 +292,51 @@ fn a_loss_is_shown_with_its_place() {
         panic!("{report}")
     };
     assert!(example.right.contains(" at /customer/"), "{report}");
+}
+
+#[test]
+fn an_equal_change_must_be_reported() {
+    let reporting = |report: fn() -> Option<Report>| Native { report, ..with!(|_, _| None) };
+    let evaluate = |plugin: Native, values: [&'static str; 3]| {
+        let [value, left, right] = values.map(Bytes::from);
+        let sibling = |actor, side| Sibling {
+            dots: vec![(actor, 1)],
+            millis: 0,
+            logical: 0,
+            content: Some(side),
+            content_type: None,
+        };
+        let base = Some(Base::Value { value, content_type: None });
+        let case = Case { items: vec![sibling(1, left), sibling(2, right)], base, ..Case::default() };
+        match with_checker(&plugin, |checker| loss::evaluate(checker, &case)) {
+            Err(Stop::Violated(violation)) => violation.right,
+            _ => String::new(),
+        }
+    };
+    let silent = reporting(|| Some(Report::default()));
+    let honest = reporting(|| Some(Report { coincided: vec![String::new()], ..Report::default() }));
+    for (values, place) in [
+        ([r#"{"n":5}"#, r#"{"a":1,"n":6}"#, r#"{"b":1,"n":6}"#], "at /n"),
+        (["{}", r#"{"a":1,"o":{"n":1}}"#, r#"{"o":{"n":1}}"#], "at /o/n"),
+        ([r#"{"n":1}"#, r#"{"a":1}"#, r#"{"b":1}"#], "at /n"),
+        ([r#"{"l":["n=5"]}"#, r#"{"l":["a","n=6"]}"#, r#"{"l":["b","n=6"]}"#], "in /l"),
+    ] {
+        assert_eq!(evaluate(silent, values), format!("a report of the equal change {place}"));
+        assert_eq!(evaluate(honest, values), "");
+        assert_eq!(evaluate(reporting(|| None), values), "");
+        assert_eq!(evaluate(Native { edits: r#"{"/**/*":"rises"}"#, ..silent }, values), "");
+    }
+    assert_eq!(evaluate(silent, ["{}", r#"{"o":{"n":1}}"#, r#"{"b":1}"#]), "");
+}
+
+#[test]
+fn a_long_example_shows_its_edits() {
+    let [value, side] =
+        [1, 2].map(|last| Bytes::from(json!({ "a": "x".repeat(200), "z": last }).to_string()));
+    let item = Sibling { dots: vec![(1, 1)], millis: 0, logical: 0, content: Some(side), content_type: None };
+    let case =
+        Case { items: vec![item], base: Some(Base::Value { value, content_type: None }), ..Case::default() };
+    let example =
+        Counterexample::new(World::ThreeWay, Law::Lossless, case, Violation::new("", String::new(), ""));
+    assert!(example.to_string().contains("to sibling 1:\n        - /z: `1`\n        + /z: `2`"), "{example}");
 }
