@@ -57,6 +57,13 @@ static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
     artifacts.into_iter().map(built_in).collect()
 });
 
+impl BuiltIn {
+    /// Returns whether the plugin limits a state by its unpacked size, which the length of a put does not show.
+    pub fn is_limited_by_content(&self) -> bool {
+        matches!(self.name, "automerge" | "yjs")
+    }
+}
+
 macro_rules! artifact_of_7e2c27e {
     ($name:literal, $world:ident) => {{
         let wasm = include_bytes!(concat!("../../plugins/artifacts/7e2c27e/", $name, ".wasm")).as_slice();

@@ -140,6 +140,30 @@ fn the_largest_document_is_put_and_read() {
 }
 
 #[test]
+fn two_large_documents_are_joined_if_they_fit() {
+    let too_large = |call| match invoke(call).0 {
+        Ok(Answer::Rejected { kind: RejectionKind::TooLarge, message }) => message,
+        other => panic!("{other:?}"),
+    };
+    let (key, smaller) = (KeyInfo::default, file("text-750000"));
+    let message = too_large(Call::Merge { key: key(), states: vec![file(LARGEST), smaller.clone()] });
+    assert!(message.starts_with("the union of the saved documents costs 33"), "{message}");
+
+    // Replicas may exceed the limit of operations together, but a put may not.
+    assert_eq!(query(&file(LARGEST), "?fits"), "true");
+    let state = merge(&[&file(LARGEST), &file("nulls-300000-bb")]);
+    let message = too_large(Call::Query { key: key(), state, path: "?fits".into() });
+    assert!(message.contains("the limit is 2700000"), "{message}");
+
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let joined = merge(&[&smaller, &file("text-1060000")]);
+    let status: serde_json::Value = serde_json::from_str(&query(&joined, "?status")).unwrap();
+    assert_eq!((status["heads"].as_array().unwrap().len(), &status["fold"]), (2, &false.into()));
+}
+
+#[test]
 fn a_document_beyond_half_of_its_limit_is_warned_of() {
     let edit = || file("text-2550000-end");
     for (name, warnings) in [("maps-64", 0), (LARGEST, 1)] {

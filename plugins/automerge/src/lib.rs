@@ -15,7 +15,8 @@
 //! *Queries*: the empty path returns the document as JSON; `notes/0/title` an inner value, with text as plain
 //! text; `?heads` the heads; `?since=HASH,HASH` what a client with those heads lacks ([`sync`]); `?status` the
 //! heads, the cost, and whether a fold is due; `?problems` the changes that are not in the document:
-//! quarantined ones (`aside`), each with its reason, and those that wait for dependencies.
+//! quarantined ones (`aside`), each with its reason, and those that wait for dependencies. A node asks `?fits` before
+//! it stores the result of a put, which is rejected if it could no longer be edited.
 //!
 //! *Invalid changes* ([`rules`]) would make Automerge panic. An operation that contains one is rejected if
 //! its dependencies can be found without loading ([`glance`]). Otherwise the change is quarantined when the state
@@ -142,7 +143,7 @@ fn grow(known: &Chunks<'_>, new: &Chunks<'_>) -> Result<Vec<u8>, Rejection> {
     let is_urgent = fold::is_urgent(&after, &size);
     if is_urgent && !fold::is_possible(&size) {
         return Err(Rejection::too_large(format!(
-            "the document has no room for more changes, and cannot be folded: it costs {} to load, and the limit is {}",
+            "the document has no room for more changes, and cannot be folded: it costs {} to load, and the limit for a saved document is {}",
             size.cost(),
             limits::DOCUMENT_COST_MAX
         )));

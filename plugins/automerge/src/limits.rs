@@ -18,6 +18,9 @@ pub(crate) const DOCUMENT_COST_MAX: u64 = 2_600_000;
 pub(crate) const GROWN_COST_MAX: u64 = DOCUMENT_COST_MAX + 100_000;
 /// The limit for the changes that loading applies to the base.
 pub(crate) const ADDED_COST_MAX: u64 = 700_000;
+/// The limit for the same changes if they come from a second saved document, and all fits into one. Such a state is
+/// folded by the call that makes it, so it is never stored unless it has been loaded.
+const JOINED_COST_MAX: u64 = 1_000_000;
 /// The limit for all chunks together. It has room for two replicas that folded separately.
 pub(crate) const LOAD_COST_MAX: u64 = 6_000_000;
 /// No state has more operations.
@@ -42,13 +45,22 @@ impl Size {
         let base = documents.next().unwrap_or_default();
         let others = documents.fold(Weight::default(), |sum, weight| sum + weight);
         let all = base + others + loose;
-        within("the document", base, DOCUMENT_COST_MAX)?;
+        within("the saved document", base, DOCUMENT_COST_MAX).map_err(|rejection| {
+            advised(rejection, &format!("only changes can take a document further, to {GROWN_COST_MAX}"))
+        })?;
         within("the document with its other versions", all, LOAD_COST_MAX)?;
         let others = if others.changes == 0 { others } else { only_in_others(chunks, others)? };
         // A fold adds the actors of the loose changes, which makes every change of the base costlier.
         let actors = base.actors.max(others.actors).saturating_add(loose.actors);
         let size = Size { base, added: Weight { actors, ..others + loose }, load_cost: all.cost() };
-        within("what is not part of a saved document", size.applied(), ADDED_COST_MAX)?;
+        if others.changes == 0 || (Weight { replaced: 0, ..loose }).cost() > ADDED_COST_MAX {
+            within("what is not part of the largest saved document", size.applied(), ADDED_COST_MAX)?;
+        } else if size.cost() > DOCUMENT_COST_MAX && size.applied().cost() > ADDED_COST_MAX {
+            within("the union of the saved documents", size.base + size.added, DOCUMENT_COST_MAX)?;
+        } else {
+            within("what the smaller saved document adds to the larger", size.applied(), JOINED_COST_MAX)
+                .map_err(|rejection| advised(rejection, "merge them in a client, and send the result"))?;
+        }
         Ok(size)
     }
 
@@ -99,9 +111,15 @@ fn within(what: &str, weight: Weight, cost_max: u64) -> Result<(), Rejection> {
     if cost <= cost_max {
         return Ok(());
     }
+    // The bytes of changes that only a second document has are not known.
+    let bytes = if bytes == 0 { String::new() } else { format!(" and {bytes} bytes") };
     Err(Rejection::too_large(format!(
         "{what} costs {cost} to load, and the limit is {cost_max}: unpacked, it has {} operations in {changes} \
-         changes and {bytes} bytes",
+         changes{bytes}",
         operations.saturating_add(replaced)
     )))
+}
+
+fn advised(rejection: Rejection, advice: &str) -> Rejection {
+    Rejection::too_large(format!("{}; {advice}", rejection.message))
 }

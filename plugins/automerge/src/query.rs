@@ -21,9 +21,10 @@ pub(crate) fn answer(chunks: &Chunks<'_>, path: &str) -> Result<Vec<u8>, Rejecti
         "?heads" => in_hex(&sync::summary(chunks)?.heads),
         "?problems" => problems(&sync::summary(chunks)?.problems),
         "?status" => status(chunks)?,
+        "?fits" => Size::of(chunks)?.check_growth().map(|()| true)?.into(),
         _ if path.starts_with('?') => {
             return Err(Rejection::malformed(
-                "the questions are ?heads, ?since=HASH,HASH, ?problems and ?status",
+                "the questions are ?heads, ?since=HASH,HASH, ?problems, ?status and ?fits",
             ));
         }
         _ => return value(&load(chunks)?.document, path),

@@ -42,6 +42,9 @@ pub const SCAN_BYTES_MAX: u32 = 2 << 20;
 pub const SCAN_PAGE_BYTES_MAX: usize = 3 << 20;
 /// Largest operation or query path in bytes.
 pub const OPERATION_BYTES_MAX: usize = 64 << 10;
+/// Why a request is unresolved if its time ran out while the plugin was at work. Clients look for this text, and repeat
+/// the request with more time.
+pub const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 
 /// The consistency level: how many replicas must reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

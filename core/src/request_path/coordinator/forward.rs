@@ -10,6 +10,7 @@ use crate::base::record::Durability;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::MemberState;
 use crate::model::catalog::Policy;
+use crate::model::config::Config;
 use crate::model::quorum::Requirement;
 use crate::model::request::{Acks, OPERATION_BYTES_MAX, Operation, Outcome, Problem, Request};
 use crate::protocol::message::Message;
@@ -53,13 +54,14 @@ impl SlowNodes {
     /// Returns the members that should not coordinate this request.
     pub(super) fn avoided_by(
         &mut self,
-        now: Millis,
+        ctx: &StepContext,
         admitted: &Admitted,
         operation: &Operation,
     ) -> Vec<NodeId> {
-        if !is_lattice_work(admitted, operation) {
+        if !is_lattice_work(ctx.config, admitted, operation) {
             return Vec::new();
         }
+        let now = ctx.now;
         self.0.retain(|_, failed_at| (*failed_at..failed_at.after(AVOIDED_MS)).contains(&now));
         self.0.keys().copied().collect()
     }
@@ -79,15 +81,18 @@ pub(super) fn put_last(candidates: &mut [NodeId], admitted: &Admitted, avoided: 
     candidates[..admitted.required.primaries.len()].sort_by_key(|node| avoided.contains(node));
 }
 
-/// Returns whether a request is an operation on a replicated type, or a large put to a lattice.
+/// Returns whether a request is an operation on a replicated type, or a put to a lattice that may be large.
 ///
 /// With several coordinators, every replica would have to merge their whole states after each operation. And only a
 /// coordinator that has all large puts can refuse the one that would make the value too large.
-fn is_lattice_work(admitted: &Admitted, operation: &Operation) -> bool {
-    let is_lattice = matches!(admitted.target.entry.settings.policy, Policy::Lattice(_));
+fn is_lattice_work(config: &Config, admitted: &Admitted, operation: &Operation) -> bool {
+    let policy = &admitted.target.entry.settings.policy;
+    let is_lattice = matches!(policy, Policy::Lattice(_));
     match operation {
         Operation::Apply { .. } => is_lattice,
-        Operation::Put { value, .. } => is_lattice && value.len() > OPERATION_BYTES_MAX,
+        Operation::Put { value, .. } => {
+            (is_lattice && value.len() > OPERATION_BYTES_MAX) || config.is_limited_by_content(policy)
+        }
         _ => false,
     }
 }
@@ -114,7 +119,7 @@ fn needs_one_coordinator(cluster_view: &ClusterView, admitted: &Admitted, operat
         Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
     );
     entry.settings.policy == Policy::Atomic
-        || is_lattice_work(admitted, operation)
+        || is_lattice_work(cluster_view.config, admitted, operation)
         || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere))
         || (operation.is_write() && cluster_view.merges_at_write(entry))
 }
@@ -281,8 +286,8 @@ impl Coordinator {
         let durability = admitted.target.entry.settings.durability;
         let sole_coordinator =
             needs_one_coordinator(cluster_view, admitted, &request.operation).then_some(to);
-        let slow_from =
-            is_lattice_work(admitted, &request.operation).then(|| ctx.now.after(deadline.since(ctx.now) / 2));
+        let slow_from = is_lattice_work(ctx.config, admitted, &request.operation)
+            .then(|| ctx.now.after(deadline.since(ctx.now) / 2));
         let forwarding = Forwarding {
             origin,
             sole_coordinator,

@@ -225,7 +225,7 @@ impl Coordinator {
             _ => {}
         }
         let is_write = request.operation.is_write();
-        let avoided = self.slow_nodes.avoided_by(ctx.now, &admitted, &request.operation);
+        let avoided = self.slow_nodes.avoided_by(ctx, &admitted, &request.operation);
         if let Some(mut candidates) = forward::candidates(cluster_view, &admitted, is_write)? {
             forward::put_last(&mut candidates, &admitted, &avoided);
             return self.forward(ctx, cluster_view, &admitted, request, &candidates, None);

@@ -16,7 +16,7 @@ use super::{Job, Neighbours, Replica, Task};
 use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::Problem;
+use crate::model::request::{PLUGIN_TIMED_OUT, Problem};
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, EffectiveStatus, Fragments, KeyState, Kind};
@@ -209,13 +209,9 @@ impl Replica {
                 self.work(ctx, components, &name);
             }
             Some((Some(call), _)) if call.id == id => {
-                self.on_plugin_result(
-                    ctx,
-                    components,
-                    &name,
-                    id,
-                    PluginAnswer::Failed("no answer in time".into()),
-                );
+                let is_for_request = matches!(call.purpose, Purpose::Apply(_));
+                let reason = if is_for_request { PLUGIN_TIMED_OUT } else { "no answer in time" };
+                self.on_plugin_result(ctx, components, &name, id, PluginAnswer::Failed(reason.into()));
             }
             _ => drop(self.calls.remove(&id)),
         }

@@ -196,7 +196,7 @@ impl Write {
             Destination::Hints(_) => issuer.membership.observe_all(ctx, &seen),
         }
         if let KeyState::Lattice(fragments) = state {
-            if self.needs_plugin(ctx, &issuer.cluster_view(), draft, fragments)? {
+            if self.needs_plugin(ctx, &issuer.cluster_view(), draft, fragments, applying.is_some())? {
                 self.awaits = Awaits::Plugin;
                 return Ok(Applied::NeedsPlugin);
             }
@@ -231,6 +231,7 @@ impl Write {
         cluster_view: &ClusterView,
         draft: &Draft,
         fragments: &Fragments,
+        is_applying: bool,
     ) -> Result<bool, Problem> {
         // Every write raises the state's timestamp, which can expire its value.
         if fragments.has_expiry() {
@@ -241,7 +242,10 @@ impl Write {
             Change::Put { value, .. } => {
                 let live = fragments.live_at(cluster_view.membership.wall_time(ctx.now));
                 check_operand_limit(cluster_view, draft, &live, value.len())?;
-                Ok(may_exceed_limit(&live, draft.target.entry.epoch, value.len()))
+                let entry = &draft.target.entry;
+                let has_value = is_applying || live.iter().next().is_some();
+                Ok(may_exceed_limit(&live, entry.epoch, value.len())
+                    || (has_value && ctx.config.is_limited_by_content(&entry.settings.policy)))
             }
             Change::Delete { .. } | Change::Retry(_) => Ok(false),
         }

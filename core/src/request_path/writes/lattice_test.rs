@@ -6,8 +6,8 @@ use crate::base::mutant::Mutant;
 use crate::model::catalog::{Change, DeleteSemantics, Policy, Protocol, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
-    ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, Presence, Problem, QueryAnswer,
-    QueryReply, Request, Scan, Show, Watch, WriteReply,
+    ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, PLUGIN_TIMED_OUT, Presence,
+    Problem, QueryAnswer, QueryReply, Request, Resolution, Scan, Show, Watch, WriteReply,
 };
 use crate::model::storage_key;
 use crate::model::target::Target;
@@ -396,4 +396,87 @@ fn a_put_that_would_exceed_the_limit_is_refused() {
     wrote(cluster.request(0, Level::All, delete));
     wrote(cluster.request(2, Level::All, operation(&cluster, "f", ApplyOptions::default())));
     assert_eq!(query(&mut cluster, 0, "").result.len(), 4 * 900_001 + 1);
+}
+
+/// Returns a cluster whose plugin limits a state by its content: it rejects a merge with the word `huge`.
+fn limited_by_content() -> (Cluster, [usize; 3]) {
+    let (mut cluster, primaries) = cluster_with(settings(None));
+    for node in &mut cluster.nodes {
+        node.node_services.config.limited_by_content = vec![named("join").hash];
+    }
+    cluster.plugin_override = rejects_huge;
+    (cluster, primaries)
+}
+
+fn rejects_huge(call: &PluginCall) -> Option<MockReply> {
+    let rejected = PluginAnswer::Rejected { kind: "too-large".into(), message: "no room".into() };
+    matches!(call, PluginCall::Merge { states, .. } if states.contains(&"huge".into()))
+        .then_some(MockReply::Answer(rejected))
+}
+
+fn hangs_in_validation(call: &PluginCall) -> Option<MockReply> {
+    matches!(call, PluginCall::Validate { .. }).then_some(MockReply::Hang)
+}
+
+fn send_put(cluster: &mut Cluster, node: usize, word: &'static str) -> ClientTicket {
+    let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
+    let (value, basis, merge) = (word.into(), Basis::Unsaid, Default::default());
+    let put =
+        Operation::Put { value, content_type: None, basis, request_id, ttl_ms: None, base: None, merge };
+    let request = Request::strict("k".into(), cluster.key.clone(), Level::Quorum, put);
+    cluster.send(node, request)
+}
+
+#[test]
+fn of_two_short_puts_that_do_not_merge_one_is_refused() {
+    let (mut cluster, [_, second, third]) = limited_by_content();
+    let tickets = [send_put(&mut cluster, second, "a"), send_put(&mut cluster, third, "huge")];
+    cluster.run_for(100);
+    let [stored, refused] = tickets.map(|ticket| cluster.outcomes.remove(&ticket).unwrap());
+    let dot = wrote(stored).dot;
+    assert!(matches!(refused, Outcome::Failed(Problem::InvalidValue { .. })), "{refused:?}");
+    assert_eq!(cluster.wrote(third, Level::All, "b", Basis::Unsaid).dot.actor, dot.actor, "one coordinator");
+    let read = query(&mut cluster, second, "");
+    assert!(!matches!(read.resolution, Resolution::Unresolved { .. }), "{read:?}");
+    assert_eq!(read.result, "a b");
+}
+
+#[test]
+fn a_put_that_is_merged_first_awaits_a_slow_validation() {
+    let (mut cluster, [first, ..]) = limited_by_content();
+    cluster.wrote(first, Level::All, "a", Basis::Unsaid);
+    let mut put = |word, answer: Option<PluginAnswer>| {
+        cluster.plugin_override = hangs_in_validation;
+        let ticket = send_put(&mut cluster, first, word);
+        cluster.run_for(1_500);
+        assert!(!cluster.outcomes.contains_key(&ticket));
+        cluster.plugin_override = rejects_huge;
+        if let (Some((node, ticket, _)), Some(answer)) = (cluster.unanswered.pop(), answer) {
+            cluster.queue.push_back((node, Event::PluginDone { ticket, answer }));
+        }
+        cluster.run_for(1_000);
+        cluster.outcomes.remove(&ticket).unwrap()
+    };
+    assert_eq!(wrote(put("b", Some(PluginAnswer::Valid))).unvalidated, None);
+    let refused = put("huge", Some(PluginAnswer::Valid));
+    assert!(matches!(refused, Outcome::Failed(Problem::InvalidValue { .. })), "{refused:?}");
+    assert_eq!(put("c", None), Outcome::Failed(Problem::Unresolved { reason: PLUGIN_TIMED_OUT.into() }));
+    assert_eq!(query(&mut cluster, first, "").result, "a b");
+}
+
+#[test]
+fn a_put_that_merges_but_does_not_fit_is_refused() {
+    let (mut cluster, [first, ..]) = limited_by_content();
+    cluster.plugin_override = |call| {
+        let PluginCall::Query { state, path, .. } = call else { return None };
+        let kind = if state.ends_with(b"large") { "too-large" } else { "malformed" };
+        let rejected = PluginAnswer::Rejected { kind: kind.into(), message: String::new() };
+        (path == "?fits").then_some(MockReply::Answer(rejected))
+    };
+    for word in ["a", "b"] {
+        cluster.wrote(first, Level::All, word, Basis::Unsaid);
+    }
+    let refused = cluster.put(first, Level::All, "large", Basis::Unsaid);
+    assert!(matches!(refused, Outcome::Failed(Problem::InvalidValue { .. })), "{refused:?}");
+    assert_eq!(query(&mut cluster, first, "").result, "a b");
 }

@@ -4,7 +4,8 @@
 //! replaces the fragment that the plugin received, and newer fragments are kept. If a delete removed that
 //! fragment, the plugin is called again.
 //!
-//! A put that may take its key over the size limit is merged before it is stored, so that it can be refused.
+//! A put that may take its key over the size limit is merged before it is stored, so that it can be refused. If
+//! its validation was late, that is awaited too.
 //!
 //! A checkpoint stores a lattice's value again under a hollow dot, before dead actors are removed from its
 //! claim (R14). For a replicated type, the plugin first folds in the data that it kept per dead actor. A
@@ -25,6 +26,10 @@ use crate::runtime::draft::{Applying, Attempt, Draft, Issued};
 use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
+
+/// What a plugin that limits a state by its content is asked about the result of a put. Its merge cannot refuse all that
+/// is too large, because it must leave room for replicas that have diverged.
+const FITS_QUERY: Bytes = Bytes::from_static(b"?fits");
 
 impl Writes {
     /// Tries to start an operation or checkpoint, now that the plugin is free.
@@ -64,12 +69,6 @@ impl Writes {
                 }
             }
             Change::Put { .. } => {
-                if let Some(reason) = &write.unvalidated {
-                    let reason = format!(
-                        "the key is near its size limit, and the value could not be validated: {reason}"
-                    );
-                    return Err(Problem::Unresolved { reason });
-                }
                 if live.iter().any(|it| it.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated)
                 {
                     return Ok(Attempt::JoinFirst);
@@ -101,6 +100,9 @@ impl Writes {
             (Change::Op { body, .. }, state) => {
                 let is_built_in = is_built_in(issuer.metadata_service, &draft.target);
                 PluginCall::Apply { key, state, operation: write.operation(body, issued, shown, is_built_in) }
+            }
+            (Change::Put { value, .. }, _) if write.unvalidated.is_some() => {
+                PluginCall::Validate { key, value: value.clone() }
             }
             (Change::Put { value, .. }, Some(state)) => {
                 PluginCall::Merge { key, states: vec![state, value.clone()] }
@@ -149,6 +151,13 @@ impl Writes {
         epoch: u64,
         answer: PluginAnswer,
     ) -> Result<Attempt, Problem> {
+        if matches!(answer, PluginAnswer::Valid) {
+            let write = self.writes.get_mut(&applying.op).ok_or(Problem::Late)?;
+            if write.unvalidated.take().is_some() {
+                fill(draft, &applying.issued);
+                return Ok(Attempt::Again);
+            }
+        }
         let (result, query_answer) = match &applying.result {
             Some(result) => (result.clone(), Some(answer)),
             None => (applying.result_of(value_of(ctx, &draft.target, answer)?, epoch), None),
@@ -157,7 +166,12 @@ impl Writes {
         let write = self.writes.get_mut(&applying.op).ok_or(Problem::Late)?;
         debug_assert!(matches!(write.awaits, Awaits::Plugin), "the plugin answers a write that waits for it");
         write.may_take_effect(ctx, &issuer.cluster_view())?;
-        let query_answer = query_answer.map(|it| write.answer_of(ctx, it, result.expires_at)).transpose()?;
+        let is_put = matches!(write.change, Change::Put { .. });
+        let query_answer = match query_answer {
+            Some(answer) if is_put => check_fit(ctx, &draft.target, answer).map(|()| None)?,
+            Some(answer) => Some(write.answer_of(ctx, answer, result.expires_at)?),
+            None => None,
+        };
         let Some(live) = draft.live_fragments(issuer.membership.wall_time(ctx.now), ctx) else {
             return Ok(Attempt::Again);
         };
@@ -169,7 +183,9 @@ impl Writes {
             return Ok(Attempt::Again);
         }
         write.answer = query_answer;
-        if let Some(path) = write.unanswered_query() {
+        let is_limited = ctx.config.is_limited_by_content(&draft.target.entry.settings.policy);
+        let may_not_fit = is_put && is_limited && applying.result.is_none();
+        if let Some(path) = write.unanswered_query().or(may_not_fit.then_some(FITS_QUERY)) {
             let call = PluginCall::Query { key: key_info(&draft.target), state: result.value.clone(), path };
             let applying = Applying { result: Some(result), ..applying.clone() };
             return Ok(Attempt::Call(Box::new(applying), Box::new(call)));
@@ -316,6 +332,14 @@ fn value_of(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Res
             plugin_failed(ctx, &target.entry, format!("apply: {reason}"));
             Err(Problem::Unresolved { reason })
         }
+    }
+}
+
+/// Checks the answer to [`FITS_QUERY`]. A plugin that does not know this query has only the limits of its merge.
+fn check_fit(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Result<(), Problem> {
+    match answer {
+        PluginAnswer::Rejected { kind, .. } if kind != "too-large" => Ok(()),
+        answer => value_of(ctx, target, answer).map(drop),
     }
 }
 

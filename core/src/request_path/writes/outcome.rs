@@ -7,7 +7,7 @@ use super::{AppliedWrite, Awaits, Displaced, RETRY_AFTER_MS, Write, Writes};
 use crate::base::id::OpId;
 use crate::model::catalog::Policy;
 use crate::model::recent::{Recent, RecentWrite, recent_id};
-use crate::model::request::{Acks, Operation, Outcome, Problem, Request, WriteReply};
+use crate::model::request::{Acks, Operation, Outcome, PLUGIN_TIMED_OUT, Problem, Request, WriteReply};
 use crate::model::version::context::SPANS_MAX;
 use crate::model::version::{Context, squeezed};
 use crate::protocol::event::{Effect, Notice};
@@ -70,9 +70,7 @@ impl Writes {
             Awaits::Replicas { .. } | Awaits::SiblingCount { .. } => {
                 return self.leave_uncertain(ctx, cluster_view, op);
             }
-            Awaits::Plugin => {
-                Problem::Unresolved { reason: "no answer before the request's deadline".into() }
-            }
+            Awaits::Plugin => Problem::Unresolved { reason: PLUGIN_TIMED_OUT.into() },
             Awaits::Validation(_) | Awaits::Merge(_) | Awaits::Key => {
                 Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }
             }

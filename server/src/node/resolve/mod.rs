@@ -465,6 +465,12 @@ pub(crate) fn built_in() -> Vec<merganser_core::model::catalog::PluginEntry> {
     host::built_in().iter().map(convert::built_in).collect()
 }
 
+/// Returns the built-in plugins whose puts must be merged before they are stored.
+pub(crate) fn limited_by_content() -> Vec<PluginHash> {
+    let limited = host::built_in().iter().filter(|plugin| plugin.is_limited_by_content());
+    limited.map(|plugin| PluginHash(plugin.hash.0)).collect()
+}
+
 /// Converts a plugin's world to core's type.
 pub(crate) fn world(world: host::World) -> World {
     match world {
