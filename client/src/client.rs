@@ -13,6 +13,7 @@ use crate::{
 };
 use futures::{StreamExt, stream::FuturesUnordered};
 use merganser_proto::v1::{PatchRequest, pipeline_reply::Outcome, pipeline_request::Request};
+use parking_lot::Mutex;
 use rand::Rng;
 use std::{
     fmt,
@@ -156,7 +157,9 @@ impl Client {
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
         let began = Instant::now();
         let maybe_applied = &AtomicBool::new(sent_before.is_some());
-        self.call_with_retries(Some(target), times, repeat, |link, limit| {
+        // The reply to a get whose merge ran out of time. Its siblings are the result if no retry does better.
+        let unmerged = &Mutex::new(None);
+        let outcome = self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
             let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
@@ -173,10 +176,16 @@ impl Client {
                 if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {
                     maybe_applied.store(was_maybe_applied, Ordering::Relaxed);
                 }
+                if let Ok(Outcome::Get(reply)) = &outcome
+                    && reply.resolution.as_ref().is_some_and(|it| it.reason == retry::PLUGIN_TIMED_OUT)
+                {
+                    *unmerged.lock() = outcome.ok();
+                    return Err(Error::Unresolved { reason: retry::PLUGIN_TIMED_OUT.into() });
+                }
                 outcome
             }
-        })
-        .await
+        });
+        outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))
     }
 
     /// Like [`Client::request_counted`], for a patch.
@@ -240,6 +249,8 @@ impl Client {
         // The reason why a node was unreachable is more informative than a last attempt that hit the
         // deadline.
         let mut unreached = None;
+        // The next attempt may take all the remaining time.
+        let mut is_slow = false;
         loop {
             let alone = in_flight.is_empty();
             let (candidate, began, outcome) = tokio::select! {
@@ -247,7 +258,8 @@ impl Client {
                 Some(ended) = in_flight.next() => ended,
                 candidate = self.when_due(next, candidates.len()) => {
                     let began = Instant::now();
-                    let limit = deadline.duration_since(began).min(times.attempt);
+                    let remaining = deadline.duration_since(began);
+                    let limit = if std::mem::take(&mut is_slow) { remaining } else { remaining.min(times.attempt) };
                     attempts += 1;
                     let asked = self.attempt(&candidates[candidate], limit, &attempt);
                     // A hedged attempt is dropped whenever the first one wins, which says nothing about its node.
@@ -325,6 +337,7 @@ impl Client {
                 Step::Retry { candidate, after } => {
                     tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "retrying request");
                     next = NextAttempt::At(candidate, Instant::now() + after);
+                    is_slow = retry::is_plugin_timeout(&error);
                 }
             }
         }

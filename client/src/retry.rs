@@ -1,17 +1,23 @@
 //! The retry policy: whether, where and when to retry a failed attempt. It does no I/O, and the caller
 //! supplies the jitter.
 //!
-//! It follows three rules:
+//! It follows four rules:
 //!
 //! 1. Only errors that another attempt may fix are retried.
 //! 2. All attempts of a write carry the same request id, so that a node that knows of one does not apply it
 //!    again. After `Uncertain`, the same node is tried first, because it recognizes the id.
 //! 3. Once an attempt has had an unknown outcome, the write is reported as uncertain, however later attempts
 //!    fail ([`WriteAttempts`]).
+//! 4. After an attempt that ran out of time while the plugin was at work, the same node gets all the remaining time.
 
 use crate::{context::Context, error::Error, uncertain::Uncertain};
 use std::time::Duration;
 use tonic::Code;
+
+/// The reason that a node gives if a request's time ran out while the plugin was at work.
+pub(crate) const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
+/// With less time left, the attempt that the plugin outlasted already had about all of it.
+const SLOW_ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
 /// The limits on attempts and backoff.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -82,6 +88,9 @@ pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitte
         | Error::NotServing { .. }
         | Error::Late => (other, pause),
         Error::Uncertain(_) => (state.candidate, pause),
+        error if is_plugin_timeout(error) && state.remaining >= SLOW_ATTEMPT_MIN => {
+            (state.candidate, Duration::ZERO)
+        }
         Error::Overloaded { retry_after } | Error::KeyTooHot { retry_after } => {
             (other, pause.max(*retry_after))
         }
@@ -97,6 +106,7 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
         Unavailable, Uncertain, UnknownSeal,
     };
     is_internal(error)
+        || is_plugin_timeout(error)
         || matches!(
             error,
             Unavailable { .. }
@@ -112,6 +122,11 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
                 | Stale { .. }
                 | UnknownSeal
         )
+}
+
+/// Returns whether an attempt ran out of time while the plugin was at work.
+pub(crate) fn is_plugin_timeout(error: &Error) -> bool {
+    matches!(error, Error::Unresolved { reason } if reason == PLUGIN_TIMED_OUT)
 }
 
 /// Returns whether a write's attempt that failed with `error` may have taken effect.

@@ -2,6 +2,7 @@ package merganser
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	pb "merganser.example/merganser/merganserv1"
@@ -35,6 +36,8 @@ type get struct {
 	key      string
 	message  *pb.GetRequest
 	reply    *pb.GetReply
+	// unmerged is a reply whose merge ran out of time. Its siblings are the result if no retry does better.
+	unmerged *pb.GetReply
 }
 
 func (k *Keyspace) newGet(key string, want pb.Want) *get {
@@ -45,7 +48,11 @@ func (k *Keyspace) newGet(key string, want pb.Want) *get {
 func (g *get) send(a attempt) (err *Error) {
 	g.message.TimeoutMs = a.timeoutMs()
 	if g.reply, err = pipelined(a, a.node.kv.Get, g.message, (*pb.PipelineReply).GetGet); err.isReplyTooLarge() {
-		return g.stream(a)
+		err = g.stream(a)
+	}
+	if err == nil && g.reply.GetResolution().GetReason() == pluginTimedOut {
+		g.unmerged = g.reply
+		return fromProblem(&pb.Problem{Detail: &pb.Problem_Unresolved{Unresolved: &pb.Unresolved{Reason: pluginTimedOut}}})
 	}
 	return err
 }
@@ -97,6 +104,9 @@ func (g *get) stream(a attempt) *Error {
 
 // finish returns the result of a get whose attempts ended with err.
 func (g *get) finish(err *Error) (*Entry, error) {
+	if err != nil && g.unmerged != nil && !errors.Is(err, context.Canceled) {
+		g.reply, err = g.unmerged, nil
+	}
 	if err == nil {
 		err = g.keyspace.session.recordRead(g.key, g.reply.GetContext(), g.message.GetAtLeast(), g.reply.GetHeedsAtLeast())
 	}

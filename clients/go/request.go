@@ -31,6 +31,7 @@ type request struct {
 	node           int // the index of the node of the current attempt
 	attempts       int
 	effect         writeEffect
+	isSlow         bool // the next attempt may take all the remaining time
 }
 
 // attempt is one try at one node.
@@ -60,7 +61,10 @@ func (r *request) run(ctx context.Context, send func(attempt) *Error) *Error {
 func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 	r.attempts++
 	now, node := time.Now(), r.nodes[r.node]
-	limit := min(r.deadline.Sub(now), r.attemptTimeout)
+	limit := r.deadline.Sub(now)
+	if !r.isSlow {
+		limit = min(limit, r.attemptTimeout)
+	}
 	attemptCtx, cancel := context.WithDeadline(ctx, now.Add(limit))
 	defer cancel()
 	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
@@ -106,7 +110,7 @@ func (r *request) retry(ctx context.Context, err *Error, send func(attempt) *Err
 			}
 			return r.effect.outcome(err)
 		}
-		r.node = node
+		r.node, r.isSlow = node, err.isPluginTimeout()
 	}
 	return nil
 }

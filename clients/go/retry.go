@@ -10,6 +10,10 @@ import (
 const (
 	firstPause = 20 * time.Millisecond
 	maxPause   = time.Second
+	// pluginTimedOut is the reason that a node gives if a request's time ran out while the plugin was at work.
+	pluginTimedOut = "no answer before the request's deadline"
+	// With less time left than minSlowAttempt, the attempt that the plugin outlasted already had about all of it.
+	minSlowAttempt = time.Second
 )
 
 // retryState is the state of a request after an attempt has failed.
@@ -46,10 +50,20 @@ func (s retryState) next(err *Error, jitter float64) (node int, after time.Durat
 		node = s.node
 	case ErrOverloaded, ErrKeyTooHot:
 		after = max(after, err.retryAfter())
+	case ErrUnresolved:
+		if !err.isPluginTimeout() || s.remaining < minSlowAttempt {
+			return 0, 0, false
+		}
+		node, after = s.node, 0
 	default:
 		return 0, 0, false
 	}
 	return node, after, s.attempts < s.maxAttempts && after < s.remaining
+}
+
+// isPluginTimeout reports whether an attempt ran out of time while the plugin was at work.
+func (e *Error) isPluginTimeout() bool {
+	return e.Problem.GetUnresolved().GetReason() == pluginTimedOut
 }
 
 // isRetryable reports whether another attempt may have a different result.

@@ -18,6 +18,7 @@ type failure struct {
 	Code                int
 	Detail, Error, Next string
 	Effect, Retry       string
+	Reason              string
 	Unknown             bool
 	Dot                 uint64
 	OfVoters            bool `json:"of_voters"`
@@ -40,6 +41,9 @@ func (f failure) decode(t *testing.T) *Error {
 	detail := map[string]any{"retry_after_ms": f.RetryAfterMs, "of_voters": f.OfVoters}
 	if f.Dot != 0 {
 		detail["dot"] = map[string]any{"counter": f.Dot}
+	}
+	if f.Reason != "" {
+		detail["reason"] = f.Reason
 	}
 	if f.UnknownSeal {
 		detail["reason"] = "REASON_UNKNOWN_SEAL"

@@ -83,6 +83,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         retries::attempts_follow_the_steps,
         retries::uncertainty_lasts,
         retries::an_uncertain_write_can_be_retried_and_looked_up,
+        retries::a_slow_plugin_gets_the_remaining_time,
         retries::a_silent_node_is_left,
         retries::an_abandoned_node_is_left,
         retries::a_drained_node_is_tried_last,

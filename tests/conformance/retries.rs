@@ -7,7 +7,7 @@ use crate::{
     tables,
 };
 use anyhow::{Context as _, Result, ensure};
-use merganser_proto::v1::{outcome_request::Write, pipeline_request::Request as Asked};
+use merganser_proto::v1::{self, outcome_request::Write, pipeline_request::Request as Asked};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -122,6 +122,34 @@ pub(crate) async fn an_uncertain_write_can_be_retried_and_looked_up(
     same!(lookup.write, Some(Write::RequestId(first.request_id.clone())));
     same!((&retry.request_id, &retry.value), (&first.request_id, &first.value));
     ensure!(retry.retry_of_ms_ago > 0, "{retry:?}");
+    Ok(())
+}
+
+pub(crate) async fn a_slow_plugin_gets_the_remaining_time(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    script
+        .connect(driver, json!({"timeout_ms": 600_000, "attempt_timeout_ms": 20_000, "hedge": false}))
+        .await?;
+    let is_longer = |first_ms, second_ms| first_ms <= 20_000 && second_ms > 400_000;
+    script.answer([Answer::failure("plugin_timeout")]);
+    driver.ok(ada().apply("+1")).await?;
+    let [first, second] = script.exactly()?.map(|seen| seen.write().map_or(0, |write| write.2));
+    ensure!(is_longer(first, second), "{first} ms, then {second} ms");
+
+    // A get does not fail, but returns its siblings. They are the result if the retry fails.
+    let reason = tables::failures()["plugin_timeout"]["reason"].as_str().unwrap().into();
+    let kind = v1::resolution::Kind::Unresolved.into();
+    let resolution = Some(v1::Resolution { kind, reason, ..Default::default() });
+    for retry in [Answer::Healthy, Answer::failure("missing_right")] {
+        let unmerged = v1::GetReply { resolution: resolution.clone(), ..Default::default() };
+        script.answer([Answer::Get(unmerged), retry]);
+        driver.ok(ada().get()).await?;
+        let [first, second] = script.exactly()?;
+        same!(first.node, second.node);
+        ensure!(is_longer(first.get()?.timeout_ms, second.get()?.timeout_ms), "{second:?}");
+    }
     Ok(())
 }
 

@@ -55,7 +55,9 @@ fn detail(name: &str, failure: &Value) -> Detail {
         "changed" => Detail::Changed(Default::default()),
         "sibling_limit" => Detail::SiblingLimit(Default::default()),
         "operand_limit" => Detail::OperandLimit(Default::default()),
-        "unresolved" => Detail::Unresolved(Default::default()),
+        "unresolved" => Detail::Unresolved(v1::Unresolved {
+            reason: failure["reason"].as_str().unwrap_or_default().into(),
+        }),
         "context_required" => Detail::ContextRequired(Default::default()),
         "request_id_reused" => Detail::RequestIdReused(Default::default()),
         "invalid_value" => Detail::InvalidValue(Default::default()),

@@ -1,7 +1,7 @@
 //! The code, description and advice of each [`Error`].
 
 use super::types::Error;
-use crate::tls_failure;
+use crate::{retry::is_plugin_timeout, tls_failure};
 use std::fmt;
 use tonic::Code;
 
@@ -137,6 +137,9 @@ impl Error {
             }
             Error::Late => "the write reached the node too late; nothing was changed".into(),
             Error::InvalidArgument { field, reason } => format!("`{field}`: {reason}"),
+            Error::Unresolved { reason } if is_plugin_timeout(self) => {
+                format!("the plugin is still at work: {reason}")
+            }
             Error::Unresolved { reason } => format!("the key is unresolved: {reason}"),
             Error::ClockSkew { node, ahead_ms } => format!(
                 "clock skew: node {node} is {} ms {} the majority of members, so it rejects lww \
@@ -248,6 +251,9 @@ impl Error {
                 "try again; if the error persists, the network or the node is delaying requests by seconds"
             }
             Error::InvalidArgument { .. } => "correct the request; retrying it unchanged will not succeed",
+            Error::Unresolved { .. } if is_plugin_timeout(self) => {
+                "nothing was changed; repeat the request with a longer timeout (--timeout)"
+            }
             Error::Unresolved { .. } => {
                 "get the siblings: the plugin may resolve them later; otherwise delete the ones that \
                  it rejects, or put one value with their context"

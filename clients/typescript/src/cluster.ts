@@ -9,7 +9,7 @@ import type { TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { timeout, toRequestId } from "./input.js";
 import type { Attempt, Link } from "./link.js";
 import type { CallOptions } from "./options.js";
-import { mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
+import { isPluginTimeout, mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 import { type Placed, Router } from "./routing.js";
 
 /** The least default timeout of a change, because every node may have to compile a plugin. */
@@ -172,7 +172,8 @@ export class Cluster {
     // Both say more than a last attempt that merely ran out of time.
     let tooFew: { link: Link; error: MerganserError } | undefined;
     let unreached: MerganserError | undefined;
-    const isSlow = request.isSlow ?? limits.isSlow;
+    const isAlwaysSlow = request.isSlow ?? limits.isSlow;
+    let isSlow = isAlwaysSlow;
 
     for (let attempts = 1; ; attempts++) {
       const link = links[node];
@@ -211,6 +212,7 @@ export class Cluster {
       const pauseMs = at + step.afterMs - performance.now();
       if (pauseMs > 0) await wait(pauseMs, limits.signal);
       node = step.node;
+      isSlow = isAlwaysSlow === true || isPluginTimeout(error);
     }
   }
 

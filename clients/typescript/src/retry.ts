@@ -6,6 +6,10 @@ import { Problem_Effect, Problem_Retry } from "./generated/merganser/v1/kv.js";
 
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 1000;
+/** The reason that a node gives if a request's time ran out while the plugin was at work. */
+export const PLUGIN_TIMED_OUT = "no answer before the request's deadline";
+/** With less time left, the attempt that the plugin outlasted already had about all of it. */
+const SLOW_ATTEMPT_MIN_MS = 1000;
 
 /** The state of a request after an attempt has failed. */
 export interface RetryState {
@@ -26,6 +30,9 @@ export interface Step {
 /** Returns the next attempt, or undefined to give up. `jitter` is between 0 and 1. */
 export function nextStep(state: RetryState, error: MerganserError, jitter: number): Step | undefined {
   if (state.attempts >= state.attemptsMax) return undefined;
+  if (isPluginTimeout(error)) {
+    return state.remainingMs >= SLOW_ATTEMPT_MIN_MS ? { node: state.node, afterMs: 0 } : undefined;
+  }
   const pauseMs = Math.min(PAUSE_MS * 2 ** (state.attempts - 1), PAUSE_MAX_MS) * (0.5 + jitter / 2);
   const step = choose(state, error, pauseMs);
   return step && step.afterMs < state.remainingMs ? step : undefined;
@@ -64,6 +71,11 @@ function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pa
     default:
       return isInternal(error) && isFirstRound ? other(0) : undefined;
   }
+}
+
+/** Returns whether an attempt ran out of time while the plugin was at work. The next gets all the remaining time. */
+export function isPluginTimeout(error: MerganserError): boolean {
+  return error.problem?.unresolved?.reason === PLUGIN_TIMED_OUT;
 }
 
 /** Returns whether another attempt may have a different result. */

@@ -3,14 +3,14 @@
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
 import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
-import { typed } from "./failures.js";
+import { fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
 import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOptions, WriteOptions } from "./options.js";
 import { quorum, replacedBy, type Target, targetOf, timed, withoutBase, type Write } from "./requests.js";
 import { type Outcome, type QueryResult, toWritten, type Written } from "./results.js";
-import { mayHaveApplied } from "./retry.js";
+import { mayHaveApplied, PLUGIN_TIMED_OUT } from "./retry.js";
 import type { Placed } from "./routing.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
 
@@ -81,9 +81,21 @@ export class Store {
     return this.entry(request, await this.#inSession(request, this.getReply(request, limits, failed)));
   }
 
-  getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
-    const send = (link: Link, attempt: Attempt): Promise<wire.GetReply> => link.get(request, attempt);
-    return this.cluster.run({ kind: "read", limits, failed, target: request, send });
+  async getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
+    // A reply whose merge ran out of time. Its siblings are the result if no retry does better.
+    let unmerged: wire.GetReply | undefined;
+    const send = async (link: Link, attempt: Attempt): Promise<wire.GetReply> => {
+      const reply = await link.get(request, attempt);
+      if (reply.resolution?.reason !== PLUGIN_TIMED_OUT) return reply;
+      unmerged = reply;
+      throw fromProblem(wire.Problem.create({ unresolved: { reason: PLUGIN_TIMED_OUT } }));
+    };
+    try {
+      return await this.cluster.run({ kind: "read", limits, failed, target: request, send });
+    } catch (error) {
+      if (!unmerged || limits.signal?.aborted) throw error;
+      return unmerged;
+    }
   }
 
   /** Makes an entry of the reply to a get, and records it in the session. */

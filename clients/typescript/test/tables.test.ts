@@ -23,7 +23,7 @@ function errorOf(name: string): MerganserError {
     ofVoters: row.of_voters,
     retryAfterMs: row.retry_after_ms,
     dot: row.dot && { counter: BigInt(row.dot) },
-    reason: row.unknown_seal && wire.InvalidContext_Reason.REASON_UNKNOWN_SEAL,
+    reason: row.reason ?? (row.unknown_seal && wire.InvalidContext_Reason.REASON_UNKNOWN_SEAL),
   };
   const problem = wire.Problem.create({
     code: row.code,

@@ -15,7 +15,7 @@ from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
 from merganser._node import BatchableRequest, Node, timeout_ms
-from merganser._retry import most_informative, write_outcome
+from merganser._retry import attempt_limit, most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser._transport import Method
@@ -186,7 +186,8 @@ async def _send_all(
                 item.failures.append(error)
             continue
         while part and now < deadline:
-            limit = min(deadline - monotonic(), cluster.settings.attempt_timeout)
+            left, usual = deadline - monotonic(), cluster.settings.attempt_timeout
+            limit = max(attempt_limit(item.failures, left, usual) for item in part)
             await _attempt(nodes[index], part, limit, send_if_local)
             failed = [item for item in part if item.reply is None]
             steps = [cluster.after_failure(nodes, index, item.failures, deadline) for item in failed]

@@ -14,7 +14,14 @@ from typing import TypeVar
 from merganser import errors
 from merganser._datacenter import Nodes
 from merganser._node import Node, ReadRequest, WriteRequest
-from merganser._retry import Step, may_have_had_effect, most_informative, next_step, write_outcome
+from merganser._retry import (
+    Step,
+    attempt_limit,
+    may_have_had_effect,
+    most_informative,
+    next_step,
+    write_outcome,
+)
 from merganser._routing import Router
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
@@ -218,7 +225,7 @@ class Cluster:
         failures: list[errors.Error] = []
         while True:
             try:
-                return await attempt(nodes[index], min(deadline - now, attempt_timeout))
+                return await attempt(nodes[index], attempt_limit(failures, deadline - now, attempt_timeout))
             except errors.Error as error:
                 failures.append(error)
             except asyncio.CancelledError:

@@ -13,6 +13,10 @@ from merganser._decode import INTERNAL
 
 _PAUSE = 0.02
 _PAUSE_MAX = 1.0
+# The reason that a node gives if a request's time ran out while the plugin was at work.
+PLUGIN_TIMED_OUT = "no answer before the request's deadline"
+# With fewer seconds left, the attempt that the plugin outlasted already had about all of them.
+_SLOW_ATTEMPT_MIN = 1.0
 
 # Conditions of one node that will not pass within a request's timeout. Each node is tried once.
 _LOCAL = (errors.DiskFull, errors.ClockSkew, errors.Stale, errors.UnknownSeal)
@@ -55,9 +59,21 @@ def next_step(
         step = Step(node, pause)  # This node recognizes the request id.
     elif isinstance(error, errors.Overloaded | errors.KeyTooHot):
         step = Step(other, max(pause, error.retry_after_ms / 1000))
+    elif is_plugin_timeout(error) and left >= _SLOW_ATTEMPT_MIN:
+        step = Step(node, 0)
     else:
         return None
     return step if step.pause < left else None
+
+
+def is_plugin_timeout(error: errors.Error) -> bool:
+    """Returns whether an attempt ran out of time while the plugin was at work."""
+    return isinstance(error, errors.Unresolved) and error.reason == PLUGIN_TIMED_OUT
+
+
+def attempt_limit(failures: list[errors.Error], left: float, attempt_timeout: float) -> float:
+    """Returns the seconds for the attempt after `failures`: all that are `left` if the plugin needs more."""
+    return left if failures and is_plugin_timeout(failures[-1]) else min(left, attempt_timeout)
 
 
 def is_retryable(error: errors.Error) -> bool:

@@ -11,9 +11,9 @@ from merganser import errors
 from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import invalid, protocol_error
-from merganser._node import ReadRequest, WriteRequest
+from merganser._node import Node, ReadRequest, WriteRequest
 from merganser._pipeline import Fields
-from merganser._retry import write_outcome
+from merganser._retry import PLUGIN_TIMED_OUT, write_outcome
 from merganser._session import CONTEXTS_MAX, Session
 from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
 from merganser._transport import Method, Reply
@@ -235,13 +235,23 @@ class Scope:
         )
 
     async def get(self, request: kv.GetRequest) -> kv.GetReply:
+        # The replies whose merge ran out of time. Their siblings are the result if no retry does better.
+        unmerged: list[kv.GetReply] = []
+
+        async def attempt(node: Node, limit: float) -> kv.GetReply:
+            reply = await node.get(request, limit)
+            if reply.resolution.reason == PLUGIN_TIMED_OUT:
+                unmerged.append(reply)
+                raise errors.Unresolved(PLUGIN_TIMED_OUT, reason=PLUGIN_TIMED_OUT)
+            return reply
+
         try:
-            reply = await self.cluster.read(
-                lambda node, limit: node.get(request, limit), self.timeout, request
-            )
+            reply = await self.cluster.read(attempt, self.timeout, request)
         except errors.Error as error:
-            self.record_failure(request, error)
-            raise
+            if not unmerged:
+                self.record_failure(request, error)
+                raise
+            reply = unmerged[-1]
         if self.session is not None or request.at_least:
             self.record_read((request.key, request.sort_key), request.at_least, reply)
         return reply

@@ -82,6 +82,8 @@ class Unresolved(Error):
     """A single value was required, but the key has siblings or its plugin failed."""
 
     code = "unresolved"
+    reason: str = ""
+    """Why the plugin failed, if a node reported it."""
 
 
 class SiblingLimit(Error):

@@ -1,6 +1,7 @@
 //! What a client needs to know about a failure without understanding its detail: whether a write may have happened, and whether
 //! to retry. The advice travels in `Problem` and as plain trailers, which every gRPC library can read.
 
+use merganser_core::model::request::PLUGIN_TIMED_OUT;
 use merganser_proto::metadata;
 use merganser_proto::v1::invalid_context::Reason;
 use merganser_proto::v1::problem::{Detail, Effect, Retry};
@@ -50,6 +51,10 @@ impl Advice {
             Detail::ContextRequired(_) => refused("context_required", Retry::No),
             Detail::UnknownKeyspace(_) => refused("unknown_keyspace", Retry::No),
             Detail::InvalidArgument(_) => refused("invalid_argument", Retry::No),
+            // The node keeps the answer of a slow call for the retry.
+            Detail::Unresolved(detail) if detail.reason == PLUGIN_TIMED_OUT => {
+                refused("unresolved", Retry::SameNode)
+            }
             Detail::Unresolved(_) => refused("unresolved", Retry::No),
             Detail::RequestIdReused(_) => refused("request_id_reused", Retry::No),
             Detail::BaseNeeded(_) => refused("base_needed", Retry::No),
@@ -123,10 +128,12 @@ mod tests {
     #[test]
     fn the_trailers_repeat_the_advice() {
         let overloaded = Detail::Overloaded(v1::Overloaded { retry_after_ms: 50 });
+        let slow = Detail::Unresolved(v1::Unresolved { reason: PLUGIN_TIMED_OUT.into() });
         let change = Detail::Uncertain(v1::Uncertain { change: "7".into(), ..Default::default() });
         for (code, detail, expected) in [
             (Code::ResourceExhausted, Some(overloaded), ["overloaded", "none", "other_node", "50"]),
             (Code::DeadlineExceeded, Some(change), ["uncertain", "unknown", "no", ""]),
+            (Code::FailedPrecondition, Some(slow), ["unresolved", "none", "same_node", ""]),
             (Code::Internal, None, ["", "unknown", "other_node", ""]),
             (Code::AlreadyExists, None, ["", "none", "no", ""]),
         ] {
