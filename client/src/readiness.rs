@@ -12,7 +12,7 @@ impl Admin {
     /// `prepared` lists the nodes that are not ready.
     pub async fn wait_until_prepared(&self, mut keyspace: Keyspace) -> Keyspace {
         let polling = async {
-            while self.is_compiling(&keyspace).await? {
+            while !self.compiling_nodes(&keyspace).await?.is_empty() {
                 tokio::time::sleep(POLL).await;
                 keyspace = self.keyspace(&keyspace.name).await?;
             }
@@ -23,14 +23,16 @@ impl Admin {
         keyspace
     }
 
-    async fn is_compiling(&self, keyspace: &Keyspace) -> Result<bool, Error> {
-        let Some(prepared) = &keyspace.prepared else { return Ok(false) };
+    /// Returns the names of the reachable nodes that, by this description of a keyspace, have yet to compile its plugin.
+    pub async fn compiling_nodes(&self, keyspace: &Keyspace) -> Result<Vec<String>, Error> {
+        let Some(prepared) = &keyspace.prepared else { return Ok(Vec::new()) };
         if keyspace.plugin_hash.is_empty() || prepared.waiting.is_empty() {
-            return Ok(false);
+            return Ok(Vec::new());
         }
-        let nodes = self.status().await?.nodes;
-        Ok(nodes.iter().any(|node| {
+        let mut nodes = self.status().await?.nodes;
+        nodes.retain(|node| {
             matches!(node.link(), Link::Self_ | Link::Up) && prepared.waiting.contains(&node.name)
-        }))
+        });
+        Ok(nodes.into_iter().map(|node| node.name).collect())
     }
 }

@@ -3,6 +3,7 @@
 //! The commands print the keyspace as the cluster stores it, and which nodes are ready to serve it. The
 //! cluster, not the CLI, validates the settings.
 
+mod compiling;
 mod notes;
 mod views;
 
@@ -349,11 +350,11 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
     };
     let keyspace = match args.action {
         Action::Create { name, if_absent, settings } => {
-            match admin.create_keyspace(&name, settings.into_wire(true, output)?).await {
+            let create = admin.create_keyspace(&name, settings.into_wire(true, output)?);
+            match compiling::after(create, &admin, global, output).await {
                 Err(Error::AlreadyExists { .. }) if if_absent => {
-                    let existing = admin.keyspace(&name).await?;
                     output.note(format!("{name} already exists, and keeps its settings"));
-                    let existing = admin.wait_until_prepared(existing).await;
+                    let existing = compiling::after(admin.keyspace(&name), &admin, global, output).await?;
                     return print_keyspace(&existing, output);
                 }
                 created => {
@@ -374,7 +375,11 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             }
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
-            let keyspace = admin.change_keyspace(&name, update).await?;
+            let change = admin.change_keyspace(&name, update);
+            let keyspace = match names_policy {
+                true => compiling::after(change, &admin, global, output).await?,
+                false => change.await?,
+            };
             if starts_merging {
                 notes::conflict_log(&keyspace, output);
             }
@@ -383,8 +388,12 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             }
             keyspace
         }
-        Action::Rollback { name, force_lattice_change: false } => admin.rollback_keyspace(&name).await?,
-        Action::Rollback { name, force_lattice_change: true } => admin.force_rollback_keyspace(&name).await?,
+        Action::Rollback { name, force_lattice_change: false } => {
+            compiling::after(admin.rollback_keyspace(&name), &admin, global, output).await?
+        }
+        Action::Rollback { name, force_lattice_change: true } => {
+            compiling::after(admin.force_rollback_keyspace(&name), &admin, global, output).await?
+        }
         Action::Show { name, watch } => {
             let view = async |output| print_keyspace(&admin.keyspace(&name).await?, output);
             return watch.show(output, view).await;
