@@ -188,3 +188,18 @@ async fn a_value_is_compressed_once_and_a_peer_of_protocol_5_gets_it_raw() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_lone_node_of_protocol_7_attaches_the_released_modules() {
+    let mut cluster = Cluster::addresses(1);
+    let mut old = cluster.config(0);
+    old.node.protocol_max = Some(7);
+    cluster.nodes[0] = Some(start(old).unwrap());
+    cluster.formed().await;
+    cluster.keyspace("k", "pn-counter", 1).await;
+    let mut keyspaces = merganser_proto::v1::keyspaces_client::KeyspacesClient::new(cluster.channel(0).await);
+    let get = merganser_proto::v1::GetKeyspaceRequest { name: "k".into() };
+    let created = keyspaces.get(get).await.unwrap().into_inner().keyspace.unwrap();
+    let released = merganser_plugin_host::built_in().iter().find(|it| it.name == "pn-counter-0.1.2").unwrap();
+    assert_eq!(created.plugin_hash, released.hash.0[..]);
+}

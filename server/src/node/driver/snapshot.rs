@@ -42,6 +42,7 @@ impl Driver {
             layout,
             remedy: self.node.metadata().remedy(),
             is_new_cluster: *self.node.catalog() == Catalog::default()
+                && self.directory.protocol >= Protocol::NEWEST
                 && self.state.links.values().all(|link| link.protocol >= Protocol::NEWEST),
             transfer: self.node.transfer(now),
             unreported: self.node.awaited().unwrap_or_default(),
