@@ -71,8 +71,17 @@ func (c *Client) ConfigureKeyspace(ctx context.Context, name string, settings *K
 
 // RollbackKeyspace returns a keyspace to its previous policy, with its plugin configuration.
 func (c *Client) RollbackKeyspace(ctx context.Context, name string) (*pb.Keyspace, error) {
+	return c.rollbackKeyspace(ctx, name, false)
+}
+
+// ForceRollbackKeyspace is like RollbackKeyspace, but also returns to a lattice module that cannot read all stored states.
+func (c *Client) ForceRollbackKeyspace(ctx context.Context, name string) (*pb.Keyspace, error) {
+	return c.rollbackKeyspace(ctx, name, true)
+}
+
+func (c *Client) rollbackKeyspace(ctx context.Context, name string, force bool) (*pb.Keyspace, error) {
 	reply, err := administer(ctx, c, changing, func(a attempt) (*pb.KeyspaceReply, *Error) {
-		return unary(a, pb.NewKeyspacesClient(a.node.conn).Update, &pb.UpdateKeyspaceRequest{Name: name, Rollback: true})
+		return unary(a, pb.NewKeyspacesClient(a.node.conn).Update, &pb.UpdateKeyspaceRequest{Name: name, Rollback: true, ForceLatticeChange: force})
 	})
 	return reply.GetKeyspace(), err
 }

@@ -81,11 +81,21 @@ func must[T any](value T, err error) T {
 func (n *fakeNode) connect(t testing.TB, options ...Option) *Keyspace {
 	listener, server := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
 	pb.RegisterKvServer(server, n)
+	pb.RegisterKeyspacesServer(server, echoKeyspaces{})
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	client := must(Connect(t.Context(), listener.Addr().String(), options...))
 	t.Cleanup(func() { _ = client.Close() })
 	return client.Keyspace("carts")
+}
+
+// echoKeyspaces names the keyspace in its reply after the flags of an update.
+type echoKeyspaces struct {
+	pb.UnimplementedKeyspacesServer
+}
+
+func (echoKeyspaces) Update(_ context.Context, update *pb.UpdateKeyspaceRequest) (*pb.KeyspaceReply, error) {
+	return &pb.KeyspaceReply{Keyspace: &pb.Keyspace{Name: fmt.Sprint(update.GetRollback(), update.GetForceLatticeChange())}}, nil
 }
 
 // recordPuts makes the node fail its first puts, and returns all that it receives.
@@ -318,5 +328,14 @@ func TestAnEmptyContextDeletesNothing(t *testing.T) {
 	message := (&fakeNode{}).connect(t).newDelete("ada", Replacing(nil)).message
 	if message.(*pb.DeleteRequest).GetBlind() {
 		t.Error("the delete is blind, so in an lww keyspace it would remove any value")
+	}
+}
+
+func TestARollbackIsForcedOnlyOnRequest(t *testing.T) {
+	client := (&fakeNode{}).connect(t).client
+	plain := must(client.RollbackKeyspace(t.Context(), "carts")).GetName()
+	forced := must(client.ForceRollbackKeyspace(t.Context(), "carts")).GetName()
+	if plain != "true false" || forced != "true true" {
+		t.Errorf("got %q and %q", plain, forced)
 	}
 }

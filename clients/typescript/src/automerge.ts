@@ -36,10 +36,16 @@ export class AutomergeRemote {
   #shared: Automerge.Heads = [];
   /** The keyspace has a module of release 0.1.2 or earlier, which knows neither `?status` nor `fold`. */
   #isOldModule = false;
+  #unresolved: string | undefined;
 
   constructor(keyspace: Keyspace, key: Key) {
     this.#keyspace = keyspace;
     this.#key = key;
+  }
+
+  /** Why acknowledged writes were missing from the cluster's copy when the last sync began, if any were. */
+  get unresolved(): string | undefined {
+    return this.#unresolved;
   }
 
   /**
@@ -52,16 +58,33 @@ export class AutomergeRemote {
     return incoming.length > 0 ? Automerge.loadIncremental(doc, incoming) : doc;
   }
 
+  /** Like `sync`, but sends nothing. A document with an edit that the cluster refuses gets other people's this way. */
+  async pull<T>(doc: Automerge.Doc<T>, options?: ReadOptions): Promise<Automerge.Doc<T>> {
+    const remote = await this.#status(options);
+    const incoming = await this.#fetch(doc, remote, options);
+    this.#shared = remote.heads;
+    return incoming.length > 0 ? Automerge.loadIncremental(doc, incoming) : doc;
+  }
+
   /** Like `sync`, but returns the cluster's changes, for `Automerge.loadIncremental` on the newest document. */
   async exchange<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Uint8Array> {
     refuseRequestId("a sync", options);
     const remote = await this.#status(options);
+    try {
+      return await this.#exchangeWith(doc, remote, options);
+    } catch (error) {
+      if (!isTooLarge(error)) throw error;
+      // Another device may have sent a large document meanwhile. The cluster cannot join every two that fit into one.
+      const newer = await this.#status(options);
+      if (Automerge.hasHeads(doc, newer.heads) || newer.heads.join() === remote.heads.join()) throw error;
+      return this.#exchangeWith(doc, newer, options);
+    }
+  }
+
+  async #exchangeWith<T>(doc: Automerge.Doc<T>, remote: Status, options: Options | undefined): Promise<Uint8Array> {
     if (remote.isFoldDue) await this.#fold(options);
     const own = Automerge.getHeads(doc);
-    let incoming: Uint8Array = new Uint8Array();
-    if (!Automerge.hasHeads(doc, remote.heads)) {
-      incoming = await this.#fetch(among(doc, [...this.#shared, ...remote.heads, ...own]), remote, options);
-    }
+    const incoming = await this.#fetch(doc, remote, options);
 
     let shared = remote.heads;
     let sent: Sent = "nothing";
@@ -94,11 +117,14 @@ export class AutomergeRemote {
     const parsed = reply.result ? parseJson(reply.result) : [];
     const { heads, fold } = (Array.isArray(parsed) ? { heads: parsed } : (parsed ?? {})) as Record<string, unknown>;
     if (!isHeads(heads)) throw new InvalidValue(`the keyspace ${this.#keyspace.name} holds no Automerge documents`);
+    this.#unresolved = reply.unresolved;
     return { heads, isFoldDue: fold === true, context: reply.context, unresolved: reply.unresolved };
   }
 
-  /** Returns what a document with the `known` heads lacks. */
-  async #fetch(known: Automerge.Heads, { context }: Status, options: Options | undefined): Promise<Uint8Array> {
+  /** Returns what `doc` lacks. */
+  async #fetch<T>(doc: Automerge.Doc<T>, { heads, context }: Status, options?: Options): Promise<Uint8Array> {
+    if (Automerge.hasHeads(doc, heads)) return new Uint8Array();
+    const known = among(doc, [...this.#shared, ...heads, ...Automerge.getHeads(doc)]);
     const atLeast = { ...options, atLeast: context };
     try {
       return (await this.#query(`?since=${known.join(",")}`, atLeast)).result ?? new Uint8Array();
@@ -133,8 +159,7 @@ export class AutomergeRemote {
       return "changes";
     } catch (error) {
       // The limit for a saved document is higher than that for a single change, such as a huge deletion.
-      const isTooLarge = error instanceof InvalidValue && error.problem?.invalidValue?.kind === "too-large";
-      if (isTooLarge && (await sendDocument())) return "document";
+      if (isTooLarge(error) && (await sendDocument())) return "document";
       throw error;
     }
   }
@@ -145,7 +170,7 @@ export class AutomergeRemote {
       await patiently(options, (options) => this.#keyspace.apply(this.#key, chunks, options));
       return;
     }
-    // A put is acknowledged before it is merged, and may yet be quarantined.
+    // A put may be acknowledged before it is validated or merged, and yet be quarantined.
     const { context } = await this.#keyspace.join(this.#key, chunks, options);
     await patiently(slowly(options), async (options) => {
       const { unresolved } = await this.#keyspace.query(this.#key, "?heads", { ...options, atLeast: context });
@@ -190,6 +215,10 @@ async function patiently<T>(options: Options | undefined, request: (options?: Op
       current = slowly({ ...options, timeoutMs });
     }
   }
+}
+
+function isTooLarge(error: unknown): boolean {
+  return error instanceof InvalidValue && error.problem?.invalidValue?.kind === "too-large";
 }
 
 function isUnresolved(error: unknown, reason: string): boolean {

@@ -20,6 +20,8 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
   const node = {
     doc: Automerge.init() as Doc,
     isFull: false,
+    /** Returns whether to refuse a write for its size. */
+    isTooLarge: (): boolean => false,
     isFoldDue: false,
     /** Replies that the next queries get instead of their answers. */
     replies: [] as object[],
@@ -33,6 +35,7 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
   const store = (kind: string, chunks: Uint8Array, bytesMax: number) => {
     node.requests++;
     if (node.isFull) return failure({ diskFull: {} });
+    if (node.isTooLarge()) return failure({ invalidValue: { kind: "too-large" } });
     if (chunks.length > bytesMax) return failure({ tooLarge: {} });
     node.writes.push(kind);
     node.bytes += chunks.length;
@@ -161,4 +164,37 @@ test("a sync fails if its put is quarantined later", async (t) => {
   }));
   await assert.rejects(one.sync(set(Automerge.init(), "photo", randomBytes(100_000))), InvalidValue);
   assert.deepEqual(node.replies, []);
+});
+
+test("a device with a refused edit can pull", async (t) => {
+  const { node, one } = await start(t);
+  node.doc = set(node.doc, "tea");
+  const doc = set(await one.sync(Automerge.init() as Doc), "huge");
+  node.doc = set(node.doc, "milk");
+  node.isTooLarge = () => true;
+  await assert.rejects(one.sync(doc), InvalidValue);
+  assert.deepEqual({ ...(await one.pull(doc)) }, { tea: 1, huge: 1, milk: 1 });
+});
+
+test("a first sync that meets another one is repeated", async (t) => {
+  const { node, one } = await start(t);
+  node.isTooLarge = () => {
+    node.doc = set(node.doc, "tea");
+    node.isTooLarge = () => false;
+    return true;
+  };
+  assert.deepEqual({ ...(await one.sync(set(Automerge.init(), "milk"))) }, { tea: 1, milk: 1 });
+  assert.deepEqual({ ...node.doc }, { tea: 1, milk: 1 });
+});
+
+test("a sync tells of a quarantined put", async (t) => {
+  const { node, one } = await start(t);
+  const reason = "a:1 (quarantined: too-large)";
+  node.replies = [
+    { ...answer("[]"), resolution: Resolution.create({ kind: Resolution_Kind.KIND_UNRESOLVED, reason }) },
+  ];
+  for (const expected of [reason, undefined]) {
+    await one.sync(Automerge.init());
+    assert.equal(one.unresolved, expected);
+  }
 });

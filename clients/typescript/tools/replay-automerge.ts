@@ -1,9 +1,14 @@
 // Replays an editing trace with stock Automerge documents, for tests/cluster/trace.rs.
 //
-//   replay-automerge TRACE KEYSTROKES CERTIFICATES NODE NODE NODE
+//   node dist/tools/replay-automerge.js TRACE KEYSTROKES CERTIFICATES NODE NODE NODE
+//
+// Run clients/typescript/build first. It needs a cluster of `merganser dev` with the nodes a, b and c, whose addresses
+// are the last arguments, and a new keyspace from `merganser keyspace create docs --policy automerge`. TRACE is
+// tests/data/friendsforever.json.gz, KEYSTROKES a number, and CERTIFICATES the cluster's directory for clients.
 //
 // Two authors type, each syncing through one of the first two nodes, and then a new device syncs through the third. A
-// line of output is a command for the cluster's console, and a line of input says that it has been carried out.
+// line of standard output, such as `cut a | b c`, is a command for the cluster's console. The program then waits for a
+// line of input, which says that it has been carried out. The result goes to standard error.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -93,5 +98,6 @@ for (const [at, node] of [2, 0, 1].entries()) {
   const synced = await remotes[node].sync(devices[at], { read: "all" });
   assert.equal(synced.text, expected, `through node ${node}`);
 }
+console.error(`${txns.length} keystrokes gave ${expected.length} characters, the same on all three devices`);
 for (const client of clients) client.close();
 input.close();

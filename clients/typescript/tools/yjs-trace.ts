@@ -1,7 +1,13 @@
-// Replays the editing trace of `tests/data` with Yjs, for `tests/cluster/yjs.rs`: `yjs-trace KEYSTROKES|whole`.
+// Replays the editing trace of `tests/data` with Yjs, for `tests/cluster/yjs.rs`.
+//
+//   MERGANSER_NODE=NODE,NODE,NODE MERGANSER_TLS=CERTIFICATES node dist/tools/yjs-trace.js KEYSTROKES|whole
+//
+// Run clients/typescript/build first. It needs a cluster of `merganser dev` with the nodes a, b and c, and a new
+// keyspace from `merganser keyspace create docs --policy yjs`. CERTIFICATES is the cluster's directory for clients.
+// The result goes to standard error.
 //
 // Two people type through different nodes, and each gets the other's keystrokes only from the cluster. To partition
-// the network, this program prints a command for `merganser dev`, and waits for a line that says it is done.
+// the network, this program prints a command for `merganser dev`, and waits for a line of input that says it is done.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
