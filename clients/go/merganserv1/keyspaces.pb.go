@@ -393,7 +393,11 @@ type KeyspaceSettings struct {
 	Copies []*Copies `protobuf:"bytes,25,rep,name=copies,proto3" json:"copies,omitempty"`
 	// When a three-way plugin merges concurrent puts. Choosing MERGE_WRITE also starts a conflict log of seven
 	// days, unless the keyspace has one or `conflict_log_ms` is given.
-	Merge         Merge `protobuf:"varint,26,opt,name=merge,proto3,enum=merganser.v1.Merge" json:"merge,omitempty"`
+	Merge Merge `protobuf:"varint,26,opt,name=merge,proto3,enum=merganser.v1.Merge" json:"merge,omitempty"`
+	// How long nodes keep the log behind `Kv.Changes`, from one second to one year. A consumer that falls further behind
+	// must list the keyspace again. 0 = no change feed. Absent = no feed on create, unchanged on update. It needs
+	// protocol 8 and DURABILITY_SYNC. The names of deleted keys stay in the log for this long.
+	ChangeFeedMs  *uint64 `protobuf:"varint,27,opt,name=change_feed_ms,json=changeFeedMs,proto3,oneof" json:"change_feed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -566,6 +570,13 @@ func (x *KeyspaceSettings) GetMerge() Merge {
 		return x.Merge
 	}
 	return Merge_MERGE_UNSPECIFIED
+}
+
+func (x *KeyspaceSettings) GetChangeFeedMs() uint64 {
+	if x != nil && x.ChangeFeedMs != nil {
+		return *x.ChangeFeedMs
+	}
+	return 0
 }
 
 type Keyspace struct {
@@ -1338,7 +1349,7 @@ var File_merganser_v1_keyspaces_proto protoreflect.FileDescriptor
 
 const file_merganser_v1_keyspaces_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmerganser/v1/keyspaces.proto\x12\fmerganser.v1\x1a\x1amerganser/v1/members.proto\"\xfe\x06\n" +
+	"\x1cmerganser/v1/keyspaces.proto\x12\fmerganser.v1\x1a\x1amerganser/v1/members.proto\"\xbc\a\n" +
 	"\x10KeyspaceSettings\x12\f\n" +
 	"\x01n\x18\x01 \x01(\rR\x01n\x12\f\n" +
 	"\x01r\x18\x02 \x01(\rR\x01r\x12\f\n" +
@@ -1365,12 +1376,14 @@ const file_merganser_v1_keyspaces_proto_rawDesc = "" +
 	"compaction\x18\x18 \x01(\x0e2\x18.merganser.v1.CompactionR\n" +
 	"compaction\x12,\n" +
 	"\x06copies\x18\x19 \x03(\v2\x14.merganser.v1.CopiesR\x06copies\x12)\n" +
-	"\x05merge\x18\x1a \x01(\x0e2\x13.merganser.v1.MergeR\x05mergeB\x16\n" +
+	"\x05merge\x18\x1a \x01(\x0e2\x13.merganser.v1.MergeR\x05merge\x12)\n" +
+	"\x0echange_feed_ms\x18\x1b \x01(\x04H\x04R\fchangeFeedMs\x88\x01\x01B\x16\n" +
 	"\x14_write_back_delay_msB\t\n" +
 	"\a_ttl_msB\f\n" +
 	"\n" +
 	"_ancestorsB\x12\n" +
-	"\x10_conflict_log_ms\"\xd8\x03\n" +
+	"\x10_conflict_log_msB\x11\n" +
+	"\x0f_change_feed_ms\"\xd8\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.merganser.v1.KeyspaceSettingsR\bsettings\x12!\n" +

@@ -462,7 +462,7 @@ func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutcomeReply_Effect.Descriptor instead.
 func (OutcomeReply_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33, 0}
 }
 
 type Problem_Effect int32
@@ -514,7 +514,7 @@ func (x Problem_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Effect.Descriptor instead.
 func (Problem_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43, 0}
 }
 
 type Problem_Retry int32
@@ -570,7 +570,7 @@ func (x Problem_Retry) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Retry.Descriptor instead.
 func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41, 1}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43, 1}
 }
 
 type InvalidContext_Reason int32
@@ -626,7 +626,7 @@ func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InvalidContext_Reason.Descriptor instead.
 func (InvalidContext_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60, 0}
 }
 
 // A point on the monotonic clock of one boot of a node. The clock is never adjusted, and keeps running while
@@ -3369,6 +3369,219 @@ func (x *WatchReply) GetMore() bool {
 	return false
 }
 
+// The change feed delivers states, not events. Intermediate states may be skipped and a state may be repeated, but
+// the final state of every key arrives, including deletion and expiry. Different keys arrive in no particular order.
+type ChangesRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	// The cursor of the previous reply. Empty = list the keyspace first. A cursor that was altered, or belongs to another
+	// keyspace or cluster, fails with `InvalidArgument`. One that is too old gets a `reset`.
+	Cursor []byte `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Divides the keyspace among this many consumers, as in `ScanRequest`; at most 64. 0 = 1.
+	Segments uint32 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
+	// The segment to follow, counted from 0. It must lie within the cursor's segment. For example, the cursor of
+	// segment 1 of 2 can continue as segments 2 and 3 of 4.
+	Segment uint32 `protobuf:"varint,4,opt,name=segment,proto3" json:"segment,omitempty"`
+	// The maximum number of items in the reply; at most 4,096. 0 = 250. A reply also ends at about 3 MiB.
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The longest wait for a change; at most 240,000. Absent = 60,000. It is shortened to fit the gRPC deadline,
+	// and an empty reply may come earlier.
+	WaitMs *uint32 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3,oneof" json:"wait_ms,omitempty"`
+	// How long the node waits for replicas. 0 = the server's default.
+	TimeoutMs uint32 `protobuf:"varint,7,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// See `WatchRequest.query`.
+	Query         []byte `protobuf:"bytes,8,opt,name=query,proto3,oneof" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangesRequest) Reset() {
+	*x = ChangesRequest{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangesRequest) ProtoMessage() {}
+
+func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
+func (*ChangesRequest) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ChangesRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ChangesRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *ChangesRequest) GetSegments() uint32 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *ChangesRequest) GetSegment() uint32 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *ChangesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ChangesRequest) GetWaitMs() uint32 {
+	if x != nil && x.WaitMs != nil {
+		return *x.WaitMs
+	}
+	return 0
+}
+
+func (x *ChangesRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *ChangesRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+type ChangesReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Keys that were listed or may have changed, each at most once. A key is gone if its state is not `STATE_FOUND`.
+	// An item that is `TooLarge` has a `context`, as in a watch.
+	Items []*ScanItem `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// The cursor for the next request. Save it after processing the items, even if there are none. It is accepted by
+	// every node of the same datacenter.
+	Cursor []byte `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// A listing of all keys of the segment begins with this reply. Always set for an empty cursor.
+	Reset_ bool `protobuf:"varint,3,opt,name=reset,proto3" json:"reset,omitempty"`
+	// The listing ends with this reply. Keys that were not delivered since it began are gone.
+	ListingDone bool `protobuf:"varint,4,opt,name=listing_done,json=listingDone,proto3" json:"listing_done,omitempty"`
+	// The listing is incomplete or further changes are waiting, so the consumer has not caught up yet.
+	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
+	// The age of the oldest change that is still waiting, in milliseconds. 0 if none is known.
+	LagMs uint64 `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
+	// Why the listing begins, for people. Set with `reset`, unless the request had no cursor.
+	ResetReason   string `protobuf:"bytes,7,opt,name=reset_reason,json=resetReason,proto3" json:"reset_reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangesReply) Reset() {
+	*x = ChangesReply{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangesReply) ProtoMessage() {}
+
+func (x *ChangesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangesReply.ProtoReflect.Descriptor instead.
+func (*ChangesReply) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ChangesReply) GetItems() []*ScanItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ChangesReply) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *ChangesReply) GetReset_() bool {
+	if x != nil {
+		return x.Reset_
+	}
+	return false
+}
+
+func (x *ChangesReply) GetListingDone() bool {
+	if x != nil {
+		return x.ListingDone
+	}
+	return false
+}
+
+func (x *ChangesReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ChangesReply) GetLagMs() uint64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
+func (x *ChangesReply) GetResetReason() string {
+	if x != nil {
+		return x.ResetReason
+	}
+	return ""
+}
+
 type WriteReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Dot   *Dot                   `protobuf:"bytes,1,opt,name=dot,proto3" json:"dot,omitempty"`
@@ -3402,7 +3615,7 @@ type WriteReply struct {
 
 func (x *WriteReply) Reset() {
 	*x = WriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3627,7 @@ func (x *WriteReply) String() string {
 func (*WriteReply) ProtoMessage() {}
 
 func (x *WriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3640,7 @@ func (x *WriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteReply.ProtoReflect.Descriptor instead.
 func (*WriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WriteReply) GetDot() *Dot {
@@ -3514,7 +3727,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3526,7 +3739,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3752,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QueryAnswer) GetState() State {
@@ -3579,7 +3792,7 @@ type WriteMerge struct {
 
 func (x *WriteMerge) Reset() {
 	*x = WriteMerge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3591,7 +3804,7 @@ func (x *WriteMerge) String() string {
 func (*WriteMerge) ProtoMessage() {}
 
 func (x *WriteMerge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3604,7 +3817,7 @@ func (x *WriteMerge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteMerge.ProtoReflect.Descriptor instead.
 func (*WriteMerge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WriteMerge) GetReport() *MergeReport {
@@ -3658,7 +3871,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3670,7 +3883,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3683,7 +3896,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OutcomeRequest) GetKeyspace() string {
@@ -3779,7 +3992,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3791,7 +4004,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3804,7 +4017,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OutcomeReply) GetEffect() OutcomeReply_Effect {
@@ -3837,7 +4050,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4062,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4075,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BatchGetRequest) GetItems() []*GetRequest {
@@ -3881,7 +4094,7 @@ type BatchGetReply struct {
 
 func (x *BatchGetReply) Reset() {
 	*x = BatchGetReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +4106,7 @@ func (x *BatchGetReply) String() string {
 func (*BatchGetReply) ProtoMessage() {}
 
 func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +4119,7 @@ func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetReply.ProtoReflect.Descriptor instead.
 func (*BatchGetReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BatchGetReply) GetItems() []*GetOutcome {
@@ -3929,7 +4142,7 @@ type GetOutcome struct {
 
 func (x *GetOutcome) Reset() {
 	*x = GetOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4154,7 @@ func (x *GetOutcome) String() string {
 func (*GetOutcome) ProtoMessage() {}
 
 func (x *GetOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4167,7 @@ func (x *GetOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcome.ProtoReflect.Descriptor instead.
 func (*GetOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetOutcome) GetOutcome() isGetOutcome_Outcome {
@@ -4007,7 +4220,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4019,7 +4232,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4032,7 +4245,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BatchWriteRequest) GetItems() []*WriteItem {
@@ -4056,7 +4269,7 @@ type WriteItem struct {
 
 func (x *WriteItem) Reset() {
 	*x = WriteItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4068,7 +4281,7 @@ func (x *WriteItem) String() string {
 func (*WriteItem) ProtoMessage() {}
 
 func (x *WriteItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4081,7 +4294,7 @@ func (x *WriteItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItem.ProtoReflect.Descriptor instead.
 func (*WriteItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WriteItem) GetWrite() isWriteItem_Write {
@@ -4149,7 +4362,7 @@ type BatchWriteReply struct {
 
 func (x *BatchWriteReply) Reset() {
 	*x = BatchWriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4374,7 @@ func (x *BatchWriteReply) String() string {
 func (*BatchWriteReply) ProtoMessage() {}
 
 func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4387,7 @@ func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteReply.ProtoReflect.Descriptor instead.
 func (*BatchWriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BatchWriteReply) GetItems() []*WriteOutcome {
@@ -4197,7 +4410,7 @@ type WriteOutcome struct {
 
 func (x *WriteOutcome) Reset() {
 	*x = WriteOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4422,7 @@ func (x *WriteOutcome) String() string {
 func (*WriteOutcome) ProtoMessage() {}
 
 func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4435,7 @@ func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutcome.ProtoReflect.Descriptor instead.
 func (*WriteOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WriteOutcome) GetOutcome() isWriteOutcome_Outcome {
@@ -4288,7 +4501,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4513,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4526,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -4464,7 +4677,7 @@ type PipelineReply struct {
 
 func (x *PipelineReply) Reset() {
 	*x = PipelineReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4689,7 @@ func (x *PipelineReply) String() string {
 func (*PipelineReply) ProtoMessage() {}
 
 func (x *PipelineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4702,7 @@ func (x *PipelineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineReply.ProtoReflect.Descriptor instead.
 func (*PipelineReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PipelineReply) GetId() uint64 {
@@ -4649,7 +4862,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4661,7 +4874,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4674,7 +4887,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Problem) GetCode() uint32 {
@@ -5099,7 +5312,7 @@ type NotEnoughReplicas struct {
 
 func (x *NotEnoughReplicas) Reset() {
 	*x = NotEnoughReplicas{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5324,7 @@ func (x *NotEnoughReplicas) String() string {
 func (*NotEnoughReplicas) ProtoMessage() {}
 
 func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5337,7 @@ func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotEnoughReplicas.ProtoReflect.Descriptor instead.
 func (*NotEnoughReplicas) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NotEnoughReplicas) GetNeeded() uint32 {
@@ -5172,7 +5385,7 @@ type Uncertain struct {
 
 func (x *Uncertain) Reset() {
 	*x = Uncertain{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5397,7 @@ func (x *Uncertain) String() string {
 func (*Uncertain) ProtoMessage() {}
 
 func (x *Uncertain) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5410,7 @@ func (x *Uncertain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uncertain.ProtoReflect.Descriptor instead.
 func (*Uncertain) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Uncertain) GetDot() *Dot {
@@ -5237,7 +5450,7 @@ type RequestIdReused struct {
 
 func (x *RequestIdReused) Reset() {
 	*x = RequestIdReused{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5249,7 +5462,7 @@ func (x *RequestIdReused) String() string {
 func (*RequestIdReused) ProtoMessage() {}
 
 func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5262,7 +5475,7 @@ func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestIdReused.ProtoReflect.Descriptor instead.
 func (*RequestIdReused) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 // The caller lacks a right (PERMISSION_DENIED) or is not authenticated (UNAUTHENTICATED). Nothing was
@@ -5282,7 +5495,7 @@ type MissingRight struct {
 
 func (x *MissingRight) Reset() {
 	*x = MissingRight{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5507,7 @@ func (x *MissingRight) String() string {
 func (*MissingRight) ProtoMessage() {}
 
 func (x *MissingRight) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5520,7 @@ func (x *MissingRight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingRight.ProtoReflect.Descriptor instead.
 func (*MissingRight) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MissingRight) GetPrincipal() string {
@@ -5342,7 +5555,7 @@ type Conflict struct {
 
 func (x *Conflict) Reset() {
 	*x = Conflict{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5354,7 +5567,7 @@ func (x *Conflict) String() string {
 func (*Conflict) ProtoMessage() {}
 
 func (x *Conflict) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5367,7 +5580,7 @@ func (x *Conflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conflict.ProtoReflect.Descriptor instead.
 func (*Conflict) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Conflict) GetRevision() string {
@@ -5390,7 +5603,7 @@ type LimitReached struct {
 
 func (x *LimitReached) Reset() {
 	*x = LimitReached{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5615,7 @@ func (x *LimitReached) String() string {
 func (*LimitReached) ProtoMessage() {}
 
 func (x *LimitReached) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5628,7 @@ func (x *LimitReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReached.ProtoReflect.Descriptor instead.
 func (*LimitReached) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LimitReached) GetWhat() string {
@@ -5459,7 +5672,7 @@ type SiblingLimit struct {
 
 func (x *SiblingLimit) Reset() {
 	*x = SiblingLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5684,7 @@ func (x *SiblingLimit) String() string {
 func (*SiblingLimit) ProtoMessage() {}
 
 func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5697,7 @@ func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiblingLimit.ProtoReflect.Descriptor instead.
 func (*SiblingLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SiblingLimit) GetSiblings() uint32 {
@@ -5537,7 +5750,7 @@ type OperandLimit struct {
 
 func (x *OperandLimit) Reset() {
 	*x = OperandLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5549,7 +5762,7 @@ func (x *OperandLimit) String() string {
 func (*OperandLimit) ProtoMessage() {}
 
 func (x *OperandLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5562,7 +5775,7 @@ func (x *OperandLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperandLimit.ProtoReflect.Descriptor instead.
 func (*OperandLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OperandLimit) GetOperands() uint32 {
@@ -5612,7 +5825,7 @@ type Stale struct {
 
 func (x *Stale) Reset() {
 	*x = Stale{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5837,7 @@ func (x *Stale) String() string {
 func (*Stale) ProtoMessage() {}
 
 func (x *Stale) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5850,7 @@ func (x *Stale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stale.ProtoReflect.Descriptor instead.
 func (*Stale) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Stale) GetMissing() []*Dot {
@@ -5663,7 +5876,7 @@ type Changed struct {
 
 func (x *Changed) Reset() {
 	*x = Changed{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5888,7 @@ func (x *Changed) String() string {
 func (*Changed) ProtoMessage() {}
 
 func (x *Changed) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5901,7 @@ func (x *Changed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Changed.ProtoReflect.Descriptor instead.
 func (*Changed) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Changed) GetContext() []byte {
@@ -5715,7 +5928,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5940,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5953,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DiskFull) GetNode() string {
@@ -5761,7 +5974,7 @@ type NotServing struct {
 
 func (x *NotServing) Reset() {
 	*x = NotServing{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5773,7 +5986,7 @@ func (x *NotServing) String() string {
 func (*NotServing) ProtoMessage() {}
 
 func (x *NotServing) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5786,7 +5999,7 @@ func (x *NotServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotServing.ProtoReflect.Descriptor instead.
 func (*NotServing) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *NotServing) GetNode() string {
@@ -5807,7 +6020,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +6032,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5832,7 +6045,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -5867,7 +6080,7 @@ type InvalidValue struct {
 
 func (x *InvalidValue) Reset() {
 	*x = InvalidValue{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5879,7 +6092,7 @@ func (x *InvalidValue) String() string {
 func (*InvalidValue) ProtoMessage() {}
 
 func (x *InvalidValue) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5892,7 +6105,7 @@ func (x *InvalidValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidValue.ProtoReflect.Descriptor instead.
 func (*InvalidValue) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *InvalidValue) GetKind() string {
@@ -5917,7 +6130,7 @@ type ContextRequired struct {
 
 func (x *ContextRequired) Reset() {
 	*x = ContextRequired{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6142,7 @@ func (x *ContextRequired) String() string {
 func (*ContextRequired) ProtoMessage() {}
 
 func (x *ContextRequired) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6155,7 @@ func (x *ContextRequired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRequired.ProtoReflect.Descriptor instead.
 func (*ContextRequired) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 // The node no longer has the value that the write is based on. Nothing was changed. Repeat the write with `base`.
@@ -5954,7 +6167,7 @@ type BaseNeeded struct {
 
 func (x *BaseNeeded) Reset() {
 	*x = BaseNeeded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5966,7 +6179,7 @@ func (x *BaseNeeded) String() string {
 func (*BaseNeeded) ProtoMessage() {}
 
 func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5979,7 +6192,7 @@ func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BaseNeeded.ProtoReflect.Descriptor instead.
 func (*BaseNeeded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 type InvalidContext struct {
@@ -5991,7 +6204,7 @@ type InvalidContext struct {
 
 func (x *InvalidContext) Reset() {
 	*x = InvalidContext{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6216,7 @@ func (x *InvalidContext) String() string {
 func (*InvalidContext) ProtoMessage() {}
 
 func (x *InvalidContext) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6229,7 @@ func (x *InvalidContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidContext.ProtoReflect.Descriptor instead.
 func (*InvalidContext) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *InvalidContext) GetReason() InvalidContext_Reason {
@@ -6035,7 +6248,7 @@ type UnknownKeyspace struct {
 
 func (x *UnknownKeyspace) Reset() {
 	*x = UnknownKeyspace{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6047,7 +6260,7 @@ func (x *UnknownKeyspace) String() string {
 func (*UnknownKeyspace) ProtoMessage() {}
 
 func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6060,7 +6273,7 @@ func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownKeyspace.ProtoReflect.Descriptor instead.
 func (*UnknownKeyspace) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UnknownKeyspace) GetKeyspace() string {
@@ -6079,7 +6292,7 @@ type Overloaded struct {
 
 func (x *Overloaded) Reset() {
 	*x = Overloaded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6304,7 @@ func (x *Overloaded) String() string {
 func (*Overloaded) ProtoMessage() {}
 
 func (x *Overloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6317,7 @@ func (x *Overloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overloaded.ProtoReflect.Descriptor instead.
 func (*Overloaded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Overloaded) GetRetryAfterMs() uint32 {
@@ -6124,7 +6337,7 @@ type KeyTooHot struct {
 
 func (x *KeyTooHot) Reset() {
 	*x = KeyTooHot{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6349,7 @@ func (x *KeyTooHot) String() string {
 func (*KeyTooHot) ProtoMessage() {}
 
 func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6362,7 @@ func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTooHot.ProtoReflect.Descriptor instead.
 func (*KeyTooHot) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *KeyTooHot) GetRetryAfterMs() uint32 {
@@ -6169,7 +6382,7 @@ type Late struct {
 
 func (x *Late) Reset() {
 	*x = Late{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6181,7 +6394,7 @@ func (x *Late) String() string {
 func (*Late) ProtoMessage() {}
 
 func (x *Late) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6194,7 +6407,7 @@ func (x *Late) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Late.ProtoReflect.Descriptor instead.
 func (*Late) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 type InvalidArgument struct {
@@ -6207,7 +6420,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6219,7 +6432,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6232,7 +6445,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -6259,7 +6472,7 @@ type Unresolved struct {
 
 func (x *Unresolved) Reset() {
 	*x = Unresolved{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6271,7 +6484,7 @@ func (x *Unresolved) String() string {
 func (*Unresolved) ProtoMessage() {}
 
 func (x *Unresolved) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6284,7 +6497,7 @@ func (x *Unresolved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unresolved.ProtoReflect.Descriptor instead.
 func (*Unresolved) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Unresolved) GetReason() string {
@@ -6307,7 +6520,7 @@ type ClockSkew struct {
 
 func (x *ClockSkew) Reset() {
 	*x = ClockSkew{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6319,7 +6532,7 @@ func (x *ClockSkew) String() string {
 func (*ClockSkew) ProtoMessage() {}
 
 func (x *ClockSkew) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6332,7 +6545,7 @@ func (x *ClockSkew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockSkew.ProtoReflect.Descriptor instead.
 func (*ClockSkew) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{65}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClockSkew) GetAheadMs() int64 {
@@ -6360,7 +6573,7 @@ type GetFrame_Chunk struct {
 
 func (x *GetFrame_Chunk) Reset() {
 	*x = GetFrame_Chunk{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[66]
+	mi := &file_merganser_v1_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6372,7 +6585,7 @@ func (x *GetFrame_Chunk) String() string {
 func (*GetFrame_Chunk) ProtoMessage() {}
 
 func (x *GetFrame_Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[66]
+	mi := &file_merganser_v1_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6705,7 +6918,28 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x14\n" +
 	"\x05reset\x18\x03 \x01(\bR\x05reset\x12!\n" +
 	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
-	"\x04more\x18\x05 \x01(\bR\x04more\"\xa1\x03\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\xfe\x01\n" +
+	"\x0eChangesRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x1a\n" +
+	"\bsegments\x18\x03 \x01(\rR\bsegments\x12\x18\n" +
+	"\asegment\x18\x04 \x01(\rR\asegment\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1c\n" +
+	"\await_ms\x18\x06 \x01(\rH\x00R\x06waitMs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\a \x01(\rR\ttimeoutMs\x12\x19\n" +
+	"\x05query\x18\b \x01(\fH\x01R\x05query\x88\x01\x01B\n" +
+	"\n" +
+	"\b_wait_msB\b\n" +
+	"\x06_query\"\xdb\x01\n" +
+	"\fChangesReply\x12,\n" +
+	"\x05items\x18\x01 \x03(\v2\x16.merganser.v1.ScanItemR\x05items\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x14\n" +
+	"\x05reset\x18\x03 \x01(\bR\x05reset\x12!\n" +
+	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\x12\x15\n" +
+	"\x06lag_ms\x18\x06 \x01(\x04R\x05lagMs\x12!\n" +
+	"\freset_reason\x18\a \x01(\tR\vresetReason\"\xa1\x03\n" +
 	"\n" +
 	"WriteReply\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12\x18\n" +
@@ -6932,7 +7166,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05State\x12\x13\n" +
 	"\x0fSTATE_NOT_FOUND\x10\x00\x12\x0f\n" +
 	"\vSTATE_FOUND\x10\x01\x12\x11\n" +
-	"\rSTATE_DELETED\x10\x022\x95\a\n" +
+	"\rSTATE_DELETED\x10\x022\xda\a\n" +
 	"\x02Kv\x127\n" +
 	"\x03Now\x12\x18.merganser.v1.NowRequest\x1a\x16.merganser.v1.NowReply\x127\n" +
 	"\x03Get\x12\x18.merganser.v1.GetRequest\x1a\x16.merganser.v1.GetReply\x12?\n" +
@@ -6943,7 +7177,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05Apply\x12\x1a.merganser.v1.ApplyRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
 	"\x05Query\x12\x1a.merganser.v1.QueryRequest\x1a\x18.merganser.v1.QueryReply\x12:\n" +
 	"\x04Scan\x12\x19.merganser.v1.ScanRequest\x1a\x17.merganser.v1.ScanReply\x12=\n" +
-	"\x05Watch\x12\x1a.merganser.v1.WatchRequest\x1a\x18.merganser.v1.WatchReply\x12F\n" +
+	"\x05Watch\x12\x1a.merganser.v1.WatchRequest\x1a\x18.merganser.v1.WatchReply\x12C\n" +
+	"\aChanges\x12\x1c.merganser.v1.ChangesRequest\x1a\x1a.merganser.v1.ChangesReply\x12F\n" +
 	"\n" +
 	"GetOutcome\x12\x1c.merganser.v1.OutcomeRequest\x1a\x1a.merganser.v1.OutcomeReply\x12F\n" +
 	"\bBatchGet\x12\x1d.merganser.v1.BatchGetRequest\x1a\x1b.merganser.v1.BatchGetReply\x12L\n" +
@@ -6965,7 +7200,7 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_merganser_v1_kv_proto_goTypes = []any{
 	(Want)(0),                  // 0: merganser.v1.Want
 	(State)(0),                 // 1: merganser.v1.State
@@ -7005,47 +7240,49 @@ var file_merganser_v1_kv_proto_goTypes = []any{
 	(*ScanItem)(nil),           // 35: merganser.v1.ScanItem
 	(*WatchRequest)(nil),       // 36: merganser.v1.WatchRequest
 	(*WatchReply)(nil),         // 37: merganser.v1.WatchReply
-	(*WriteReply)(nil),         // 38: merganser.v1.WriteReply
-	(*QueryAnswer)(nil),        // 39: merganser.v1.QueryAnswer
-	(*WriteMerge)(nil),         // 40: merganser.v1.WriteMerge
-	(*OutcomeRequest)(nil),     // 41: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 42: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 43: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 44: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 45: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 46: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 47: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 48: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 49: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 50: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 51: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 52: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 53: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 54: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 55: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 56: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 57: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 58: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 59: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 60: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 61: merganser.v1.Stale
-	(*Changed)(nil),            // 62: merganser.v1.Changed
-	(*DiskFull)(nil),           // 63: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 64: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 65: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 66: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 67: merganser.v1.ContextRequired
-	(*BaseNeeded)(nil),         // 68: merganser.v1.BaseNeeded
-	(*InvalidContext)(nil),     // 69: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 70: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 71: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 72: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 73: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 74: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 75: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 76: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 77: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 78: merganser.v1.Durability
+	(*ChangesRequest)(nil),     // 38: merganser.v1.ChangesRequest
+	(*ChangesReply)(nil),       // 39: merganser.v1.ChangesReply
+	(*WriteReply)(nil),         // 40: merganser.v1.WriteReply
+	(*QueryAnswer)(nil),        // 41: merganser.v1.QueryAnswer
+	(*WriteMerge)(nil),         // 42: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),     // 43: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),       // 44: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),    // 45: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),      // 46: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),         // 47: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),  // 48: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),          // 49: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),    // 50: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),       // 51: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),    // 52: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),      // 53: merganser.v1.PipelineReply
+	(*Problem)(nil),            // 54: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),  // 55: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),          // 56: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),    // 57: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),       // 58: merganser.v1.MissingRight
+	(*Conflict)(nil),           // 59: merganser.v1.Conflict
+	(*LimitReached)(nil),       // 60: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),       // 61: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),       // 62: merganser.v1.OperandLimit
+	(*Stale)(nil),              // 63: merganser.v1.Stale
+	(*Changed)(nil),            // 64: merganser.v1.Changed
+	(*DiskFull)(nil),           // 65: merganser.v1.DiskFull
+	(*NotServing)(nil),         // 66: merganser.v1.NotServing
+	(*TooLarge)(nil),           // 67: merganser.v1.TooLarge
+	(*InvalidValue)(nil),       // 68: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),    // 69: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),         // 70: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),     // 71: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),    // 72: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),         // 73: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),          // 74: merganser.v1.KeyTooHot
+	(*Late)(nil),               // 75: merganser.v1.Late
+	(*InvalidArgument)(nil),    // 76: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),         // 77: merganser.v1.Unresolved
+	(*ClockSkew)(nil),          // 78: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),     // 79: merganser.v1.GetFrame.Chunk
+	(Durability)(0),            // 80: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
 	11,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
@@ -7065,7 +7302,7 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	20,  // 14: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
 	22,  // 15: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
 	24,  // 16: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	77,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	79,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
 	14,  // 18: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
 	11,  // 19: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
 	5,   // 20: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
@@ -7084,108 +7321,111 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	35,  // 33: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
 	34,  // 34: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
 	24,  // 35: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	52,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	54,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
 	14,  // 37: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
 	35,  // 38: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
-	16,  // 39: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
-	22,  // 40: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	78,  // 41: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	40,  // 42: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
-	39,  // 43: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
-	1,   // 44: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
-	21,  // 45: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
-	16,  // 46: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	14,  // 47: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	7,   // 48: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	16,  // 49: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	22,  // 50: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	15,  // 51: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	45,  // 52: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	24,  // 53: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	52,  // 54: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	47,  // 55: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	26,  // 56: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	28,  // 57: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 58: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	49,  // 59: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	38,  // 60: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	52,  // 61: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	15,  // 62: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	26,  // 63: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	28,  // 64: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 65: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	30,  // 66: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	32,  // 67: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	41,  // 68: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	24,  // 69: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	38,  // 70: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	31,  // 71: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	52,  // 72: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	33,  // 73: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	42,  // 74: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	53,  // 75: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	54,  // 76: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	59,  // 77: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	65,  // 78: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	66,  // 79: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	67,  // 80: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	69,  // 81: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	70,  // 82: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	71,  // 83: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	74,  // 84: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	75,  // 85: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	76,  // 86: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	72,  // 87: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	73,  // 88: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	55,  // 89: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	60,  // 90: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	61,  // 91: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	63,  // 92: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	64,  // 93: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	62,  // 94: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	68,  // 95: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
-	57,  // 96: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	58,  // 97: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	56,  // 98: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	8,   // 99: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	9,   // 100: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	16,  // 101: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	22,  // 102: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	16,  // 103: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	10,  // 104: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	12,  // 105: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	15,  // 106: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	15,  // 107: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	26,  // 108: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	27,  // 109: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
-	28,  // 110: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	29,  // 111: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	30,  // 112: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	32,  // 113: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	36,  // 114: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	41,  // 115: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	43,  // 116: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	46,  // 117: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	50,  // 118: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	13,  // 119: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	24,  // 120: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	25,  // 121: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	38,  // 122: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	38,  // 123: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
-	38,  // 124: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	38,  // 125: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	31,  // 126: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	33,  // 127: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	37,  // 128: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	42,  // 129: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	44,  // 130: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	48,  // 131: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	51,  // 132: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	119, // [119:133] is the sub-list for method output_type
-	105, // [105:119] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	35,  // 39: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
+	16,  // 40: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
+	22,  // 41: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
+	80,  // 42: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	42,  // 43: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	41,  // 44: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
+	1,   // 45: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
+	21,  // 46: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	16,  // 47: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	14,  // 48: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	7,   // 49: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	16,  // 50: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	22,  // 51: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	15,  // 52: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	47,  // 53: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	24,  // 54: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	54,  // 55: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	49,  // 56: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	26,  // 57: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	28,  // 58: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 59: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	51,  // 60: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	40,  // 61: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	54,  // 62: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	15,  // 63: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	26,  // 64: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	28,  // 65: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	29,  // 66: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	30,  // 67: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	32,  // 68: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	43,  // 69: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	24,  // 70: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	40,  // 71: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	31,  // 72: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	54,  // 73: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	33,  // 74: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	44,  // 75: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	55,  // 76: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	56,  // 77: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	61,  // 78: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	67,  // 79: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	68,  // 80: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	69,  // 81: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	71,  // 82: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	72,  // 83: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	73,  // 84: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	76,  // 85: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	77,  // 86: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	78,  // 87: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	74,  // 88: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	75,  // 89: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	57,  // 90: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	62,  // 91: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	63,  // 92: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	65,  // 93: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	66,  // 94: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	64,  // 95: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	70,  // 96: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	59,  // 97: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	60,  // 98: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	58,  // 99: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	8,   // 100: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	9,   // 101: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	16,  // 102: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	22,  // 103: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	16,  // 104: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	10,  // 105: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	12,  // 106: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	15,  // 107: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	15,  // 108: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	26,  // 109: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	27,  // 110: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	28,  // 111: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	29,  // 112: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	30,  // 113: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	32,  // 114: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	36,  // 115: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	38,  // 116: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
+	43,  // 117: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	45,  // 118: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	48,  // 119: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	52,  // 120: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	13,  // 121: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	24,  // 122: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	25,  // 123: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	40,  // 124: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	40,  // 125: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	40,  // 126: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	40,  // 127: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	31,  // 128: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	33,  // 129: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	37,  // 130: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	39,  // 131: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
+	44,  // 132: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	46,  // 133: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	50,  // 134: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	53,  // 135: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	121, // [121:136] is the sub-list for method output_type
+	106, // [106:121] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -7217,24 +7457,25 @@ func file_merganser_v1_kv_proto_init() {
 	}
 	file_merganser_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[27].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[30].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[29].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[32].OneofWrappers = []any{
 		(*OutcomeRequest_RequestId)(nil),
 		(*OutcomeRequest_Dot)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[34].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[36].OneofWrappers = []any{
 		(*GetOutcome_Reply)(nil),
 		(*GetOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[36].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
 		(*WriteItem_Put)(nil),
 		(*WriteItem_Delete)(nil),
 		(*WriteItem_Apply)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
 		(*WriteOutcome_Reply)(nil),
 		(*WriteOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[39].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[41].OneofWrappers = []any{
 		(*PipelineRequest_Get)(nil),
 		(*PipelineRequest_Put)(nil),
 		(*PipelineRequest_Delete)(nil),
@@ -7243,7 +7484,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineRequest_Scan)(nil),
 		(*PipelineRequest_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[42].OneofWrappers = []any{
 		(*PipelineReply_Get)(nil),
 		(*PipelineReply_Write)(nil),
 		(*PipelineReply_Query)(nil),
@@ -7251,7 +7492,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineReply_Scan)(nil),
 		(*PipelineReply_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[41].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[43].OneofWrappers = []any{
 		(*Problem_NotEnoughReplicas)(nil),
 		(*Problem_Uncertain)(nil),
 		(*Problem_SiblingLimit)(nil),
@@ -7283,7 +7524,7 @@ func file_merganser_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   67,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

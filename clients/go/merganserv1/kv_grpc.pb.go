@@ -37,6 +37,7 @@ const (
 	Kv_Query_FullMethodName      = "/merganser.v1.Kv/Query"
 	Kv_Scan_FullMethodName       = "/merganser.v1.Kv/Scan"
 	Kv_Watch_FullMethodName      = "/merganser.v1.Kv/Watch"
+	Kv_Changes_FullMethodName    = "/merganser.v1.Kv/Changes"
 	Kv_GetOutcome_FullMethodName = "/merganser.v1.Kv/GetOutcome"
 	Kv_BatchGet_FullMethodName   = "/merganser.v1.Kv/BatchGet"
 	Kv_BatchWrite_FullMethodName = "/merganser.v1.Kv/BatchWrite"
@@ -72,6 +73,9 @@ type KvClient interface {
 	// Waits for changes to a key, a partition or a range of its sort keys. Call it again with each reply's
 	// cursor, and with the same cursor after an error.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (*WatchReply, error)
+	// Follows all changes of a keyspace that has a change feed (see `KeyspaceSettings.change_feed_ms`). Call it again
+	// with each reply's cursor, and with the same cursor after an error.
+	Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesReply, error)
 	// Looks up the outcome of a write that failed with `Uncertain` or got no response.
 	GetOutcome(ctx context.Context, in *OutcomeRequest, opts ...grpc.CallOption) (*OutcomeReply, error)
 	// Performs up to 1,000 gets and returns one outcome for each, in order. The reply is limited to 4 MiB, or
@@ -202,6 +206,16 @@ func (c *kvClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.Cal
 	return out, nil
 }
 
+func (c *kvClient) Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangesReply)
+	err := c.cc.Invoke(ctx, Kv_Changes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kvClient) GetOutcome(ctx context.Context, in *OutcomeRequest, opts ...grpc.CallOption) (*OutcomeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OutcomeReply)
@@ -274,6 +288,9 @@ type KvServer interface {
 	// Waits for changes to a key, a partition or a range of its sort keys. Call it again with each reply's
 	// cursor, and with the same cursor after an error.
 	Watch(context.Context, *WatchRequest) (*WatchReply, error)
+	// Follows all changes of a keyspace that has a change feed (see `KeyspaceSettings.change_feed_ms`). Call it again
+	// with each reply's cursor, and with the same cursor after an error.
+	Changes(context.Context, *ChangesRequest) (*ChangesReply, error)
 	// Looks up the outcome of a write that failed with `Uncertain` or got no response.
 	GetOutcome(context.Context, *OutcomeRequest) (*OutcomeReply, error)
 	// Performs up to 1,000 gets and returns one outcome for each, in order. The reply is limited to 4 MiB, or
@@ -324,6 +341,9 @@ func (UnimplementedKvServer) Scan(context.Context, *ScanRequest) (*ScanReply, er
 }
 func (UnimplementedKvServer) Watch(context.Context, *WatchRequest) (*WatchReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedKvServer) Changes(context.Context, *ChangesRequest) (*ChangesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Changes not implemented")
 }
 func (UnimplementedKvServer) GetOutcome(context.Context, *OutcomeRequest) (*OutcomeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetOutcome not implemented")
@@ -531,6 +551,24 @@ func _Kv_Watch_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kv_Changes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Changes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Changes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Changes(ctx, req.(*ChangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Kv_GetOutcome_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OutcomeRequest)
 	if err := dec(in); err != nil {
@@ -634,6 +672,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Watch",
 			Handler:    _Kv_Watch_Handler,
+		},
+		{
+			MethodName: "Changes",
+			Handler:    _Kv_Changes_Handler,
 		},
 		{
 			MethodName: "GetOutcome",

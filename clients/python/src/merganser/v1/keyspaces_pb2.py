@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from merganser.v1 import members_pb2 as merganser_dot_v1_dot_members__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cmerganser/v1/keyspaces.proto\x12\x0cmerganser.v1\x1a\x1amerganser/v1/members.proto\"\xa5\x05\n\x10KeyspaceSettings\x12\t\n\x01n\x18\x01 \x01(\r\x12\t\n\x01r\x18\x02 \x01(\r\x12\t\n\x01w\x18\x03 \x01(\r\x12\x0e\n\x06policy\x18\x04 \x01(\t\x12\x15\n\rplugin_config\x18\x05 \x01(\x0c\x12\x37\n\x10\x64\x65lete_semantics\x18\x06 \x01(\x0e\x32\x1d.merganser.v1.DeleteSemantics\x12,\n\ndurability\x18\x07 \x01(\x0e\x32\x18.merganser.v1.Durability\x12\x14\n\x0csiblings_max\x18\x08 \x01(\r\x12 \n\x13write_back_delay_ms\x18\t \x01(\rH\x00\x88\x01\x01\x12\x18\n\x10write_back_never\x18\n \x01(\x08\x12&\n\x07quorums\x18\x0b \x01(\x0e\x32\x15.merganser.v1.Quorums\x12\x13\n\x06ttl_ms\x18\x0c \x01(\x04H\x01\x88\x01\x01\x12\x14\n\x0ckey_rate_max\x18\r \x01(\r\x12\x33\n\x0eon_unvalidated\x18\x14 \x01(\x0e\x32\x1b.merganser.v1.OnUnvalidated\x12\x15\n\rplugin_budget\x18\x15 \x01(\r\x12\x16\n\tancestors\x18\x16 \x01(\rH\x02\x88\x01\x01\x12\x1c\n\x0f\x63onflict_log_ms\x18\x17 \x01(\x04H\x03\x88\x01\x01\x12,\n\ncompaction\x18\x18 \x01(\x0e\x32\x18.merganser.v1.Compaction\x12$\n\x06\x63opies\x18\x19 \x03(\x0b\x32\x14.merganser.v1.Copies\x12\"\n\x05merge\x18\x1a \x01(\x0e\x32\x13.merganser.v1.MergeB\x16\n\x14_write_back_delay_msB\t\n\x07_ttl_msB\x0c\n\n_ancestorsB\x12\n\x10_conflict_log_ms\"\xce\x02\n\x08Keyspace\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\x14\n\x0cpolicy_epoch\x18\x03 \x01(\x04\x12\x13\n\x0bplugin_hash\x18\x04 \x01(\x0c\x12(\n\x08prepared\x18\x05 \x01(\x0b\x32\x16.merganser.v1.Prepared\x12\x10\n\x08revision\x18\x06 \x01(\t\x12\x0c\n\x04thin\x18\x07 \x01(\x08\x12\x10\n\x08warnings\x18\x08 \x03(\t\x12\x1b\n\x13restorable_until_ms\x18\t \x01(\x04\x12\x32\n\x0e\x66ormer_plugins\x18\n \x03(\x0b\x32\x1a.merganser.v1.FormerPlugin\x12\x11\n\trestoring\x18\x0b \x01(\t\x12\x17\n\x0fprevious_policy\x18\x0c \x01(\t\"*\n\x0c\x46ormerPlugin\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04hash\x18\x02 \x01(\x0c\"*\n\x08Prepared\x12\r\n\x05ready\x18\x01 \x03(\t\x12\x0f\n\x07waiting\x18\x02 \x03(\t\"v\n\x15\x43reateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\x1d\n\x15\x61llow_unlawful_plugin\x18\x03 \x01(\x08\"\xe9\x01\n\x15UpdateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\r\n\x05reset\x18\x03 \x03(\t\x12\x13\n\x0bif_revision\x18\x04 \x01(\t\x12\x1c\n\x14\x66orce_lattice_change\x18\x05 \x01(\x08\x12\x1d\n\x15\x66orget_former_plugins\x18\x06 \x01(\x08\x12\x1d\n\x15\x61llow_unlawful_plugin\x18\x07 \x01(\x08\x12\x10\n\x08rollback\x18\x08 \x01(\x08\"\"\n\x12GetKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\":\n\x14ListKeyspacesRequest\x12\x0f\n\x07\x64ropped\x18\x01 \x01(\x08\x12\x11\n\trestoring\x18\x02 \x01(\x08\"C\n\x13\x44ropKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07keep_ms\x18\x02 \x01(\x04\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"&\n\x16RestoreKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x17TruncateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"9\n\rKeyspaceReply\x12(\n\x08keyspace\x18\x01 \x01(\x0b\x32\x16.merganser.v1.Keyspace\"?\n\x12ListKeyspacesReply\x12)\n\tkeyspaces\x18\x01 \x03(\x0b\x32\x16.merganser.v1.Keyspace*z\n\x0f\x44\x65leteSemantics\x12 \n\x1c\x44\x45LETE_SEMANTICS_UPDATE_WINS\x10\x00\x12 \n\x1c\x44\x45LETE_SEMANTICS_DELETE_WINS\x10\x01\x12#\n\x1f\x44\x45LETE_SEMANTICS_PLUGIN_DECIDES\x10\x02*O\n\nDurability\x12\x13\n\x0f\x44URABILITY_SYNC\x10\x00\x12\x17\n\x13\x44URABILITY_INTERVAL\x10\x01\x12\x13\n\x0f\x44URABILITY_NONE\x10\x02*?\n\x05Merge\x12\x15\n\x11MERGE_UNSPECIFIED\x10\x00\x12\x0e\n\nMERGE_READ\x10\x01\x12\x0f\n\x0bMERGE_WRITE\x10\x02*\\\n\nCompaction\x12\x1a\n\x16\x43OMPACTION_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x43OMPACTION_SIZE_TIERED\x10\x01\x12\x16\n\x12\x43OMPACTION_LEVELED\x10\x02*c\n\rOnUnvalidated\x12\x1e\n\x1aON_UNVALIDATED_UNSPECIFIED\x10\x00\x12\x17\n\x13ON_UNVALIDATED_KEEP\x10\x01\x12\x19\n\x15ON_UNVALIDATED_REFUSE\x10\x02*J\n\x07Quorums\x12\x17\n\x13QUORUMS_UNSPECIFIED\x10\x00\x12\x12\n\x0eQUORUMS_SLOPPY\x10\x01\x12\x12\n\x0eQUORUMS_STRICT\x10\x02\x32\x9d\x04\n\tKeyspaces\x12J\n\x06\x43reate\x12#.merganser.v1.CreateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12J\n\x06Update\x12#.merganser.v1.UpdateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12\x44\n\x03Get\x12 .merganser.v1.GetKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12L\n\x04List\x12\".merganser.v1.ListKeyspacesRequest\x1a .merganser.v1.ListKeyspacesReply\x12\x46\n\x04\x44rop\x12!.merganser.v1.DropKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12L\n\x07Restore\x12$.merganser.v1.RestoreKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12N\n\x08Truncate\x12%.merganser.v1.TruncateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReplyB=\n\x0cmerganser.v1B\x13KeyspacesOuterClassZ\x18merganser/v1;merganserv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cmerganser/v1/keyspaces.proto\x12\x0cmerganser.v1\x1a\x1amerganser/v1/members.proto\"\xd5\x05\n\x10KeyspaceSettings\x12\t\n\x01n\x18\x01 \x01(\r\x12\t\n\x01r\x18\x02 \x01(\r\x12\t\n\x01w\x18\x03 \x01(\r\x12\x0e\n\x06policy\x18\x04 \x01(\t\x12\x15\n\rplugin_config\x18\x05 \x01(\x0c\x12\x37\n\x10\x64\x65lete_semantics\x18\x06 \x01(\x0e\x32\x1d.merganser.v1.DeleteSemantics\x12,\n\ndurability\x18\x07 \x01(\x0e\x32\x18.merganser.v1.Durability\x12\x14\n\x0csiblings_max\x18\x08 \x01(\r\x12 \n\x13write_back_delay_ms\x18\t \x01(\rH\x00\x88\x01\x01\x12\x18\n\x10write_back_never\x18\n \x01(\x08\x12&\n\x07quorums\x18\x0b \x01(\x0e\x32\x15.merganser.v1.Quorums\x12\x13\n\x06ttl_ms\x18\x0c \x01(\x04H\x01\x88\x01\x01\x12\x14\n\x0ckey_rate_max\x18\r \x01(\r\x12\x33\n\x0eon_unvalidated\x18\x14 \x01(\x0e\x32\x1b.merganser.v1.OnUnvalidated\x12\x15\n\rplugin_budget\x18\x15 \x01(\r\x12\x16\n\tancestors\x18\x16 \x01(\rH\x02\x88\x01\x01\x12\x1c\n\x0f\x63onflict_log_ms\x18\x17 \x01(\x04H\x03\x88\x01\x01\x12,\n\ncompaction\x18\x18 \x01(\x0e\x32\x18.merganser.v1.Compaction\x12$\n\x06\x63opies\x18\x19 \x03(\x0b\x32\x14.merganser.v1.Copies\x12\"\n\x05merge\x18\x1a \x01(\x0e\x32\x13.merganser.v1.Merge\x12\x1b\n\x0e\x63hange_feed_ms\x18\x1b \x01(\x04H\x04\x88\x01\x01\x42\x16\n\x14_write_back_delay_msB\t\n\x07_ttl_msB\x0c\n\n_ancestorsB\x12\n\x10_conflict_log_msB\x11\n\x0f_change_feed_ms\"\xce\x02\n\x08Keyspace\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\x14\n\x0cpolicy_epoch\x18\x03 \x01(\x04\x12\x13\n\x0bplugin_hash\x18\x04 \x01(\x0c\x12(\n\x08prepared\x18\x05 \x01(\x0b\x32\x16.merganser.v1.Prepared\x12\x10\n\x08revision\x18\x06 \x01(\t\x12\x0c\n\x04thin\x18\x07 \x01(\x08\x12\x10\n\x08warnings\x18\x08 \x03(\t\x12\x1b\n\x13restorable_until_ms\x18\t \x01(\x04\x12\x32\n\x0e\x66ormer_plugins\x18\n \x03(\x0b\x32\x1a.merganser.v1.FormerPlugin\x12\x11\n\trestoring\x18\x0b \x01(\t\x12\x17\n\x0fprevious_policy\x18\x0c \x01(\t\"*\n\x0c\x46ormerPlugin\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04hash\x18\x02 \x01(\x0c\"*\n\x08Prepared\x12\r\n\x05ready\x18\x01 \x03(\t\x12\x0f\n\x07waiting\x18\x02 \x03(\t\"v\n\x15\x43reateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\x1d\n\x15\x61llow_unlawful_plugin\x18\x03 \x01(\x08\"\xe9\x01\n\x15UpdateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08settings\x18\x02 \x01(\x0b\x32\x1e.merganser.v1.KeyspaceSettings\x12\r\n\x05reset\x18\x03 \x03(\t\x12\x13\n\x0bif_revision\x18\x04 \x01(\t\x12\x1c\n\x14\x66orce_lattice_change\x18\x05 \x01(\x08\x12\x1d\n\x15\x66orget_former_plugins\x18\x06 \x01(\x08\x12\x1d\n\x15\x61llow_unlawful_plugin\x18\x07 \x01(\x08\x12\x10\n\x08rollback\x18\x08 \x01(\x08\"\"\n\x12GetKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\":\n\x14ListKeyspacesRequest\x12\x0f\n\x07\x64ropped\x18\x01 \x01(\x08\x12\x11\n\trestoring\x18\x02 \x01(\x08\"C\n\x13\x44ropKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07keep_ms\x18\x02 \x01(\x04\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"&\n\x16RestoreKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x17TruncateKeyspaceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"9\n\rKeyspaceReply\x12(\n\x08keyspace\x18\x01 \x01(\x0b\x32\x16.merganser.v1.Keyspace\"?\n\x12ListKeyspacesReply\x12)\n\tkeyspaces\x18\x01 \x03(\x0b\x32\x16.merganser.v1.Keyspace*z\n\x0f\x44\x65leteSemantics\x12 \n\x1c\x44\x45LETE_SEMANTICS_UPDATE_WINS\x10\x00\x12 \n\x1c\x44\x45LETE_SEMANTICS_DELETE_WINS\x10\x01\x12#\n\x1f\x44\x45LETE_SEMANTICS_PLUGIN_DECIDES\x10\x02*O\n\nDurability\x12\x13\n\x0f\x44URABILITY_SYNC\x10\x00\x12\x17\n\x13\x44URABILITY_INTERVAL\x10\x01\x12\x13\n\x0f\x44URABILITY_NONE\x10\x02*?\n\x05Merge\x12\x15\n\x11MERGE_UNSPECIFIED\x10\x00\x12\x0e\n\nMERGE_READ\x10\x01\x12\x0f\n\x0bMERGE_WRITE\x10\x02*\\\n\nCompaction\x12\x1a\n\x16\x43OMPACTION_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x43OMPACTION_SIZE_TIERED\x10\x01\x12\x16\n\x12\x43OMPACTION_LEVELED\x10\x02*c\n\rOnUnvalidated\x12\x1e\n\x1aON_UNVALIDATED_UNSPECIFIED\x10\x00\x12\x17\n\x13ON_UNVALIDATED_KEEP\x10\x01\x12\x19\n\x15ON_UNVALIDATED_REFUSE\x10\x02*J\n\x07Quorums\x12\x17\n\x13QUORUMS_UNSPECIFIED\x10\x00\x12\x12\n\x0eQUORUMS_SLOPPY\x10\x01\x12\x12\n\x0eQUORUMS_STRICT\x10\x02\x32\x9d\x04\n\tKeyspaces\x12J\n\x06\x43reate\x12#.merganser.v1.CreateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12J\n\x06Update\x12#.merganser.v1.UpdateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12\x44\n\x03Get\x12 .merganser.v1.GetKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12L\n\x04List\x12\".merganser.v1.ListKeyspacesRequest\x1a .merganser.v1.ListKeyspacesReply\x12\x46\n\x04\x44rop\x12!.merganser.v1.DropKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12L\n\x07Restore\x12$.merganser.v1.RestoreKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReply\x12N\n\x08Truncate\x12%.merganser.v1.TruncateKeyspaceRequest\x1a\x1b.merganser.v1.KeyspaceReplyB=\n\x0cmerganser.v1B\x13KeyspacesOuterClassZ\x18merganser/v1;merganserv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,44 +23,44 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'merganser.v1.keyspaces_pb2'
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014merganser.v1B\023KeyspacesOuterClassZ\030merganser/v1;merganserv1'
-  _globals['_DELETESEMANTICS']._serialized_start=1920
-  _globals['_DELETESEMANTICS']._serialized_end=2042
-  _globals['_DURABILITY']._serialized_start=2044
-  _globals['_DURABILITY']._serialized_end=2123
-  _globals['_MERGE']._serialized_start=2125
-  _globals['_MERGE']._serialized_end=2188
-  _globals['_COMPACTION']._serialized_start=2190
-  _globals['_COMPACTION']._serialized_end=2282
-  _globals['_ONUNVALIDATED']._serialized_start=2284
-  _globals['_ONUNVALIDATED']._serialized_end=2383
-  _globals['_QUORUMS']._serialized_start=2385
-  _globals['_QUORUMS']._serialized_end=2459
+  _globals['_DELETESEMANTICS']._serialized_start=1968
+  _globals['_DELETESEMANTICS']._serialized_end=2090
+  _globals['_DURABILITY']._serialized_start=2092
+  _globals['_DURABILITY']._serialized_end=2171
+  _globals['_MERGE']._serialized_start=2173
+  _globals['_MERGE']._serialized_end=2236
+  _globals['_COMPACTION']._serialized_start=2238
+  _globals['_COMPACTION']._serialized_end=2330
+  _globals['_ONUNVALIDATED']._serialized_start=2332
+  _globals['_ONUNVALIDATED']._serialized_end=2431
+  _globals['_QUORUMS']._serialized_start=2433
+  _globals['_QUORUMS']._serialized_end=2507
   _globals['_KEYSPACESETTINGS']._serialized_start=75
-  _globals['_KEYSPACESETTINGS']._serialized_end=752
-  _globals['_KEYSPACE']._serialized_start=755
-  _globals['_KEYSPACE']._serialized_end=1089
-  _globals['_FORMERPLUGIN']._serialized_start=1091
-  _globals['_FORMERPLUGIN']._serialized_end=1133
-  _globals['_PREPARED']._serialized_start=1135
-  _globals['_PREPARED']._serialized_end=1177
-  _globals['_CREATEKEYSPACEREQUEST']._serialized_start=1179
-  _globals['_CREATEKEYSPACEREQUEST']._serialized_end=1297
-  _globals['_UPDATEKEYSPACEREQUEST']._serialized_start=1300
-  _globals['_UPDATEKEYSPACEREQUEST']._serialized_end=1533
-  _globals['_GETKEYSPACEREQUEST']._serialized_start=1535
-  _globals['_GETKEYSPACEREQUEST']._serialized_end=1569
-  _globals['_LISTKEYSPACESREQUEST']._serialized_start=1571
-  _globals['_LISTKEYSPACESREQUEST']._serialized_end=1629
-  _globals['_DROPKEYSPACEREQUEST']._serialized_start=1631
-  _globals['_DROPKEYSPACEREQUEST']._serialized_end=1698
-  _globals['_RESTOREKEYSPACEREQUEST']._serialized_start=1700
-  _globals['_RESTOREKEYSPACEREQUEST']._serialized_end=1738
-  _globals['_TRUNCATEKEYSPACEREQUEST']._serialized_start=1740
-  _globals['_TRUNCATEKEYSPACEREQUEST']._serialized_end=1794
-  _globals['_KEYSPACEREPLY']._serialized_start=1796
-  _globals['_KEYSPACEREPLY']._serialized_end=1853
-  _globals['_LISTKEYSPACESREPLY']._serialized_start=1855
-  _globals['_LISTKEYSPACESREPLY']._serialized_end=1918
-  _globals['_KEYSPACES']._serialized_start=2462
-  _globals['_KEYSPACES']._serialized_end=3003
+  _globals['_KEYSPACESETTINGS']._serialized_end=800
+  _globals['_KEYSPACE']._serialized_start=803
+  _globals['_KEYSPACE']._serialized_end=1137
+  _globals['_FORMERPLUGIN']._serialized_start=1139
+  _globals['_FORMERPLUGIN']._serialized_end=1181
+  _globals['_PREPARED']._serialized_start=1183
+  _globals['_PREPARED']._serialized_end=1225
+  _globals['_CREATEKEYSPACEREQUEST']._serialized_start=1227
+  _globals['_CREATEKEYSPACEREQUEST']._serialized_end=1345
+  _globals['_UPDATEKEYSPACEREQUEST']._serialized_start=1348
+  _globals['_UPDATEKEYSPACEREQUEST']._serialized_end=1581
+  _globals['_GETKEYSPACEREQUEST']._serialized_start=1583
+  _globals['_GETKEYSPACEREQUEST']._serialized_end=1617
+  _globals['_LISTKEYSPACESREQUEST']._serialized_start=1619
+  _globals['_LISTKEYSPACESREQUEST']._serialized_end=1677
+  _globals['_DROPKEYSPACEREQUEST']._serialized_start=1679
+  _globals['_DROPKEYSPACEREQUEST']._serialized_end=1746
+  _globals['_RESTOREKEYSPACEREQUEST']._serialized_start=1748
+  _globals['_RESTOREKEYSPACEREQUEST']._serialized_end=1786
+  _globals['_TRUNCATEKEYSPACEREQUEST']._serialized_start=1788
+  _globals['_TRUNCATEKEYSPACEREQUEST']._serialized_end=1842
+  _globals['_KEYSPACEREPLY']._serialized_start=1844
+  _globals['_KEYSPACEREPLY']._serialized_end=1901
+  _globals['_LISTKEYSPACESREPLY']._serialized_start=1903
+  _globals['_LISTKEYSPACESREPLY']._serialized_end=1966
+  _globals['_KEYSPACES']._serialized_start=2510
+  _globals['_KEYSPACES']._serialized_end=3051
 # @@protoc_insertion_point(module_scope)

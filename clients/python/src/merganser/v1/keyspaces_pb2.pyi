@@ -62,7 +62,7 @@ QUORUMS_SLOPPY: Quorums
 QUORUMS_STRICT: Quorums
 
 class KeyspaceSettings(_message.Message):
-    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors", "conflict_log_ms", "compaction", "copies", "merge")
+    __slots__ = ("n", "r", "w", "policy", "plugin_config", "delete_semantics", "durability", "siblings_max", "write_back_delay_ms", "write_back_never", "quorums", "ttl_ms", "key_rate_max", "on_unvalidated", "plugin_budget", "ancestors", "conflict_log_ms", "compaction", "copies", "merge", "change_feed_ms")
     N_FIELD_NUMBER: _ClassVar[int]
     R_FIELD_NUMBER: _ClassVar[int]
     W_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +83,7 @@ class KeyspaceSettings(_message.Message):
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
     MERGE_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_FEED_MS_FIELD_NUMBER: _ClassVar[int]
     n: int
     r: int
     w: int
@@ -103,7 +104,8 @@ class KeyspaceSettings(_message.Message):
     compaction: Compaction
     copies: _containers.RepeatedCompositeFieldContainer[_members_pb2.Copies]
     merge: Merge
-    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ..., copies: _Optional[_Iterable[_Union[_members_pb2.Copies, _Mapping]]] = ..., merge: _Optional[_Union[Merge, str]] = ...) -> None: ...
+    change_feed_ms: int
+    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ..., copies: _Optional[_Iterable[_Union[_members_pb2.Copies, _Mapping]]] = ..., merge: _Optional[_Union[Merge, str]] = ..., change_feed_ms: _Optional[int] = ...) -> None: ...
 
 class Keyspace(_message.Message):
     __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms", "former_plugins", "restoring", "previous_policy")

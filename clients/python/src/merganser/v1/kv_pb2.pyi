@@ -546,6 +546,44 @@ class WatchReply(_message.Message):
     more: bool
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ...) -> None: ...
 
+class ChangesRequest(_message.Message):
+    __slots__ = ("keyspace", "cursor", "segments", "segment", "limit", "wait_ms", "timeout_ms", "query")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    SEGMENTS_FIELD_NUMBER: _ClassVar[int]
+    SEGMENT_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    cursor: bytes
+    segments: int
+    segment: int
+    limit: int
+    wait_ms: int
+    timeout_ms: int
+    query: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ...) -> None: ...
+
+class ChangesReply(_message.Message):
+    __slots__ = ("items", "cursor", "reset", "listing_done", "more", "lag_ms", "reset_reason")
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    LISTING_DONE_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    RESET_REASON_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[ScanItem]
+    cursor: bytes
+    reset: bool
+    listing_done: bool
+    more: bool
+    lag_ms: int
+    reset_reason: str
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ..., lag_ms: _Optional[int] = ..., reset_reason: _Optional[str] = ...) -> None: ...
+
 class WriteReply(_message.Message):
     __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer")
     DOT_FIELD_NUMBER: _ClassVar[int]

@@ -64,6 +64,11 @@ class KvStub(object):
                 request_serializer=merganser_dot_v1_dot_kv__pb2.WatchRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_kv__pb2.WatchReply.FromString,
                 )
+        self.Changes = channel.unary_unary(
+                '/merganser.v1.Kv/Changes',
+                request_serializer=merganser_dot_v1_dot_kv__pb2.ChangesRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_kv__pb2.ChangesReply.FromString,
+                )
         self.GetOutcome = channel.unary_unary(
                 '/merganser.v1.Kv/GetOutcome',
                 request_serializer=merganser_dot_v1_dot_kv__pb2.OutcomeRequest.SerializeToString,
@@ -164,6 +169,14 @@ class KvServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Changes(self, request, context):
+        """Follows all changes of a keyspace that has a change feed (see `KeyspaceSettings.change_feed_ms`). Call it again
+        with each reply's cursor, and with the same cursor after an error.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetOutcome(self, request, context):
         """Looks up the outcome of a write that failed with `Uncertain` or got no response.
         """
@@ -247,6 +260,11 @@ def add_KvServicer_to_server(servicer, server):
                     servicer.Watch,
                     request_deserializer=merganser_dot_v1_dot_kv__pb2.WatchRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_kv__pb2.WatchReply.SerializeToString,
+            ),
+            'Changes': grpc.unary_unary_rpc_method_handler(
+                    servicer.Changes,
+                    request_deserializer=merganser_dot_v1_dot_kv__pb2.ChangesRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_kv__pb2.ChangesReply.SerializeToString,
             ),
             'GetOutcome': grpc.unary_unary_rpc_method_handler(
                     servicer.GetOutcome,
@@ -445,6 +463,23 @@ class Kv(object):
         return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Watch',
             merganser_dot_v1_dot_kv__pb2.WatchRequest.SerializeToString,
             merganser_dot_v1_dot_kv__pb2.WatchReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Changes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Kv/Changes',
+            merganser_dot_v1_dot_kv__pb2.ChangesRequest.SerializeToString,
+            merganser_dot_v1_dot_kv__pb2.ChangesReply.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

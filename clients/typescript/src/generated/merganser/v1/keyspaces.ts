@@ -80,6 +80,7 @@ export interface KeyspaceSettings {
   compaction: Compaction;
   copies: Copies[];
   merge: Merge;
+  changeFeedMs?: bigint | undefined;
 }
 
 export interface Keyspace {
@@ -178,6 +179,7 @@ function createBaseKeyspaceSettings(): KeyspaceSettings {
     compaction: 0,
     copies: [],
     merge: 0,
+    changeFeedMs: undefined,
   };
 }
 
@@ -248,6 +250,12 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     }
     if (message.merge !== 0) {
       writer.uint32(208).int32(message.merge);
+    }
+    if (message.changeFeedMs !== undefined) {
+      if (BigInt.asUintN(64, message.changeFeedMs) !== message.changeFeedMs) {
+        throw new globalThis.Error("value provided for field message.changeFeedMs of type uint64 too large");
+      }
+      writer.uint32(216).uint64(message.changeFeedMs);
     }
     return writer;
   },
@@ -425,6 +433,14 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
             message.merge = reader.int32() as any;
             continue;
           }
+          case 27: {
+            if (tag !== 216) {
+              break;
+            }
+
+            message.changeFeedMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -464,6 +480,9 @@ export const KeyspaceSettings: MessageFns<KeyspaceSettings> = {
     message.compaction = object.compaction ?? 0;
     message.copies = object.copies?.map((e) => Copies.fromPartial(e)) || [];
     message.merge = object.merge ?? 0;
+    message.changeFeedMs = (object.changeFeedMs !== undefined && object.changeFeedMs !== null)
+      ? BigInt(object.changeFeedMs)
+      : undefined;
     return message;
   },
 };

@@ -339,6 +339,27 @@ export interface WatchReply {
   more: boolean;
 }
 
+export interface ChangesRequest {
+  keyspace: string;
+  cursor: Buffer;
+  segments: number;
+  segment: number;
+  limit: number;
+  waitMs?: number | undefined;
+  timeoutMs: number;
+  query?: Buffer | undefined;
+}
+
+export interface ChangesReply {
+  items: ScanItem[];
+  cursor: Buffer;
+  reset: boolean;
+  listingDone: boolean;
+  more: boolean;
+  lagMs: bigint;
+  resetReason: string;
+}
+
 export interface WriteReply {
   dot: Dot | undefined;
   context: Buffer;
@@ -4239,6 +4260,292 @@ export const WatchReply: MessageFns<WatchReply> = {
   },
 };
 
+function createBaseChangesRequest(): ChangesRequest {
+  return {
+    keyspace: "",
+    cursor: Buffer.alloc(0),
+    segments: 0,
+    segment: 0,
+    limit: 0,
+    waitMs: undefined,
+    timeoutMs: 0,
+    query: undefined,
+  };
+}
+
+export const ChangesRequest: MessageFns<ChangesRequest> = {
+  encode(message: ChangesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== "") {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.cursor.length !== 0) {
+      writer.uint32(18).bytes(message.cursor);
+    }
+    if (message.segments !== 0) {
+      writer.uint32(24).uint32(message.segments);
+    }
+    if (message.segment !== 0) {
+      writer.uint32(32).uint32(message.segment);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(40).uint32(message.limit);
+    }
+    if (message.waitMs !== undefined) {
+      writer.uint32(48).uint32(message.waitMs);
+    }
+    if (message.timeoutMs !== 0) {
+      writer.uint32(56).uint32(message.timeoutMs);
+    }
+    if (message.query !== undefined) {
+      writer.uint32(66).bytes(message.query);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChangesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChangesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cursor = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.segments = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.segment = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.query = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ChangesRequest>): ChangesRequest {
+    return ChangesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ChangesRequest>): ChangesRequest {
+    const message = createBaseChangesRequest();
+    message.keyspace = object.keyspace ?? "";
+    message.cursor = object.cursor ?? Buffer.alloc(0);
+    message.segments = object.segments ?? 0;
+    message.segment = object.segment ?? 0;
+    message.limit = object.limit ?? 0;
+    message.waitMs = object.waitMs ?? undefined;
+    message.timeoutMs = object.timeoutMs ?? 0;
+    message.query = object.query ?? undefined;
+    return message;
+  },
+};
+
+function createBaseChangesReply(): ChangesReply {
+  return {
+    items: [],
+    cursor: Buffer.alloc(0),
+    reset: false,
+    listingDone: false,
+    more: false,
+    lagMs: 0n,
+    resetReason: "",
+  };
+}
+
+export const ChangesReply: MessageFns<ChangesReply> = {
+  encode(message: ChangesReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      ScanItem.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.cursor.length !== 0) {
+      writer.uint32(18).bytes(message.cursor);
+    }
+    if (message.reset !== false) {
+      writer.uint32(24).bool(message.reset);
+    }
+    if (message.listingDone !== false) {
+      writer.uint32(32).bool(message.listingDone);
+    }
+    if (message.more !== false) {
+      writer.uint32(40).bool(message.more);
+    }
+    if (message.lagMs !== 0n) {
+      if (BigInt.asUintN(64, message.lagMs) !== message.lagMs) {
+        throw new globalThis.Error("value provided for field message.lagMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.lagMs);
+    }
+    if (message.resetReason !== "") {
+      writer.uint32(58).string(message.resetReason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChangesReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChangesReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(ScanItem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cursor = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.reset = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.listingDone = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.more = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lagMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.resetReason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ChangesReply>): ChangesReply {
+    return ChangesReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ChangesReply>): ChangesReply {
+    const message = createBaseChangesReply();
+    message.items = object.items?.map((e) => ScanItem.fromPartial(e)) || [];
+    message.cursor = object.cursor ?? Buffer.alloc(0);
+    message.reset = object.reset ?? false;
+    message.listingDone = object.listingDone ?? false;
+    message.more = object.more ?? false;
+    message.lagMs = (object.lagMs !== undefined && object.lagMs !== null) ? BigInt(object.lagMs) : 0n;
+    message.resetReason = object.resetReason ?? "";
+    return message;
+  },
+};
+
 function createBaseWriteReply(): WriteReply {
   return {
     dot: undefined,
@@ -7720,6 +8027,15 @@ export const KvService = {
     responseSerialize: (value: WatchReply): Buffer => Buffer.from(WatchReply.encode(value).finish()),
     responseDeserialize: (value: Buffer): WatchReply => WatchReply.decode(value),
   },
+  changes: {
+    path: "/merganser.v1.Kv/Changes" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ChangesRequest): Buffer => Buffer.from(ChangesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ChangesRequest => ChangesRequest.decode(value),
+    responseSerialize: (value: ChangesReply): Buffer => Buffer.from(ChangesReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ChangesReply => ChangesReply.decode(value),
+  },
   getOutcome: {
     path: "/merganser.v1.Kv/GetOutcome" as const,
     requestStream: false as const,
@@ -7769,6 +8085,7 @@ export interface KvServer extends UntypedServiceImplementation {
   query: handleUnaryCall<QueryRequest, QueryReply>;
   scan: handleUnaryCall<ScanRequest, ScanReply>;
   watch: handleUnaryCall<WatchRequest, WatchReply>;
+  changes: handleUnaryCall<ChangesRequest, ChangesReply>;
   getOutcome: handleUnaryCall<OutcomeRequest, OutcomeReply>;
   batchGet: handleUnaryCall<BatchGetRequest, BatchGetReply>;
   batchWrite: handleUnaryCall<BatchWriteRequest, BatchWriteReply>;
@@ -7885,6 +8202,21 @@ export interface KvClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: WatchReply) => void,
+  ): ClientUnaryCall;
+  changes(
+    request: ChangesRequest,
+    callback: (error: ServiceError | null, response: ChangesReply) => void,
+  ): ClientUnaryCall;
+  changes(
+    request: ChangesRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ChangesReply) => void,
+  ): ClientUnaryCall;
+  changes(
+    request: ChangesRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ChangesReply) => void,
   ): ClientUnaryCall;
   getOutcome(
     request: OutcomeRequest,
