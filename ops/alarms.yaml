@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces."
           advice: "notices_range_lost: All replicas of some keys were damaged or came back empty. The log event keys_may_be_lost names the keyspaces. Restore a backup, or write the keys again."
+      - alert: MerganserChangeLogTrimmed
+        expr: "increase(merganser_change_log_early_trims_total[1h]) > 0 or (merganser_change_log_early_trims_total > 0 unless merganser_change_log_early_trims_total offset 1h)"
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} keeps changes for less than their retention, so consumers of a change feed may be reset."
+          advice: "change_log_early_trims: A change log lost entries before their retention ended, so consumers that were behind must list their keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention with merganser keyspace set NAME --change-feed, or add nodes."
       - alert: MerganserDiskLies
         expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or (merganser_notices_corrupt_record_total > 0 unless merganser_notices_corrupt_record_total offset 1d) or increase(merganser_storage_folds_refused_total[1d]) > 0 or (merganser_storage_folds_refused_total > 0 unless merganser_storage_folds_refused_total offset 1d)"
         for: 0m
