@@ -184,6 +184,16 @@ fn a_waiting_request_ends_soon_after_a_change() {
 }
 
 #[test]
+fn another_keyspace_does_not_disturb_a_first_request() {
+    let mut cluster = lww(3);
+    cluster.holds = |_, message| matches!(message, Message::Log(..));
+    let ticket = cluster.send(1, Consumer::new().request());
+    cluster.keyspace("other", Policy::Lww);
+    cluster.release();
+    assert!(matches!(&cluster.outcomes[&ticket], Outcome::Changes(reply) if reply.listing_done));
+}
+
+#[test]
 fn changes_cost_no_more_in_a_larger_keyspace() {
     let records_read = |keys| {
         let mut cluster = lww(3);

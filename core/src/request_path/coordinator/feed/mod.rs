@@ -305,8 +305,14 @@ impl Coordinator {
 
     /// Makes the consumers that wait or poll send their requests again, so that they are authorized and checked anew.
     pub(super) fn release_consumers(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
-        let is_idle = |request: &FeedRequest| matches!(request.stage, Stage::Waiting | Stage::Polling { .. });
-        for (op, mut request) in self.feeds.requests.extract_if(.., |_, request| is_idle(request)) {
+        let is_released = |request: &FeedRequest| {
+            let entry = cluster_view.metadata_service.by_id(request.entry.id);
+            // A request that begins a listing has no cursor to return, so it goes on if it can.
+            let goes_on =
+                request.reset.is_some() && entry.is_some_and(|it| it.revision == request.entry.revision);
+            matches!(request.stage, Stage::Waiting | Stage::Polling { .. }) && !goes_on
+        };
+        for (op, mut request) in self.feeds.requests.extract_if(.., |_, request| is_released(request)) {
             ctx.clear_timer(request.due, Timer::Feed(op));
             if request.reset.is_some() {
                 request.origin.refuse(ctx, cluster_view, overloaded());
