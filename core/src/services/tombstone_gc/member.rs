@@ -246,7 +246,14 @@ impl TombstoneGc {
         let now = ctx.now.min(cluster_view.membership.wall_time(ctx.now));
         let agrees = held.is_some_and(|held| {
             let is_due = held.collectable_at().is_some_and(|at| at <= now);
-            held.digest() == outline.digest() && (subject.action != GcAction::Remove || is_due)
+            match (&subject.action, &held, &outline) {
+                // Only some replicas may have joined the fragments before they expired. Repair cannot even that out,
+                // because this round's markers cover both forms.
+                (GcAction::Remove, KeyState::Lattice(held), KeyState::Lattice(proposed)) => {
+                    is_due && held.epoch == proposed.epoch && held.seen() == proposed.seen()
+                }
+                (action, ..) => held.digest() == outline.digest() && (*action != GcAction::Remove || is_due),
+            }
         });
         request.confirmed[index] &= agrees && self.is_quiescent(ctx, cluster_view, target, of.1);
         request.unread = request.unread.map(|unread| unread.saturating_sub(1));
