@@ -95,7 +95,8 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     assert!(refused.contains("upgrade b, c first"), "{refused}");
     let refused = cluster.output_of(&["user", "add", "ada", "operator"]).await;
     assert!(refused.contains("merganser cluster finalize"), "{refused}");
-    let create_yjs = ["keyspace", "create", "pads", "--policy", "yjs"];
+    // An attempt can time out while the nodes compile the plugin, and still take effect.
+    let create_yjs = ["keyspace", "create", "pads", "--policy", "yjs", "--if-absent"];
     let refused = cluster.output_of(&create_yjs).await;
     assert!(refused.contains("yjs needs protocol 8"), "{refused}");
     for (node, settings) in [(1, LATER), (2, LATER), (0, EARLIER), (2, EARLIER), (0, LATER), (2, LATER)] {
