@@ -162,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} keeps changes for less than their retention, so consumers of a change feed may be reset."
-          advice: "change_log_early_trims: A change log lost entries before their retention ended, so consumers that were behind must list their keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention with merganser keyspace set NAME --change-feed, or add nodes."
+          advice: "change_log_early_trims: A change log lost entries before their retention ended, so consumers that were behind must list their keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention with merganser keyspace set NAME --change-feed 1h, or add nodes."
       - alert: MerganserDiskLies
         expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or (merganser_notices_corrupt_record_total > 0 unless merganser_notices_corrupt_record_total offset 1d) or increase(merganser_storage_folds_refused_total[1d]) > 0 or (merganser_storage_folds_refused_total > 0 unless merganser_storage_folds_refused_total offset 1d)"
         for: 0m

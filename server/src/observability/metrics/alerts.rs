@@ -488,7 +488,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "0",
         "A change log lost entries before their retention ended, so consumers that were behind must list their \
          keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention \
-         with `merganser keyspace set NAME --change-feed`, or add nodes.",
+         with `merganser keyspace set NAME --change-feed 1h`, or add nodes.",
         Some(alert(
             "ChangeLogTrimmed",
             happened!("change_log_early_trims", "1h"),
