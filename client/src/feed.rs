@@ -123,13 +123,13 @@ impl Feed {
         self
     }
 
-    /// Streams the events. The stream ends only after an error, which is either permanent or a failure to start.
-    /// Drop it to stop.
+    /// Streams the events. The stream ends only after an error, which is either permanent or a failure to reach any
+    /// node at the start. Drop it to stop.
     pub fn events(self) -> impl Stream<Item = Result<FeedEvent, Error>> + Send + Unpin + 'static {
         // Any node can serve a feed. This spreads the segments over the nodes.
         let place = Bytes::copy_from_slice(&self.request.segment.to_be_bytes());
         let poller = Poller::new(self.keyspace.clone(), place);
-        let consumer = Consumer { feed: self, poller, steps: VecDeque::new() };
+        let consumer = Consumer { feed: self, poller, steps: VecDeque::new(), was_reset: false };
         Box::pin(stream::try_unfold(consumer, |mut consumer| async {
             Ok(Some((consumer.next().await?, consumer)))
         }))
@@ -148,6 +148,7 @@ struct Consumer {
     feed: Feed,
     poller: Poller,
     steps: VecDeque<Step>,
+    was_reset: bool,
 }
 
 impl Consumer {
@@ -158,7 +159,11 @@ impl Consumer {
         };
         // The cursor has not passed these steps, so the next poll repeats them. Without a cursor, that is a reset.
         self.steps.clear();
-        let can_repeat = self.feed.allows_reset || !self.feed.request.cursor.is_empty();
+        let can_repeat = self.feed.allows_reset || !self.feed.request.cursor.is_empty() || !self.was_reset;
+        // A node has accepted the request. A listing needs all nodes, so one that is down must not be fatal.
+        if matches!(error, Error::NotEnoughReplicas { .. }) {
+            self.poller.count_as_started();
+        }
         if self.poller.survives(&error) && can_repeat {
             Ok(FeedEvent::Interrupted(error))
         } else {
@@ -207,6 +212,7 @@ impl Consumer {
                 );
                 return Err(Error::InvalidArgument { field: "cursor".into(), reason });
             }
+            self.was_reset = true;
             self.steps.push_back(Step::Event(FeedEvent::Reset { reason: reply.reset_reason }));
         }
         for item in reply.items {

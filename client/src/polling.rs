@@ -83,6 +83,11 @@ impl Poller {
         Ok(reply)
     }
 
+    /// Makes a poller that has had no reply outlast failures too.
+    pub(crate) fn count_as_started(&mut self) {
+        self.source = Source::Lost;
+    }
+
     /// Leaves the current node, and returns whether to go on: a permanent error or a failure to start is final.
     pub(crate) fn survives(&mut self, error: &Error) -> bool {
         let has_started = !matches!(mem::replace(&mut self.source, Source::Lost), Source::Unknown);

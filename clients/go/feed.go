@@ -3,6 +3,7 @@ package merganser
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -89,6 +90,7 @@ type consumer struct {
 	poller
 	message    *pb.ChangesRequest
 	allowReset bool
+	wasReset   bool
 	emit       func(FeedEvent) bool // returns whether the caller wants more
 }
 
@@ -97,7 +99,11 @@ func (c *consumer) run(ctx context.Context) error {
 	for {
 		more, err := c.advance(ctx)
 		// The next poll repeats the unfinished reply. Without a cursor, that is a reset.
-		canRepeat := c.allowReset || len(c.message.Cursor) > 0
+		canRepeat := c.allowReset || len(c.message.Cursor) > 0 || !c.wasReset
+		// A node has accepted the request. A listing needs all nodes, so one that is down must not be fatal.
+		if errors.Is(err, ErrNotEnoughReplicas) {
+			c.started = true
+		}
 		if err != nil && c.survives(ctx, err) && canRepeat {
 			more, err = c.emit(FeedEvent{Type: FeedInterrupted, Err: err}), nil
 		}
@@ -120,6 +126,7 @@ func (c *consumer) advance(ctx context.Context) (more bool, err error) {
 		}
 		// The caller may now discard its keys, so no later poll may continue from the old cursor.
 		c.message.Cursor = nil
+		c.wasReset = true
 		if !c.emit(FeedEvent{Type: FeedReset, Reason: reply.GetResetReason()}) {
 			return false, nil
 		}

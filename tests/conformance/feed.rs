@@ -101,6 +101,11 @@ pub(crate) async fn failures_lose_nothing(driver: &mut Driver, script: &Script) 
     same!(follow(driver, saved.clone()).await?, "a=1 @1 @2 !overloaded b=1 @3");
     same!(polls(script), ["saved/0", "1/60000", "1/0", "2/60000", "2/0", "2/0", "2/0"]);
 
+    // A listing waits for a node that is down, even at the start.
+    let refused = "not_enough_replicas";
+    answer(script, &[refused, refused, "overloaded", "overloaded", "reset done @1"]);
+    same!(follow(driver, json!({})).await?, "!not_enough_replicas !overloaded reset listing_done @1");
+
     answer(script, &["more @1", "unknown_keyspace", "unknown_keyspace"]);
     same!(driver.code(changes(saved)).await?, "unknown_keyspace");
     Ok(())

@@ -187,7 +187,9 @@ impl Error {
                 "check that a node is running at that address and whether it uses TLS, or specify \
                  other addresses",
             ),
-            Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or use a smaller quorum",
+            Error::NotEnoughReplicas { .. } => {
+                "wait for nodes to come back, or use a smaller quorum if the request takes one"
+            }
             Error::NoMajority { .. } => {
                 "key reads and writes are not affected; start the other voters, or if they are \
                  permanently lost, see `merganser cluster recover --help`"

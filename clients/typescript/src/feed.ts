@@ -1,7 +1,7 @@
 // The change feed of a keyspace, as an iterator of events.
 
 import type { Entry } from "./entry.js";
-import { InvalidArgument, type MerganserError } from "./errors.js";
+import { InvalidArgument, type MerganserError, NotEnoughReplicas } from "./errors.js";
 import { typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type KeyParts, orEmpty, wholeNumber } from "./input.js";
@@ -44,6 +44,7 @@ export async function* changes(store: Store, options: FeedOptions): AsyncGenerat
     query: optionalQuery(options.query),
   });
   const poller = new Poller(store, options);
+  let wasReset = false;
 
   for (;;) {
     try {
@@ -57,6 +58,7 @@ export async function* changes(store: Store, options: FeedOptions): AsyncGenerat
         }
         // The caller may now discard its keys, so no later poll may continue from the old cursor.
         request.cursor = Buffer.alloc(0);
+        wasReset = true;
         yield { type: "reset", reason: reply.resetReason };
       }
       for (const item of reply.items) {
@@ -69,7 +71,9 @@ export async function* changes(store: Store, options: FeedOptions): AsyncGenerat
       yield { type: "checkpoint", cursor: reply.cursor, caughtUp: !reply.more, lagMs: Number(reply.lagMs) };
     } catch (error) {
       // The next poll repeats the unfinished reply. Without a cursor, that is a reset.
-      const canRepeat = allowReset === true || request.cursor.length > 0;
+      const canRepeat = allowReset === true || request.cursor.length > 0 || !wasReset;
+      // A node has accepted the request. A listing needs all nodes, so one that is down must not be fatal.
+      if (error instanceof NotEnoughReplicas) poller.hasStarted = true;
       if (!poller.survives(error) || !canRepeat) throw error;
       yield { type: "interrupted", error: typed(error) };
     }

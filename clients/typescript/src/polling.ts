@@ -18,7 +18,8 @@ export class Poller {
   readonly #store: Store;
   readonly #options: ReadOptions;
   #node: Link | undefined;
-  #hasStarted = false;
+  /** Whether the poller outlasts failures. The first reply sets it. */
+  hasStarted = false;
 
   constructor(store: Store, options: ReadOptions) {
     this.#store = store;
@@ -33,7 +34,7 @@ export class Poller {
       const timed = { ...request, waitMs, timeoutMs: nodeTimeoutMs(attempt) };
       const reply = await link.poll(method, timed, { ...attempt, deadline: attempt.deadline + waitMs });
       this.#node = link;
-      this.#hasStarted = true;
+      this.hasStarted = true;
       return reply;
     };
     const node = this.#node;
@@ -47,7 +48,7 @@ export class Poller {
       }
     }
     // The pollers of a failed node should not all move at once.
-    if (this.#hasStarted) await wait(100 + 400 * Math.random(), signal);
+    if (this.hasStarted) await wait(100 + 400 * Math.random(), signal);
     return cluster.run({
       kind: "read",
       limits: cluster.begin(this.#options),
@@ -58,7 +59,7 @@ export class Poller {
   /** Leaves the current node, and returns whether to go on: a permanent error or a failure to start is final. */
   survives(error: unknown): boolean {
     this.#node = undefined;
-    return this.#hasStarted && isRetryable(typed(error));
+    return this.hasStarted && isRetryable(typed(error));
   }
 
   /** Returns the state of an item, with a get if it did not fit into the reply. */

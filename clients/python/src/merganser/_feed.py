@@ -55,6 +55,7 @@ class Feed(Handle[Mode]):
         self._scope = scope
         self._request = request
         self._allow_reset = allow_reset
+        self._was_reset = False
         self._poller = Poller(scope, _CHANGES, request)
         # The rest of the last reply. A large item is read only in its turn, so at most one is in memory.
         self._steps: deque[kv.ScanItem | Reset | ListingDone | Checkpoint] = deque()
@@ -95,7 +96,12 @@ class Feed(Handle[Mode]):
             # The cursor has not passed these steps, so the next poll repeats them. Without a cursor, that is
             # a reset.
             self._steps.clear()
-            if self._poller.survives(error) and (self._allow_reset or self._request.cursor):
+            can_repeat = self._allow_reset or self._request.cursor or not self._was_reset
+            # A node has accepted the request. A listing needs all nodes, so one that is down must not be
+            # fatal.
+            if isinstance(error, errors.NotEnoughReplicas):
+                self._poller.started = True
+            if self._poller.survives(error) and can_repeat:
                 return Interrupted(error)
             self.close()
             raise
@@ -126,6 +132,7 @@ class Feed(Handle[Mode]):
                 )
             # The caller may now discard its keys, so no later poll may continue from the old cursor.
             self._request.cursor = b""
+            self._was_reset = True
             self._steps.append(Reset(reply.reset_reason))
         self._steps.extend(reply.items)
         if reply.listing_done:

@@ -32,7 +32,7 @@ class Poller(Generic[Reply]):
         self._scope = scope
         self._method = method
         self._request = request
-        self._started = False
+        self.started = False
         self._cancel: Callable[[], object] = lambda: None
         self._node: Node | None = None
 
@@ -53,7 +53,7 @@ class Poller(Generic[Reply]):
                     raise
                 cluster.note_failure(node, error)
                 self._node = None
-        if self._started:
+        if self.started:
             # The pollers of a failed node should not all move at once.
             await cluster.pause(0.1 + 0.4 * jitter())
         return await cluster.read(self._poll_node, self._scope.timeout)
@@ -61,7 +61,7 @@ class Poller(Generic[Reply]):
     def survives(self, error: errors.Error) -> bool:
         """Leaves the current node, and returns whether to go on: only a started poller outlasts an outage."""
         self._node = None
-        return self._started and is_retryable(error)
+        return self.started and is_retryable(error)
 
     async def read(self, item: kv.ScanItem) -> kv.GetReply:
         """Returns the state of an item, with a get if it did not fit into the reply."""
@@ -83,5 +83,5 @@ class Poller(Generic[Reply]):
 
         self._request.wait_ms, self._request.timeout_ms = wait * 1000, timeout_ms(limit)
         reply = await node.transport.poll(self._method, self._request, wait + limit, on_sent)
-        self._node, self._started = node, True
+        self._node, self.started = node, True
         return reply

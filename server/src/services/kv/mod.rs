@@ -338,6 +338,14 @@ impl Kv for KvService {
             .await?
         {
             Outcome::Changes(reply) => Ok(Response::new(convert::changed(reply, &self.shared.directory))),
+            // The usual advice, a lower consistency level, does not apply.
+            Outcome::Failed(failure @ Problem::NotEnoughReplicas { needed, reachable, .. }) => {
+                let message = format!(
+                    "not enough replicas: {needed} needed, {reachable} reachable; a listing needs every node of \
+                     the datacenter, and changes need a majority; `merganser cluster status` shows which are down"
+                );
+                Err(problem::status(v1::Problem { message, ..problem::of(&failure, &self.shared.directory) }))
+            }
             other => Err(unexpected(self.answer(other))),
         }
     }
