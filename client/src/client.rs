@@ -11,16 +11,17 @@ use crate::{
     routing::{Target, Topology},
     shared::Shared,
 };
-use futures::{StreamExt, stream::FuturesUnordered};
 use merganser_proto::v1::{PatchRequest, pipeline_reply::Outcome, pipeline_request::Request};
 use parking_lot::Mutex;
 use rand::Rng;
 use std::{
     fmt,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 use tokio::time::Instant;
@@ -240,7 +241,7 @@ impl Client {
         let hedged = times.hedged && repeat == RetryMode::Read && candidates.len() > 1;
         let mut fate = WriteAttempts::default();
         let mut attempts = 0;
-        let mut in_flight = FuturesUnordered::new();
+        let mut in_flight = Vec::new();
         let mut next = NextAttempt::At(0, Instant::now());
         // The node of the earliest attempt in flight, until it responds.
         let mut silent = None;
@@ -255,21 +256,21 @@ impl Client {
             let alone = in_flight.is_empty();
             let (candidate, began, outcome) = tokio::select! {
                 biased;
-                Some(ended) = in_flight.next() => ended,
+                ended = first_to_end(&mut in_flight) => ended,
                 candidate = self.when_due(next, candidates.len()) => {
                     let began = Instant::now();
                     let remaining = deadline.duration_since(began);
                     let limit = if std::mem::take(&mut is_slow) { remaining } else { remaining.min(times.attempt) };
                     attempts += 1;
-                    let asked = self.attempt(&candidates[candidate], limit, &attempt);
                     // A hedged attempt is dropped whenever the first one wins, which says nothing about its node.
                     let link = if alone { self.shared.link(&candidates[candidate]).ok() } else { None };
-                    in_flight.push(async move {
+                    let attempt = &attempt;
+                    in_flight.push(Box::pin(async move {
                         let unanswered = Unanswered { link, began };
-                        let outcome = asked.await;
+                        let outcome = self.attempt(&candidates[candidate], limit, attempt).await;
                         unanswered.dismiss();
                         (candidate, began, outcome)
-                    });
+                    }));
                     // At most two attempts of a request are in flight.
                     next = NextAttempt::None;
                     if alone {
@@ -394,6 +395,22 @@ impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("seeds", &self.shared.seeds.read().all()).finish_non_exhaustive()
     }
+}
+
+/// Waits for the first of the attempts to end, and removes it. Without attempts, it waits forever.
+///
+/// `FuturesUnordered` would wake itself after each poll. A caller's `join_all` or `buffer_unordered` yields when that
+/// happens, so its requests would be sent two at a time instead of together.
+fn first_to_end<F: Future>(attempts: &mut Vec<Pin<Box<F>>>) -> impl Future<Output = F::Output> {
+    std::future::poll_fn(|context| {
+        for index in 0..attempts.len() {
+            if let Poll::Ready(output) = attempts[index].as_mut().poll(context) {
+                attempts.remove(index);
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
+    })
 }
 
 /// Returns the timeout to send to a node. It is slightly shorter than the client's own, so that the node's

@@ -260,7 +260,7 @@ impl Link {
         let mut time = self.time.lock().await;
         let known = match *time {
             Some(known) if !known.is_stale() => known,
-            older => match (self.fetch_time().await, older) {
+            older => match (Box::pin(self.fetch_time()).await, older) {
                 (Ok(fetched), _) => *time.insert(fetched),
                 (Err(_), Some(older)) if !older.is_too_old() => older,
                 (Err(error), _) => return Err(error),
@@ -301,6 +301,8 @@ impl Link {
         }
     }
 
+    /// The futures of gRPC calls take kilobytes. They are boxed, because each move of a pipelined request's future would
+    /// otherwise copy them too.
     async fn send(&self, request: Request, traceparent: &str) -> Result<Outcome, Error> {
         let get = match &request {
             Request::Get(get) => Some(get.clone()),
@@ -308,11 +310,11 @@ impl Link {
         };
         let outcome = match &self.pipeline {
             Some(pipeline) => self.pipelined(pipeline, request, traceparent).await,
-            None => self.unary(request, traceparent).await,
+            None => Box::pin(self.unary(request, traceparent)).await,
         };
         match (outcome, get) {
             (Err(error), Some(get)) if is_reply_too_large(&error) => {
-                self.get_stream(get, traceparent).await.map(Outcome::Get)
+                Box::pin(self.get_stream(get, traceparent)).await.map(Outcome::Get)
             }
             (outcome, _) => outcome,
         }
@@ -361,7 +363,7 @@ impl Link {
         };
         let outcome = match delivery {
             Some(result) => result?,
-            None => self.unary(request, traceparent).await?,
+            None => Box::pin(self.unary(request, traceparent)).await?,
         };
         pipeline.record(&outcome);
         Ok(outcome)

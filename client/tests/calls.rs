@@ -267,6 +267,23 @@ async fn pipelined_replies_find_their_requests_in_any_order() {
 }
 
 #[tokio::test]
+async fn one_poll_of_join_all_starts_all_requests() {
+    let [node] = nodes(["a"]).await;
+    let carts = pipelined(std::slice::from_ref(&node)).await.keyspace("carts");
+    carts.get("opens the stream").await.unwrap();
+    // `join_all` yields when its futures wake themselves, and the requests would then be sent one by one.
+    let started = std::cell::Cell::new(0);
+    let get = async |_| {
+        started.set(started.get() + 1);
+        carts.get("k").await
+    };
+    let mut all = std::pin::pin!(futures::future::try_join_all((0..64).map(get)));
+    assert!(futures::poll!(&mut all).is_pending());
+    assert_eq!(started.get(), 64);
+    assert_eq!(all.await.unwrap().len(), 64);
+}
+
+#[tokio::test]
 async fn a_pipeline_that_breaks_is_opened_again_and_the_write_keeps_its_id() {
     let [node] = nodes(["a"]).await;
     let carts = pipelined(std::slice::from_ref(&node)).await.keyspace("carts");
