@@ -2,6 +2,7 @@ package merganser
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -169,6 +170,8 @@ func (s *stream) write(ctx context.Context, call pb.Kv_PipelineClient) {
 		case <-ctx.Done():
 			return
 		}
+		// The scheduler runs a woken goroutine next. Yielding lets other callers add their requests to the same write.
+		runtime.Gosched()
 		for message := s.next(ctx); message != nil; message = s.next(ctx) {
 			// Unknown fields are written as they are.
 			encoded := &pb.PipelineRequest{}
