@@ -16,17 +16,35 @@ use std::{
 const FILE_BYTES: usize = 8 << 20;
 const WRITE_BYTES: usize = 1 << 10;
 
+/// A temporary file for timing syncs.
+pub(crate) struct SyncedFile {
+    file: File,
+    offset: u64,
+}
+
+impl SyncedFile {
+    pub(crate) fn create(dir: &Path) -> Result<SyncedFile> {
+        let file = tempfile::tempfile_in(dir)?;
+        file.write_all_at(&vec![1; FILE_BYTES], 0)?;
+        file.sync_all()?;
+        Ok(SyncedFile { file, offset: 0 })
+    }
+
+    /// Returns how long the next overwrite and its sync took.
+    pub(crate) fn write_and_sync(&mut self) -> Result<Duration> {
+        let began = Instant::now();
+        self.file.write_all_at(&[2; WRITE_BYTES], self.offset)?;
+        self.file.sync_data()?;
+        self.offset = (self.offset + WRITE_BYTES as u64) % FILE_BYTES as u64;
+        Ok(began.elapsed())
+    }
+}
+
 /// Measures sync latency for `time` with `writers` threads, each writing its own file.
 pub(crate) fn sync_latency(dir: &Path, writers: usize, time: Duration) -> Result<Latency> {
-    let root = tempfile::Builder::new().prefix("merganser-bench-").tempdir_in(dir)?;
     let mut all = Latency::histogram();
     std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..writers)
-            .map(|writer| {
-                let file = root.path().join(writer.to_string());
-                scope.spawn(move || write(&file, time))
-            })
-            .collect();
+        let threads: Vec<_> = (0..writers).map(|_| scope.spawn(|| write(dir, time))).collect();
         for thread in threads {
             let found = thread.join().expect("the writer does not panic")?;
             all.add(found).context("failed to merge histograms")?;
@@ -35,20 +53,11 @@ pub(crate) fn sync_latency(dir: &Path, writers: usize, time: Duration) -> Result
     })
 }
 
-fn write(path: &Path, time: Duration) -> Result<Histogram<u64>> {
-    let file = File::create(path)?;
-    file.write_all_at(&vec![1; FILE_BYTES], 0)?;
-    file.sync_all()?;
-    let mut found = Latency::histogram();
-    let bytes = [2; WRITE_BYTES];
+fn write(dir: &Path, time: Duration) -> Result<Histogram<u64>> {
+    let (mut file, mut found) = (SyncedFile::create(dir)?, Latency::histogram());
     let ends = Instant::now() + time;
-    let mut offset = 0;
     while Instant::now() < ends {
-        let began = Instant::now();
-        file.write_all_at(&bytes, offset)?;
-        file.sync_data()?;
-        found.saturating_record(began.elapsed().as_nanos() as u64);
-        offset = (offset + WRITE_BYTES as u64) % FILE_BYTES as u64;
+        found.saturating_record(file.write_and_sync()?.as_nanos() as u64);
     }
     Ok(found)
 }

@@ -159,14 +159,8 @@ enum Command {
         how: RunOptions,
     },
     /// Run the same puts and gets against Merganser, etcd and Valkey or Redis, and print Markdown tables.
-    Compare {
-        /// Directory for the servers' data; it must be on a disk, not in memory.
-        #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
-        dir: PathBuf,
-        #[command(flatten)]
-        times: Times,
-    },
-    /// Measure atomic keyspaces beside etcd: cost per request, contention, and the pause after a kill.
+    Compare(compare::Compare),
+    /// Measure atomic keyspaces under contention, and their pause after a kill beside etcd's.
     Atomic {
         /// Directory for the servers' data; it must be on a disk, not in memory.
         #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
@@ -229,7 +223,7 @@ pub fn main() -> Result<()> {
 async fn run(command: Command) -> Result<()> {
     match command {
         Command::Floor { value_bytes } => baseline::serve(value_bytes).await,
-        Command::Compare { dir, times } => compare::run(Settings { dir, times }).await,
+        Command::Compare(compare) => compare.run().await,
         Command::Atomic { dir, times } => compare::atomic::run(Settings { dir, times }).await,
         Command::Timeline(timeline) => timeline.run().await,
         Command::Outage { outage, how } => {

@@ -312,7 +312,7 @@ async fn open_loop(load: Rc<Load>, rate: u32) {
 }
 
 /// Sends each request's scheduled start time when that time arrives.
-fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
+pub(crate) fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
     let began = Instant::now();
     for number in 0_u64.. {
         let intended = began + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));

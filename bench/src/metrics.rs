@@ -3,7 +3,7 @@
 
 use crate::{
     point::Point,
-    process::{Machine, Usage},
+    process::{self, Machine, Usage},
 };
 use hdrhistogram::Histogram;
 use merganser_client::proto::Metric;
@@ -127,6 +127,15 @@ pub(crate) struct UsageSample {
 }
 
 impl UsageSample {
+    /// Samples the servers with these process ids.
+    pub(crate) fn take(pids: &[u32]) -> anyhow::Result<UsageSample> {
+        Ok(UsageSample {
+            servers: process::usage(pids)?,
+            client: process::usage(&[std::process::id()])?,
+            machine: process::machine()?,
+        })
+    }
+
     /// Returns the share of the machine's CPU time that other processes used since `earlier`.
     pub(crate) fn others_share(&self, earlier: &UsageSample) -> f64 {
         let ours = self.servers.since(&earlier.servers).cpu_us + self.client.since(&earlier.client).cpu_us;

@@ -71,6 +71,21 @@ pub(crate) fn machine() -> Result<Machine> {
     machine_of(&stat).context("/proc/stat is not as expected")
 }
 
+/// Describes the machine, for example as `2 CPUs (AMD EPYC), 24 GiB of memory, Linux 6.12`.
+pub(crate) fn hardware() -> Result<String> {
+    let field = |file: &str, name: &str| -> Result<String> {
+        let text = fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?;
+        let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.split_once(':')?.1.trim()));
+        Ok(value.unwrap_or("unknown").to_owned())
+    };
+    let (cpus, model) = (std::thread::available_parallelism()?, field("/proc/cpuinfo", "model name")?);
+    let memory_kib: f64 = field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse()?;
+    let (memory_gib, release) =
+        (memory_kib / f64::from(1 << 20), fs::read_to_string("/proc/sys/kernel/osrelease")?);
+    let kernel: Vec<&str> = release.trim().split('.').take(2).collect();
+    Ok(format!("{cpus} CPUs ({model}), {memory_gib:.0} GiB of memory, Linux {}", kernel.join(".")))
+}
+
 impl Usage {
     /// Returns the usage between `earlier` and this sample.
     pub(crate) fn since(&self, earlier: &Usage) -> Usage {

@@ -124,7 +124,7 @@ pub(crate) async fn measure(settings: Settings, only: &str) -> Result<Report> {
         progress.inc(1);
     }
     progress.finish_and_clear();
-    Ok(Report { machine: machine(), seconds, disk_one_writer, disk_three_writers, rows })
+    Ok(Report { machine: crate::process::hardware()?, seconds, disk_one_writer, disk_three_writers, rows })
 }
 
 impl Report {
@@ -295,18 +295,6 @@ fn thousands(number: f64) -> String {
         text.push(digit);
     }
     text
-}
-
-/// Describes the machine, as in `2 × Some CPU, Linux 6.1`.
-fn machine() -> String {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let cpuinfo = read("/proc/cpuinfo");
-    let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    let model = model.map_or("CPU", |(_, model)| model.trim());
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let release = read("/proc/sys/kernel/osrelease");
-    let release = release.split(['-', '\n']).next().unwrap_or_default();
-    format!("{cpus} × {model}, Linux {release}; servers and load generator share them")
 }
 
 #[cfg(test)]

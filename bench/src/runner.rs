@@ -242,7 +242,7 @@ pub(crate) async fn observe(
     tokio::time::sleep(Duration::from_secs(times.warm_up)).await;
     let counted_before = counted().await?;
     // Process usage is available only on Linux, and not for a remote cluster.
-    let sample = || (!pids.is_empty()).then(|| sample(pids)).transpose();
+    let sample = || (!pids.is_empty()).then(|| UsageSample::take(pids)).transpose();
     let before = sample()?;
     let began = Instant::now();
     load.start_recording();
@@ -306,14 +306,6 @@ fn metrics(
         puts: both.then(|| Latency::of(&stats.puts)),
         costs,
         nodes,
-    })
-}
-
-fn sample(pids: &[u32]) -> Result<UsageSample> {
-    Ok(UsageSample {
-        servers: process::usage(pids)?,
-        client: process::usage(&[std::process::id()])?,
-        machine: process::machine()?,
     })
 }
 

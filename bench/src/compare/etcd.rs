@@ -1,8 +1,8 @@
-//! A three-member etcd cluster with default settings, and the calls of its API that the comparisons need.
+//! A three-member etcd cluster with default settings but for its quota, and the calls of its API that the comparisons need.
 //!
 //! Clients are spread over the members, and reads are linearizable, which is etcd's default.
 
-use super::{Connection, Server, when_ready};
+use super::{Server, when_ready};
 use anyhow::{Result, bail, ensure};
 use std::{collections::HashMap, path::Path, time::Duration};
 use tonic::{client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
@@ -10,6 +10,8 @@ use tonic::{client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 /// etcd holds a request for seconds if it was forwarded to a dead leader, so clients that want to recover early retry.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: usize = 300;
+/// The default quota of 2 GiB would refuse the writes of a long run.
+const QUOTA_BYTES: u64 = 16 << 30;
 /// `Compare.target` for the revision of a key's last change.
 const MOD_REVISION: i32 = 2;
 
@@ -94,7 +96,8 @@ pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(
         let (client, peer) = (url(member), url(3 + member));
         let arguments = format!(
             "--name m{member} --listen-client-urls {client} --advertise-client-urls {client} \
-             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {members}"
+             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {members} \
+             --quota-backend-bytes {QUOTA_BYTES}"
         );
         servers.push(Server::start("etcd", &dir.join(format!("etcd-{member}")), &arguments)?);
     }
@@ -102,7 +105,7 @@ pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(
     for member in 0..3 {
         let connect = async || {
             let mut etcd = Etcd(Grpc::new(Channel::from_shared(url(member))?.connect().await?));
-            etcd.put(b"ready", b"").await.map(|()| etcd)
+            etcd.put(b"ready", Vec::new()).await.map(|()| etcd)
         };
         connections.push(when_ready(connect).await?);
     }
@@ -135,14 +138,12 @@ impl Etcd {
             self.0.unary(request, PathAndQuery::from_static(method), tonic_prost::ProstCodec::default());
         Ok(reply.await?.into_inner())
     }
-}
 
-impl Connection for Etcd {
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.call("/etcdserverpb.KV/Put", Request { key: key.into(), value: value.into() }).await
+    pub(super) async fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<()> {
+        self.call("/etcdserverpb.KV/Put", Request { key: key.into(), value }).await
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<usize> {
+    pub(super) async fn get(&mut self, key: &[u8]) -> Result<usize> {
         let reply: RangeResponse =
             self.call("/etcdserverpb.KV/Range", Request { key: key.into(), value: Vec::new() }).await?;
         Ok(reply.kvs.first().map_or(0, |found| found.value.len()))
@@ -151,7 +152,7 @@ impl Connection for Etcd {
 
 /// A client whose puts are transactions that require the revision of its last put.
 pub(super) struct Swapper {
-    etcd: Etcd,
+    pub(super) etcd: Etcd,
     revisions: HashMap<Vec<u8>, i64>,
 }
 
@@ -159,42 +160,31 @@ impl Swapper {
     pub(super) fn new(etcd: Etcd) -> Swapper {
         Swapper { etcd, revisions: HashMap::new() }
     }
-}
 
-impl Connection for Swapper {
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    pub(super) async fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<()> {
         let revision = self.revisions.entry(key.to_vec()).or_default();
         let compare = Compare { target: MOD_REVISION, key: key.into(), mod_revision: *revision };
-        let success = RequestOp { put: Request { key: key.into(), value: value.into() } };
+        let success = RequestOp { put: Request { key: key.into(), value } };
         let reply: TxnResponse =
             self.etcd.call("/etcdserverpb.KV/Txn", TxnRequest { compare, success }).await?;
         ensure!(reply.succeeded, "etcd refused a transaction");
         *revision = reply.header.revision;
         Ok(())
     }
-
-    async fn get(&mut self, key: &[u8]) -> Result<usize> {
-        self.etcd.get(key).await
-    }
 }
 
 /// A client that repeats a put until it succeeds.
-#[derive(Clone)]
 pub(super) struct Persistent(pub(super) Etcd);
 
-impl Connection for Persistent {
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+impl Persistent {
+    pub(super) async fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let next_attempt = tokio::time::Instant::now() + ATTEMPT_TIMEOUT;
-            if let Ok(Ok(())) = tokio::time::timeout_at(next_attempt, self.0.put(key, value)).await {
+            if let Ok(Ok(())) = tokio::time::timeout_at(next_attempt, self.0.put(key, value.clone())).await {
                 return Ok(());
             }
             tokio::time::sleep_until(next_attempt).await;
         }
         bail!("etcd did not recover")
-    }
-
-    async fn get(&mut self, key: &[u8]) -> Result<usize> {
-        self.0.get(key).await
     }
 }

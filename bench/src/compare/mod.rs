@@ -1,42 +1,191 @@
-//! Runs the same workloads against Merganser, etcd and Valkey or Redis in turn, on this machine.
+//! Runs the same workloads against Merganser, etcd and Valkey or Redis on this machine, and prints the headline
+//! tables of the manual.
 //!
-//! Each system has three server processes and acknowledges a write once two of them have synced it. The
-//! workloads are puts and then gets of 1 KiB and 10 KiB, with uniformly chosen keys and 64 requests in flight.
-//! `etcd`, and `valkey-server` or `redis-server` (7.2 or later), must be on the `PATH`.
+//! Each system has three server processes and acknowledges a write once two of them have synced it. The systems
+//! take turns, so that a change in the machine's speed affects all of them. `etcd` must be on the `PATH`.
+//! `valkey-server` or `redis-server` (7.2 or later) is measured if it is there.
 
 pub(crate) mod atomic;
+mod connection;
 mod etcd;
+mod large;
+mod probe;
 mod redis;
+mod sample;
 mod tables;
 
 use crate::{
-    metrics::{Latency, Metrics},
-    point::{Keys, Mix, Point, Policy},
+    cluster::{self, Cluster, NODES},
+    metrics::{Metrics, ratio},
+    point::{Keys, Mix, Point, Transport},
     process,
-    runner::{Runner, Settings},
+    runner::{Runner, Settings, Times},
 };
-use anyhow::{Context, Result};
-use futures::future::try_join_all;
-use rand::{Rng, RngCore};
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use connection::{Connection, Writer};
+use merganser_ports::Port;
+use sample::{Sample, System, Workload};
 use std::{
-    cell::RefCell,
     fs::File,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
-use tables::Row;
 
 const VALUE_BYTES: [usize; 2] = [1 << 10, 10 << 10];
+/// The mission's average value, and a rate that leaves two cores half idle.
+const STEADY: Workload = Workload::Steady { value_bytes: 10 << 10, per_second: 1_200 };
+const POLICIES: [&str; 4] = ["siblings", "lww", "json-merge", "atomic"];
+const CLIENTS: usize = 64;
+const KEYS_PER_CLIENT: usize = 80;
 /// The default on four CPUs, which is the smallest machine that gets network threads.
 const NETWORK_THREADS: u32 = 2;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The share of the machine's CPU time that other processes may use when the comparison starts.
+const BUSY_SHARE_MAX: f64 = 0.1;
 
-/// One client of another store, with one request in flight.
-trait Connection {
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()>;
-    /// Returns the length of the key's value.
-    async fn get(&mut self, key: &[u8]) -> Result<usize>;
+/// The options of the comparison.
+#[derive(Debug, Args)]
+pub(crate) struct Compare {
+    /// Directory for the servers' data; it must be on a disk, not in memory.
+    #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
+    dir: PathBuf,
+    #[command(flatten)]
+    times: Times,
+    /// How often each system runs each workload. With 0, only the long run of `--large-mb` is made.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(..=100))]
+    rounds: u32,
+    /// Run only the workloads whose name contains this text, such as `Get` or `10 KiB`.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    workload: String,
+    /// Beside etcd, run only the systems whose name contains this text, such as `siblings`.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    system: String,
+    /// Also store this many megabytes on each server of Merganser and etcd, and measure a long run at a steady rate.
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=8_000))]
+    large_mb: Option<u64>,
+    /// Duration of that run, in seconds.
+    #[arg(long, value_name = "N", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=600))]
+    large_seconds: u64,
+}
+
+impl Compare {
+    /// Measures the systems and prints Markdown tables.
+    pub(crate) async fn run(self) -> Result<()> {
+        let settings = Settings { dir: self.dir.clone(), times: self.times };
+        let merganser = name_and_version(cluster::binary()?).context("failed to run merganser")?;
+        let etcd = name_and_version("etcd").context("etcd is not on the PATH")?;
+        warn_if_busy().await?;
+        println!("{merganser} on {}.\n", process::hardware()?);
+        if self.rounds > 0 {
+            println!("{}", tables::systems(&take_turns(&self, &settings, &etcd).await?, &etcd));
+        }
+        if self.rounds > 0 && self.workload.is_empty() && self.system.is_empty() {
+            println!("{}", tables::costs(&costs_with_tls(&settings).await?, NETWORK_THREADS));
+        }
+        if let Some(megabytes) = self.large_mb {
+            print!("{}", large::run(&settings, &etcd, megabytes, self.large_seconds).await?);
+        }
+        Ok(())
+    }
+}
+
+async fn warn_if_busy() -> Result<()> {
+    let before = process::machine()?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let after = process::machine()?;
+    let share = ratio(after.busy_us - before.busy_us, after.total_us - before.total_us);
+    if share > BUSY_SHARE_MAX {
+        println!(
+            "Warning: other processes use {:.0} % of this machine, which distorts the results.\n",
+            100.0 * share
+        );
+    }
+    Ok(())
+}
+
+/// Runs every workload on every system, once in each round.
+async fn take_turns(options: &Compare, settings: &Settings, etcd_name: &str) -> Result<Vec<Sample>> {
+    let cluster = Cluster::start(&cluster::binary()?, &settings.dir, serde_json::json!({}), false).await?;
+    let mut systems = Vec::new();
+    for policy in POLICIES {
+        systems.push(merganser(&cluster, policy).await?);
+    }
+
+    let (dir, reserved) = (tempfile::tempdir_in(&settings.dir)?, Port::several(3 * NODES)?);
+    let ports: Vec<u16> = reserved.iter().map(|port| port.number()).collect();
+    let (etcd_ports, redis_ports) = ports.split_at(2 * NODES);
+    let (mut servers, members) = etcd::start(dir.path(), etcd_ports, CLIENTS).await?;
+    let plain = members.iter().cloned().map(Connection::Etcd).collect();
+    systems.push(System::new(etcd_name, pids(&servers), plain));
+    let swappers = members.into_iter().map(|etcd| Connection::Swapper(etcd::Swapper::new(etcd))).collect();
+    systems.push(System::new(&format!("{etcd_name}, `Txn`"), pids(&servers), swappers));
+
+    let installed = |program| Some((program, name_and_version(program)?));
+    if let Some((program, name)) = installed("valkey-server").or_else(|| installed("redis-server")) {
+        let (started, connections) = redis::start(program, dir.path(), redis_ports, CLIENTS).await?;
+        systems.push(System::new(
+            &name,
+            pids(&started),
+            connections.into_iter().map(Connection::Redis).collect(),
+        ));
+        servers.extend(started);
+    }
+
+    systems.retain(|system| system.name == etcd_name || system.name.contains(&options.system));
+    let mut workloads =
+        [&VALUE_BYTES.map(Workload::Put)[..], &VALUE_BYTES.map(Workload::Get), &[STEADY]].concat();
+    workloads.retain(|workload| workload.to_string().contains(&options.workload));
+    ensure!(!workloads.is_empty(), "no workload has `{}` in its name", options.workload);
+
+    for system in &mut systems {
+        eprintln!("{}: storing the keys", system.name);
+        for value_bytes in VALUE_BYTES {
+            system.store(value_bytes, KEYS_PER_CLIENT).await?;
+        }
+        system.wait_until_idle().await?;
+    }
+    let mut samples = Vec::new();
+    for round in 1..=options.rounds {
+        for workload in workloads.iter().copied() {
+            for system in systems.iter_mut().filter(|system| system.runs(workload)) {
+                eprintln!("round {round} of {}: {workload}, {}", options.rounds, system.name);
+                system.measure(workload, settings.times.warm_up).await?;
+                samples.push(system.measure(workload, settings.times.seconds).await?);
+                // No sample pays for the background work of an earlier one.
+                system.wait_until_idle().await?;
+            }
+        }
+    }
+    Ok(samples)
+}
+
+/// Creates a keyspace with this policy, and connects to it with the client's default settings.
+async fn merganser(cluster: &Cluster, policy: &str) -> Result<System> {
+    let writers = Writer::several(&connection::keyspace(cluster, policy).await?, CLIENTS);
+    let name = format!("Merganser, `{policy}`");
+    let system = System::new(&name, cluster.pids(), writers.into_iter().map(Connection::Merganser).collect());
+    Ok(if policy == "json-merge" { system.with_documents() } else { system })
+}
+
+/// Measures what a request costs in a configuration for production.
+async fn costs_with_tls(settings: &Settings) -> Result<Vec<Metrics>> {
+    let mut runner = Runner::new(settings.clone()).with_network_threads(Some(NETWORK_THREADS));
+    let mut results = Vec::new();
+    for value_bytes in VALUE_BYTES {
+        for mix in [Mix::W, Mix::C] {
+            let (keys, client) = (Keys::Uniform, Transport::Pipelined);
+            let point = Point { mix, value_bytes, keys, client, tls: true, ..Point::default() };
+            eprintln!("Merganser: {point}");
+            let result = runner.measure(&point).await?;
+            if let Some(error) = &result.error {
+                bail!("{} requests failed; the first: {error}", result.errors);
+            }
+            results.push(result);
+        }
+    }
+    Ok(results)
 }
 
 /// A server process, which is killed when this is dropped.
@@ -60,131 +209,16 @@ impl Drop for Server {
     }
 }
 
-/// Measures the three systems, and then Merganser with TLS and network threads. Prints two Markdown tables.
-pub(crate) async fn run(settings: Settings) -> Result<()> {
-    let etcd_name = name_and_version("etcd").context("etcd is not on the PATH")?;
-    let installed = |program| Some((program, name_and_version(program)?));
-    let (redis_program, redis_name) = installed("valkey-server")
-        .or_else(|| installed("redis-server"))
-        .context("neither valkey-server nor redis-server is on the PATH")?;
-
-    let mut rows = Vec::new();
-    for value_bytes in VALUE_BYTES {
-        let both = [Policy::Siblings, Policy::Lww].map(|policy| put_and_get(value_bytes, policy, false));
-        rows.extend(
-            measure_merganser(Runner::new(settings.clone()), both.as_flattened()).await?.iter().map(Row::of),
-        );
-
-        let (dir, points) = (tempfile::tempdir_in(&settings.dir)?, &both[0]);
-        let clients = points[0].in_flight as usize;
-        let reserved = merganser_ports::Port::several(9)?;
-        let ports: Vec<u16> = reserved.iter().map(|port| port.number()).collect();
-        let (etcd_ports, redis_ports) = ports.split_at(6);
-        let (servers, connections) = etcd::start(dir.path(), etcd_ports, clients).await?;
-        rows.extend(measure(&etcd_name, servers, connections, points, &settings).await?);
-        let (servers, connections) = redis::start(redis_program, dir.path(), redis_ports, clients).await?;
-        rows.extend(measure(&redis_name, servers, connections, points, &settings).await?);
-    }
-    println!("{}", tables::systems(rows, &etcd_name));
-
-    let runner = Runner::new(settings).with_network_threads(Some(NETWORK_THREADS));
-    let points = VALUE_BYTES.map(|value_bytes| put_and_get(value_bytes, Policy::Siblings, true));
-    print!("{}", tables::costs(&measure_merganser(runner, points.as_flattened()).await?, NETWORK_THREADS));
-    Ok(())
-}
-
-fn put_and_get(value_bytes: usize, policy: Policy, tls: bool) -> [Point; 2] {
-    [Mix::W, Mix::C].map(|mix| Point {
-        mix,
-        value_bytes,
-        policy,
-        tls,
-        keys: Keys::Uniform,
-        ..Point::default()
-    })
+fn pids(servers: &[Server]) -> Vec<u32> {
+    servers.iter().map(|server| server.0.id()).collect()
 }
 
 /// Returns a text such as `etcd 3.7.5`, or `None` if the program cannot be run.
-fn name_and_version(program: &str) -> Option<String> {
+fn name_and_version(program: impl AsRef<std::ffi::OsStr>) -> Option<String> {
     let output = Command::new(program).arg("--version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let mut words = text.split([' ', '=', '\n']);
     Some(format!("{} {}", words.next()?, words.find(|word| word.contains('.'))?))
-}
-
-async fn measure_merganser(mut runner: Runner, points: &[Point]) -> Result<Vec<Metrics>> {
-    let mut results = Vec::new();
-    for point in points {
-        eprintln!("Merganser: {point}");
-        let result = runner.measure(point).await?;
-        if let Some(error) = &result.error {
-            anyhow::bail!("{} requests failed; the first: {error}", result.errors);
-        }
-        results.push(result);
-    }
-    Ok(results)
-}
-
-async fn measure(
-    system: &str,
-    servers: Vec<Server>,
-    mut connections: Vec<impl Connection>,
-    points: &[Point],
-    settings: &Settings,
-) -> Result<Vec<Row>> {
-    let pids: Vec<u32> = servers.iter().map(|server| server.0.id()).collect();
-    let (clients, first) = (connections.len(), &points[0]);
-    let store = connections.iter_mut().enumerate().map(async |(client, connection)| {
-        for record in (0..first.records).skip(client).step_by(clients) {
-            request(connection, first, record).await?;
-        }
-        anyhow::Ok(())
-    });
-    try_join_all(store).await?;
-    let mut rows = Vec::new();
-    for point in points {
-        eprintln!("{system}: {}", tables::request(point));
-        closed_loop(&mut connections, point, settings.times.warm_up).await?;
-        let (before, began) = (process::usage(&pids)?, Instant::now());
-        let (count, latency) = closed_loop(&mut connections, point, settings.times.seconds).await?;
-        let per_second = count / began.elapsed().as_secs_f64();
-        let server_us = process::usage(&pids)?.since(&before).cpu_us / count;
-        rows.push(Row { system: system.to_owned(), point: point.clone(), per_second, latency, server_us });
-    }
-    Ok(rows)
-}
-
-/// Keeps every connection busy for `seconds`. Returns the number of requests and their latency.
-async fn closed_loop(
-    connections: &mut [impl Connection],
-    point: &Point,
-    seconds: u64,
-) -> Result<(f64, Latency)> {
-    let (end, histogram) =
-        (Instant::now() + Duration::from_secs(seconds), RefCell::new(Latency::histogram()));
-    let loops = connections.iter_mut().map(async |connection| {
-        while Instant::now() < end {
-            let began = Instant::now();
-            request(connection, point, rand::rng().random_range(0..point.records)).await?;
-            histogram.borrow_mut().saturating_record(began.elapsed().as_nanos() as u64);
-        }
-        anyhow::Ok(())
-    });
-    try_join_all(loops).await?;
-    let histogram = histogram.into_inner();
-    Ok((histogram.len() as f64, Latency::of(&histogram)))
-}
-
-async fn request(connection: &mut impl Connection, point: &Point, record: u32) -> Result<()> {
-    let key = format!("record-{record:08}");
-    if point.mix == Mix::W {
-        let mut value = vec![0; point.value_bytes];
-        rand::rng().fill_bytes(&mut value);
-        return connection.put(key.as_bytes(), &value).await;
-    }
-    let length = connection.get(key.as_bytes()).await?;
-    anyhow::ensure!(length == point.value_bytes, "{key} has {length} bytes instead of {}", point.value_bytes);
-    Ok(())
 }
 
 /// Repeats `attempt` until the servers have started.

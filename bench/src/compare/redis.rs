@@ -3,7 +3,7 @@
 //! Each `SET` is followed by `WAITAOF 1 1`, which waits until the primary and one replica have synced it.
 //! Gets read the primary alone.
 
-use super::{Connection, Server, when_ready};
+use super::{Server, when_ready};
 use anyhow::{Result, ensure};
 use std::path::Path;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -58,10 +58,8 @@ impl Redis {
         ensure!(line.starts_with(prefix), "unexpected reply from Redis: {line:?}");
         Ok(line[1..].trim_end().to_owned())
     }
-}
 
-impl Connection for Redis {
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    pub(super) async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.send(&[&[b"SET", key, value], &[b"WAITAOF", b"1", b"1", b"10000"]]).await?;
         self.line('+').await?;
         self.line('*').await?;
@@ -70,7 +68,7 @@ impl Connection for Redis {
         Ok(())
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<usize> {
+    pub(super) async fn get(&mut self, key: &[u8]) -> Result<usize> {
         self.send(&[&[b"GET", key]]).await?;
         let length: usize = self.line('$').await?.parse()?;
         self.0.read_exact(&mut vec![0; length + 2]).await?;

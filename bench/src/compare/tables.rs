@@ -1,53 +1,63 @@
 //! Formats the results of a comparison as Markdown.
 
+use super::sample::Sample;
 use crate::{
-    metrics::{Latency, Metrics, NodeCounters, ratio},
-    point::{Mix, Point, size_text},
+    metrics::{Metrics, NodeCounters, ratio},
+    point::{Mix, size_text},
 };
 
-/// The result of one workload on one system.
-pub(super) struct Row {
-    pub(super) system: String,
-    pub(super) point: Point,
-    pub(super) per_second: f64,
-    pub(super) latency: Latency,
-    pub(super) server_us: f64,
+/// The median and the range of some measurements.
+struct Spread {
+    median: f64,
+    lowest: f64,
+    highest: f64,
 }
 
-impl Row {
-    pub(super) fn of(result: &Metrics) -> Row {
-        Row {
-            system: format!("Merganser, `{}`", result.point.policy.name()),
-            point: result.point.clone(),
-            per_second: result.per_second,
-            latency: result.latency,
-            server_us: result.costs.as_ref().map_or(0.0, |costs| costs.server_us),
-        }
+impl Spread {
+    /// There must be at least one value.
+    fn of(values: impl Iterator<Item = f64>) -> Spread {
+        let mut values: Vec<f64> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let last = values.len() - 1;
+        let median = f64::midpoint(values[last / 2], values[last.div_ceil(2)]);
+        Spread { median, lowest: values[0], highest: values[last] }
+    }
+
+    fn text(&self, decimals: usize) -> String {
+        format!("{:.decimals$} ({:.decimals$}–{:.decimals$})", self.median, self.lowest, self.highest)
     }
 }
 
-pub(super) fn request(point: &Point) -> String {
-    format!("{} {}", if point.mix == Mix::W { "Put" } else { "Get" }, size_text(point.value_bytes))
-}
-
-/// Lists all systems by request, each with its CPU time relative to that of the system named `reference`.
-pub(super) fn systems(mut rows: Vec<Row>, reference: &str) -> String {
-    let workload = |point: &Point| (point.mix != Mix::W, point.value_bytes);
-    rows.sort_by_key(|row| workload(&row.point));
+/// Lists each workload and system once, in the order of `samples`. Each sample's CPU time is divided by that of the
+/// system named `reference` in the same round.
+pub(super) fn systems(samples: &[Sample], reference: &str) -> String {
     let mut table = format!(
-        "| Request | System | Per second | p50 / p99, ms | Server µs | CPU against {reference} |\n\
-         |---|---|--:|--:|--:|--:|\n"
+        "| Request | System | Per second | p50, ms | p99, ms | Server µs | CPU against {reference} |\n\
+         |---|---|--:|--:|--:|--:|--:|\n"
     );
-    for Row { system, point, per_second, latency: Latency { p50_ms, p99_ms, .. }, server_us } in &rows {
-        let other =
-            rows.iter().find(|row| row.system == reference && workload(&row.point) == workload(point));
-        let (request, share) =
-            (request(point), other.map_or(0.0, |other| ratio(*server_us, other.server_us)));
+    let mut listed = Vec::new();
+    for Sample { system, workload, .. } in samples {
+        if listed.contains(&(system, workload)) {
+            continue;
+        }
+        listed.push((system, workload));
+        let rounds_of = |system: &str| -> Vec<&Sample> {
+            samples.iter().filter(|sample| sample.system == system && sample.workload == *workload).collect()
+        };
+        let (own, references) = (rounds_of(system), rounds_of(reference));
+        let spread = |figure: fn(&Sample) -> f64| Spread::of(own.iter().map(|sample| figure(sample)));
+        let shares = own.iter().zip(references).map(|(own, other)| ratio(own.server_us, other.server_us));
         table += &format!(
-            "| {request} | {system} | {per_second:.0} | {p50_ms:.1} / {p99_ms:.1} | {server_us:.0} | {share:.2} |\n"
+            "| {workload} | {system} | {} | {:.1} | {} | {:.0} | {} |\n",
+            spread(|sample| sample.per_second).text(0),
+            spread(|sample| sample.latency.p50_ms).median,
+            spread(|sample| sample.latency.p99_ms).text(1),
+            spread(|sample| sample.server_us).median,
+            if system == reference { "1".to_owned() } else { Spread::of(shares).text(2) },
         );
     }
-    table
+    let others = Spread::of(samples.iter().map(|sample| 100.0 * sample.others_share));
+    table + &format!("\nOther processes and the kernel's threads used {} % of the CPUs.\n", others.text(0))
 }
 
 /// Lists what each request costs all nodes together.
@@ -57,7 +67,9 @@ pub(super) fn costs(results: &[Metrics], network_threads: u32) -> String {
          | Written to disk, B | Between nodes, B |\n|---|--:|--:|--:|--:|--:|\n"
     );
     for result in results {
-        let (request, costs) = (request(&result.point), result.costs.clone().unwrap_or_default());
+        let operation = if result.point.mix == Mix::W { "Put" } else { "Get" };
+        let request = format!("{operation} {}", size_text(result.point.value_bytes));
+        let costs = result.costs.clone().unwrap_or_default();
         let (server_us, main_us) = (costs.server_us, costs.main_thread_us());
         let percent = 100.0 * ratio(main_us, server_us);
         let NodeCounters { written_bytes, peer_bytes, .. } = result.nodes.unwrap_or_default();
@@ -66,4 +78,28 @@ pub(super) fn costs(results: &[Metrics], network_threads: u32) -> String {
         );
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{compare::sample::Workload, metrics::Latency};
+
+    #[test]
+    fn ratios_are_taken_within_each_round() {
+        let sample = |(system, server_us): (&str, f64)| Sample {
+            system: system.into(),
+            workload: Workload::Get(1_024),
+            per_second: 1e6 / server_us,
+            latency: Latency::default(),
+            server_us,
+            others_share: 0.0,
+        };
+        let rounds =
+            [("a", 10.0), ("etcd", 100.0), ("a", 40.0), ("etcd", 200.0), ("a", 20.0), ("etcd", 50.0)];
+        let table = systems(&rounds.map(sample), "etcd");
+        let row = "| Get 1 KiB | a | 50000 (25000–100000) | 0.0 | 0.0 (0.0–0.0) | 20 | 0.20 (0.10–0.40) |";
+        assert_eq!(table.lines().nth(2), Some(row));
+        assert_eq!(table.matches("| Get").count(), 2);
+    }
 }
