@@ -458,6 +458,13 @@ impl Cluster {
                 };
                 self.queue.push_back((at, Event::ReadDone { ticket, result }));
             }
+            Effect::ReadHead { ticket, key } => {
+                let result = match self.hidden(at, &key) {
+                    true => Err(StorageFailure::Corrupt("a damaged block".into())),
+                    false => Ok(self.disks[at].get(&key).map(|record| Record::of_head(record.head.clone()))),
+                };
+                self.queue.push_back((at, Event::ReadDone { ticket, result }));
+            }
             Effect::Scan { ticket, page } => {
                 let PageWanted {
                     from,

@@ -298,7 +298,7 @@ impl Pair {
         for effect in effects {
             match effect {
                 Effect::Send { message, .. } => self.send(at, &message),
-                Effect::Read { ticket, key } => {
+                Effect::Read { ticket, key } | Effect::ReadHead { ticket, key } => {
                     let result = Ok(self.disks[at].get(&self.keys, &key));
                     self.queue.push_back((at, Event::ReadDone { ticket, result }));
                 }

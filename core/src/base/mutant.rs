@@ -43,6 +43,10 @@ pub enum Mutant {
     StableActor,
     /// A replica overwrites its state with a received one instead of merging them.
     OverwriteInsteadOfSync,
+    /// A replica reads only a key's head, although a sibling stays.
+    HeadKeepsSiblings,
+    /// The state that carries a write without the other siblings claims to have seen them.
+    PartClaimsSiblings,
     /// A put supersedes nothing that its context covers.
     ContextIgnored,
     /// A put supersedes everything, whatever its context covers.
@@ -378,11 +382,13 @@ impl Mutant {
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.
-    pub const ALL: [Mutant; 127] = [
+    pub const ALL: [Mutant; 129] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
         Mutant::OverwriteInsteadOfSync,
+        Mutant::HeadKeepsSiblings,
+        Mutant::PartClaimsSiblings,
         Mutant::ContextIgnored,
         Mutant::ContextInvented,
         Mutant::TwoOwners,

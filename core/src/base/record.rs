@@ -14,6 +14,13 @@ pub struct Record {
     pub body: Bytes,
 }
 
+impl Record {
+    /// Returns a record without a body.
+    pub fn of_head(head: Bytes) -> Record {
+        Record { head, body: Bytes::new() }
+    }
+}
+
 /// A change to one storage key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {

@@ -2,7 +2,7 @@
 //! arrives.
 
 use crate::base::ring::{RingToken, token};
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::storage_key;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -25,6 +25,11 @@ impl Target {
     /// Returns the result of `make` if the key's keyspace keeps ancestors.
     pub(crate) fn if_ancestors<T>(&self, make: impl FnOnce() -> T) -> Option<T> {
         (self.entry.settings.ancestors > 0).then(make)
+    }
+
+    /// Returns whether the key's siblings are independent of each other: no merge or ancestor is computed from them.
+    pub(crate) fn keeps_plain_siblings(&self) -> bool {
+        self.entry.settings.policy == Policy::Siblings && self.entry.settings.ancestors == 0
     }
 
     /// Creates the target for a nonempty key.

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
+use crate::base::mutant::mutant;
 use crate::base::ring::Ring;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
@@ -10,7 +11,7 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, KeyState};
+use crate::model::version::{Acceptor, KeyState, Siblings};
 use crate::protocol::event::{Effects, Record, WriteOp};
 use crate::protocol::message::atomic::{AtomicMessage, Phase, Vote};
 use crate::protocol::message::{Message, Refusal};
@@ -170,6 +171,10 @@ impl Neighbours for ReplicaNeighbours<'_> {
         applying: Option<&Applying>,
     ) -> Applied {
         self.enter_writes(|component, issuer| component.apply(ctx, issuer, draft, op, applying))
+    }
+
+    fn replaces_all(&self, op: OpId, siblings: &Siblings) -> bool {
+        !mutant!(self.config, ContextIgnored) && self.writes.replaces_all(op, siblings)
     }
 
     fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt {

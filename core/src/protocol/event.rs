@@ -60,7 +60,7 @@ pub enum Event {
         /// Whether the link is now up.
         up: bool,
     },
-    /// An [`Effect::Read`] completed.
+    /// An [`Effect::Read`] or [`Effect::ReadHead`] completed.
     ReadDone {
         /// The effect's ticket.
         ticket: Ticket,
@@ -190,6 +190,13 @@ pub enum Effect {
     },
     /// Read a key; answered by [`Event::ReadDone`].
     Read {
+        /// Identifies this effect in the resulting event.
+        ticket: Ticket,
+        /// The storage key.
+        key: Bytes,
+    },
+    /// Like [`Effect::Read`], but the record comes without its body.
+    ReadHead {
         /// Identifies this effect in the resulting event.
         ticket: Ticket,
         /// The storage key.

@@ -189,10 +189,37 @@ fn page(db: &Db, wanted: PageWanted) -> Result<event::ScanPage, Error> {
     Ok(event::ScanPage { entries, rows: rows.finish(), next, damaged, damage_seen })
 }
 
-/// Reads a key without blocking. Returns `None` if the read would have to wait for the disk.
-pub(crate) fn try_get(db: &Db, key: &Bytes) -> Option<Result<Option<event::Record>, StorageFailure>> {
-    match db.try_get(key) {
-        Ok(Lookup::Found(record)) => Some(Ok(Some(to_core(record)))),
+/// A read of one key.
+pub(crate) struct Read {
+    pub(crate) ticket: Ticket,
+    pub(crate) key: Bytes,
+    pub(crate) head_only: bool,
+}
+
+impl Read {
+    /// Reads without blocking. Returns `None` if the read would have to wait for the disk.
+    pub(crate) fn try_now(&self, db: &Db) -> Option<Result<Option<event::Record>, StorageFailure>> {
+        if self.head_only {
+            return found(db.try_get_head(&self.key), event::Record::of_head);
+        }
+        found(db.try_get(&self.key), to_core)
+    }
+
+    fn run(self, db: &Db, driver: &DriverHandle) {
+        let result = match self.head_only {
+            true => db.get_head(&self.key).map(|head| head.map(event::Record::of_head)),
+            false => db.get(&self.key).map(|record| record.map(to_core)),
+        };
+        driver.send(Input::ReadDone { ticket: self.ticket, result: result.map_err(|error| failure(&error)) });
+    }
+}
+
+fn found<T>(
+    lookup: Result<Lookup<T>, Error>,
+    to_record: fn(T) -> event::Record,
+) -> Option<Result<Option<event::Record>, StorageFailure>> {
+    match lookup {
+        Ok(Lookup::Found(found)) => Some(Ok(Some(to_record(found)))),
         Ok(Lookup::Missing) => Some(Ok(None)),
         Ok(Lookup::WouldBlock) => None,
         Err(error) => Some(Err(failure(&error))),
@@ -205,11 +232,6 @@ pub(crate) async fn run_stepped(db: Db) {
         tokio::time::sleep(WORK_PERIOD).await;
         while db.step() != Step::Idle {}
     }
-}
-
-fn read(db: &Db, driver: &DriverHandle, ticket: Ticket, key: &Bytes) {
-    let result = db.get(key).map(|found| found.map(to_core)).map_err(|error| failure(&error));
-    driver.send(Input::ReadDone { ticket, result });
 }
 
 /// A job for a scan thread.
@@ -257,7 +279,7 @@ pub(crate) enum Readers {
 
 /// See [`Readers`].
 pub(crate) struct Threads {
-    queue: Option<mpsc::SyncSender<(Ticket, Bytes)>>,
+    queue: Option<mpsc::SyncSender<Read>>,
     scans: Option<mpsc::SyncSender<ScanJob>>,
     awaited_scans: Option<mpsc::SyncSender<ScanJob>>,
     threads: Vec<JoinHandle<()>>,
@@ -270,7 +292,7 @@ impl Readers {
         driver: &DriverHandle,
         metrics: &Arc<Metrics>,
     ) -> std::io::Result<Readers> {
-        let (queue, waiting) = mpsc::sync_channel::<(Ticket, Bytes)>(READS_WAITING_MAX);
+        let (queue, waiting) = mpsc::sync_channel::<Read>(READS_WAITING_MAX);
         let waiting = Arc::new(Mutex::new(waiting));
         let mut readers =
             Threads { queue: Some(queue), scans: None, awaited_scans: None, threads: Vec::new() };
@@ -294,8 +316,8 @@ impl Readers {
             let thread = std::thread::Builder::new().name(format!("read-{number}")).spawn(move || {
                 loop {
                     let next = waiting.lock().recv();
-                    let Ok((ticket, key)) = next else { return };
-                    read(&db, &driver, ticket, &key);
+                    let Ok(read) = next else { return };
+                    read.run(&db, &driver);
                 }
             })?;
             readers.threads.push(thread);
@@ -326,13 +348,13 @@ impl Readers {
 
     /// Queues a read. Returns `false` if the queue is full.
     #[must_use]
-    pub(crate) fn read(&self, ticket: Ticket, key: Bytes) -> bool {
+    pub(crate) fn read(&self, read: Read) -> bool {
         match self {
             Readers::Threads(Threads { queue, .. }) => {
-                queue.as_ref().is_some_and(|queue| queue.try_send((ticket, key)).is_ok())
+                queue.as_ref().is_some_and(|queue| queue.try_send(read).is_ok())
             }
             Readers::Inline { db, driver, .. } => {
-                read(db, driver, ticket, &key);
+                read.run(db, driver);
                 true
             }
         }

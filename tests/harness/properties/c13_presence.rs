@@ -33,7 +33,7 @@ pub fn is_data_message(message: &Message) -> bool {
 pub fn on_unverified(node: &str, peer: NodeId, effects: &Effects) -> Check {
     let counts = |effect: &&Effect| match effect {
         Effect::Send { to, message } => *to == peer && is_data_message(message),
-        Effect::Read { .. } => true,
+        Effect::Read { .. } | Effect::ReadHead { .. } => true,
         _ => false,
     };
     match effects.iter().find(counts) {

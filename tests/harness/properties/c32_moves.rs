@@ -32,7 +32,7 @@ pub(super) fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>,
 
 /// Checks that a node ignores a read or write that was sent under an earlier plan than its own.
 pub fn on_outdated(name: &str, effects: &Effects) -> Check {
-    match effects.iter().find(|effect| matches!(effect, Effect::Read { .. })) {
+    match effects.iter().find(|effect| matches!(effect, Effect::Read { .. } | Effect::ReadHead { .. })) {
         Some(effect) => violated("C32", format!("{name} acts on a message of an earlier plan: {effect:?}")),
         None => Ok(()),
     }

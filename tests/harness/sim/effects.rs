@@ -108,7 +108,8 @@ impl World {
                     self.check_skew_refusal(node, &outcome)?;
                     self.reply(node, ticket, outcome)?;
                 }
-                Effect::Read { ticket, key } => self.begin_read(node, ticket, key),
+                Effect::Read { ticket, key } => self.begin_read(node, ticket, key, false),
+                Effect::ReadHead { ticket, key } => self.begin_read(node, ticket, key, true),
                 Effect::Scan { ticket, page } => {
                     let PageWanted {
                         from,
@@ -282,23 +283,39 @@ impl World {
 
     // ---- storage
 
-    fn begin_read(&mut self, node: usize, ticket: Ticket, key: Bytes) {
+    fn begin_read(&mut self, node: usize, ticket: Ticket, key: Bytes, head_only: bool) {
         let Some(process) = &self.machines[node].process else { return };
         let boot = process.boot;
         if self.rng.chance(self.options.slow_read_permille) {
             // The engine is asked early or late within the read's time; both are legal.
             let us = self.rng.between(1, 5_000) * self.machines[node].disk_slowness;
             if self.rng.chance(500) {
-                self.schedule(us, Due::Read { node, boot, ticket, key });
+                self.schedule(us, Due::Read { node, boot, ticket, key, head_only });
             } else {
-                let result = self.read_now(node, &key);
+                let result = self.read_for_node(node, &key, head_only);
                 self.schedule(
                     us,
                     Due::NodeEvent { node, boot, event: Box::new(Event::ReadDone { ticket, result }) },
                 );
             }
         } else {
-            self.schedule(0, Due::Read { node, boot, ticket, key });
+            self.schedule(0, Due::Read { node, boot, ticket, key, head_only });
+        }
+    }
+
+    fn read_for_node(
+        &self,
+        node: usize,
+        key: &[u8],
+        head_only: bool,
+    ) -> Result<Option<Record>, StorageFailure> {
+        match &self.machines[node].process {
+            Some(process) if head_only => process
+                .db
+                .get_head(key)
+                .map(|head| head.map(Record::of_head))
+                .map_err(|error| to_failure(&error)),
+            _ => self.read_now(node, key),
         }
     }
 
@@ -348,8 +365,8 @@ impl World {
         })
     }
 
-    pub(super) fn read(&mut self, node: usize, ticket: Ticket, key: &[u8]) -> Check {
-        let result = self.read_now(node, key);
+    pub(super) fn read(&mut self, node: usize, ticket: Ticket, key: &[u8], head_only: bool) -> Check {
+        let result = self.read_for_node(node, key, head_only);
         let name = &self.machines[node].name;
         self.trace.note(self.now_us, "rd", [node as u64, ticket.0, u64::from(result.is_ok())], || {
             format!("{name} t{} {}", ticket.0, if matches!(result, Ok(Some(_))) { "found" } else { "none" })

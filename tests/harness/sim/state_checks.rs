@@ -21,7 +21,7 @@ impl World {
         for op in ops {
             match op {
                 WriteOp::Put { key, record } | WriteOp::Merge { key, record } => {
-                    self.check_record(node, key, record)?;
+                    self.check_record(node, key, record, matches!(op, WriteOp::Merge { .. }))?;
                 }
                 WriteOp::Remove { key } => {
                     if let Some(index) = self.key_of_storage.get(key).copied() {
@@ -49,12 +49,17 @@ impl World {
         }
     }
 
-    fn check_record(&mut self, node: usize, key: &Bytes, record: &Record) -> Check {
+    fn check_record(&mut self, node: usize, key: &Bytes, record: &Record, is_merge: bool) -> Check {
         if let Some(index) = self.key_of_storage.get(key).copied() {
             self.check_state(node, index, record)?;
             if let Ok(state) = codec::state(record) {
                 c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
-                self.context_written(node, index, &state)?;
+                if !is_merge {
+                    self.context_written(node, index, &state)?;
+                } else if let Some(seen) = self.last_seen.get_mut(&(node, index)) {
+                    // A merge removes no dot, and the next put must cover the merged ones too.
+                    seen.join(&state.seen());
+                }
             }
         } else if let Some((keyspace, key)) = storage_key::parse_object(key) {
             self.check_other_state(keyspace, &key, Some(record))?;

@@ -60,7 +60,7 @@ pub(super) enum Due {
     /// An event for a node. It is dropped if the node has restarted since.
     NodeEvent { node: usize, boot: u64, event: Box<Event> },
     /// A storage read is executed.
-    Read { node: usize, boot: u64, ticket: Ticket, key: Bytes },
+    Read { node: usize, boot: u64, ticket: Ticket, key: Bytes, head_only: bool },
     /// A node's storage does one unit of work.
     Disk { node: usize, boot: u64 },
     /// A node's storage performs an operation that bypasses its log.
@@ -408,8 +408,8 @@ impl World {
                 Event::Client { ticket, request } => self.read_request(node, ticket, request),
                 event => self.feed(node, event),
             },
-            Due::Read { node, boot, ticket, key } if self.is_boot(node, boot) => {
-                self.read(node, ticket, &key)
+            Due::Read { node, boot, ticket, key, head_only } if self.is_boot(node, boot) => {
+                self.read(node, ticket, &key, head_only)
             }
             Due::Disk { node, boot } if self.is_boot(node, boot) => self.disk_step(node),
             Due::Unlogged { node, boot, work } if self.is_boot(node, boot) => self.unlogged(node, *work),

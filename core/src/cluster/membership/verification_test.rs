@@ -35,8 +35,9 @@ fn data_messages_count_once_the_peers_disk_is_verified_on_this_link() {
         };
         let mut effects = Effects::new();
         cluster.nodes[0].handle(cluster.now, Event::Message { from, message }, &mut effects);
-        let answered =
-            effects.iter().any(|effect| matches!(effect, Effect::Send { .. } | Effect::Read { .. }));
+        let answered = effects.iter().any(|effect| {
+            matches!(effect, Effect::Send { .. } | Effect::Read { .. } | Effect::ReadHead { .. })
+        });
         effects.into_iter().for_each(|effect| cluster.perform(0, effect));
         answered
     };

@@ -9,7 +9,7 @@
 //!
 //! The set is bounded in size, and entries older than the retry window are dropped.
 
-use super::{RequestMark, Stamp, Version};
+use super::{DotSet, RequestMark, Stamp, Version};
 use crate::base::id::Dot;
 
 /// How long a client may keep retrying a write.
@@ -49,6 +49,11 @@ impl DoneSet {
         if let Some(request) = version.request {
             self.insert(Done { stamp: version.stamp, dot, request });
         }
+    }
+
+    /// Returns the entries whose dots are in `seen`.
+    pub(crate) fn within(&self, seen: &DotSet) -> DoneSet {
+        DoneSet(self.0.iter().filter(|done| seen.contains(done.dot)).copied().collect())
     }
 
     /// Adds the entries of `other`.

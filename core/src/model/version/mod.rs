@@ -26,6 +26,7 @@ mod fill;
 pub mod fragments;
 mod lineage;
 mod mark;
+mod part;
 mod past;
 pub mod register;
 pub mod siblings;

@@ -84,28 +84,16 @@ impl Siblings {
         left.into_iter().map(|first| self.versions[first].1.content.size_bytes()).sum()
     }
 
-    /// Returns, for each version, the index of the first one with the same content. Two versions are compared
-    /// directly. Among more, values of equal length are hashed, each once, to avoid comparing them pairwise.
+    /// Returns, for each version, the index of the first one with the same content.
     pub fn firsts(&self) -> Vec<usize> {
-        match &self.versions[..] {
-            [_] => return vec![0],
-            [(_, first), (_, second)] => return vec![0, usize::from(first.content != second.content)],
-            _ => {}
+        if self.versions.len() == 1 {
+            return vec![0];
         }
-        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
-        let mut by_length: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
-        for (index, (_, version)) in self.versions.iter().enumerate() {
-            by_length.entry(version.content.value().map(Bytes::len)).or_default().push(index);
-        }
-        for (length, places) in by_length.into_iter().filter(|(_, places)| places.len() > 1) {
-            let mut known: BTreeMap<[u8; 32], usize> = BTreeMap::new();
-            for place in places {
-                let value = self.versions[place].1.content.value().filter(|_| length > Some(0));
-                let digest = value.map_or([0; 32], |value| *blake3::hash(value).as_bytes());
-                firsts[place] = *known.entry(digest).or_insert(place);
-            }
-        }
-        firsts
+        // Ordering by length first leaves few values whose bytes must be compared.
+        let mut known: BTreeMap<Option<(usize, &Bytes)>, usize> = BTreeMap::new();
+        let contents =
+            self.versions.iter().map(|(_, version)| version.content.value().map(|it| (it.len(), it)));
+        contents.enumerate().map(|(index, content)| *known.entry(content).or_insert(index)).collect()
     }
 
     /// Returns the request with this id, if its version is live or was recently replaced.

@@ -8,7 +8,7 @@ use super::jobs::{Completion, Jobs};
 use crate::base::id::{Millis, OpId, Ticket};
 use crate::model::leaf::Share;
 use crate::model::target::Target;
-use crate::model::version::DotSet;
+use crate::model::version::{DotSet, Siblings};
 use crate::runtime::draft::{Applying, Destination, Draft, Phase};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -21,6 +21,8 @@ pub(super) struct ActiveKey {
     /// The key's contribution to its Merkle leaf, as read or as of the last batch. `None` if the key was not
     /// read.
     pub(super) share: Option<Share>,
+    /// The siblings of the local copy, as read or as of the last batch, if a write may leave some of them unchanged.
+    pub(super) stored: Option<Siblings>,
     pub(super) jobs: Jobs,
     /// Operations that wait for the plugin to be free.
     pub(super) operations: VecDeque<OpId>,
@@ -82,6 +84,7 @@ impl ActiveKey {
             name,
             draft,
             share: None,
+            stored: None,
             jobs: Jobs::default(),
             operations: VecDeque::new(),
             call: None,

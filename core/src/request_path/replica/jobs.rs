@@ -94,6 +94,10 @@ impl Jobs {
         }
     }
 
+    pub(super) fn first(&self) -> Option<&Job> {
+        self.first.as_ref()
+    }
+
     pub(super) fn pop(&mut self) -> Option<Job> {
         std::mem::replace(&mut self.first, self.behind.pop_front())
     }

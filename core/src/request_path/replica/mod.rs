@@ -18,6 +18,9 @@ mod active;
 mod backoff;
 mod bisect;
 mod fallback;
+mod head;
+#[cfg(test)]
+mod head_test;
 mod held_back;
 mod jobs;
 mod join;
@@ -72,7 +75,11 @@ pub(crate) enum Action {
 enum Task {
     /// Loading the state of the named active key.
     Load(Bytes),
+    /// The same for its head alone.
+    LoadHead(Bytes),
     PeerRead(PeerRead),
+    /// Comparing the head at this storage key with a peer's digest.
+    PeerHead(PeerRead, Bytes),
     /// Reading the local copy, to pass it on in place of a state that it supersedes.
     PassOn(Box<pass_on::Relayed>),
     Store(Batch),

@@ -12,7 +12,7 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, KeyState};
+use crate::model::version::{Acceptor, KeyState, Siblings};
 use crate::protocol::event::{Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::protocol::message::atomic::Phase;
@@ -43,6 +43,9 @@ pub(crate) trait Neighbours {
         op: OpId,
         applying: Option<&Applying>,
     ) -> Applied;
+
+    /// Returns whether applying a write would replace all of these siblings, unless it is refused.
+    fn replaces_all(&self, op: OpId, siblings: &Siblings) -> bool;
 
     /// Tries to start an operation on a draft while the plugin is free.
     fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt;

@@ -36,6 +36,15 @@ impl Replica {
         if active.draft.destination != Destination::Object {
             return self.actions.push(Action::Gather(active.draft.target.clone(), Recipient::Active(name)));
         }
+        if !active.may_need_only_head() {
+            return self.load_whole(ctx, name);
+        }
+        let ticket = self.tasks.ticket(ctx, Task::LoadHead(name.clone()));
+        ctx.effects.push(Effect::ReadHead { ticket, key: name });
+    }
+
+    /// Reads the local copy of the named active key, with its values.
+    pub(super) fn load_whole(&mut self, ctx: &mut StepContext, name: Bytes) {
         let ticket = self.tasks.ticket(ctx, Task::Load(name.clone()));
         ctx.effects.push(Effect::Read { ticket, key: name });
     }
@@ -54,6 +63,10 @@ impl Replica {
                 let value_bytes = result.iter().flatten().map(|record| record.body.len()).sum();
                 let state = ctx.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
                 self.loaded(ctx, components, &name, state, value_bytes);
+            }
+            Some(Task::LoadHead(name)) => self.head_loaded(ctx, components, name, result),
+            Some(Task::PeerHead(read, key)) => {
+                self.compare_head(ctx, &components.cluster_view(), (read, key), result)
             }
             Some(Task::PeerRead(read)) => read.answer_from_disk(ctx, &components.cluster_view(), result),
             Some(Task::PassOn(relayed)) => self.pass_on_stored(ctx, components, *relayed, result),
@@ -78,6 +91,10 @@ impl Replica {
             Err(reason) => return self.unreadable(ctx, components, &mut active, &reason),
         };
         active.share = Some(Share::of(&active.draft.target.key, &state, value_bytes));
+        active.stored = match &state {
+            KeyState::Causal(siblings) if value_bytes > 0 => Some(siblings.clone()),
+            _ => None,
+        };
         active.draft.load(match active.draft.destination {
             Destination::Object => components.gc_markers().or_reaped_state(name, state),
             Destination::Hints(_) => state,
@@ -135,13 +152,17 @@ impl Replica {
             };
             return read.reply(ctx, answer);
         }
+        if read.unless.is_some() {
+            let ticket = self.tasks.ticket(ctx, Task::PeerHead(read, storage_key.clone()));
+            return ctx.effects.push(Effect::ReadHead { ticket, key: storage_key });
+        }
         let ticket = self.tasks.ticket(ctx, Task::PeerRead(read));
         ctx.effects.push(Effect::Read { ticket, key: storage_key });
     }
 }
 
 impl PeerRead {
-    fn answer_from_disk(
+    pub(super) fn answer_from_disk(
         self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
@@ -171,7 +192,7 @@ impl PeerRead {
         ReadAnswer::State((!state.is_empty()).then(record))
     }
 
-    fn reply(self, ctx: &mut StepContext, answer: ReadAnswer) {
+    pub(super) fn reply(self, ctx: &mut StepContext, answer: ReadAnswer) {
         ctx.send(self.from, Message::ReadReply { plan: ctx.plan, op: self.op, answer });
     }
 }

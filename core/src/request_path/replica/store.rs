@@ -291,13 +291,8 @@ impl ActiveKey {
         let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share));
         let (op, bound) = match (state, before) {
             (None, _) => (WriteOp::Remove { key }, None),
-            // A promise is merged, so that the value is not written again. That relies on the stored state, which an
-            // earlier batch could still fail to write.
-            (Some(_), Some(_)) => match self.draft.only_promise().filter(|_| self.batches == 0) {
-                Some(ballot) => {
-                    let record = codec::record(&KeyState::Atomic(Acceptor::of_promise(ballot)));
-                    (WriteOp::Merge { key, record }, None)
-                }
+            (Some(_), Some(_)) => match self.change_alone() {
+                Some(change) => (WriteOp::Merge { key, record: codec::record(&change) }, None),
                 None => (WriteOp::Put { key, record }, None),
             },
             (Some(KeyState::Lww(register)), None) => {
@@ -309,7 +304,24 @@ impl ActiveKey {
             }
             (Some(_), None) => unreachable!("R15: only an `lww` key is written without a read"),
         };
+        self.stored = match state {
+            Some(KeyState::Causal(siblings)) if siblings.len() > 1 => Some(siblings.clone()),
+            _ => None,
+        };
         ([op].into_iter().chain(leaf_op).chain(bound).collect(), leaf)
+    }
+
+    /// Returns a state that can be merged into the stored one, so that unchanged values are not written again: the
+    /// promise of an atomic key, or the new ones of several siblings.
+    fn change_alone(&self) -> Option<KeyState> {
+        // A merge relies on the stored state, which an earlier batch could still fail to write.
+        if self.batches > 0 {
+            return None;
+        }
+        match self.draft.state()? {
+            KeyState::Causal(siblings) => siblings.added_to(self.stored.as_ref()?).map(KeyState::Causal),
+            _ => self.draft.only_promise().map(|ballot| KeyState::Atomic(Acceptor::of_promise(ballot))),
+        }
     }
 }
 

@@ -76,6 +76,16 @@ impl Writes {
         })
     }
 
+    /// Returns whether a write is new, and its client has seen all of these siblings. A retry instead replicates the
+    /// state that it finds.
+    pub(crate) fn replaces_all(&self, op: OpId, siblings: &Siblings) -> bool {
+        let Some(write) = self.writes.get(&op) else { return false };
+        let is_retry = matches!(write.change, Change::Retry(_))
+            || write.request_id.is_some_and(|id| siblings.of_request(id).is_some());
+        let has_seen = |dot: Dot| write.context.as_ref().is_some_and(|context| context.seen.contains(dot));
+        !is_retry && write.merge.is_none() && siblings.iter().all(|(dot, _)| has_seen(*dot))
+    }
+
     /// Handles a retry: reuses the dot of the first attempt, and collects acknowledgements again.
     fn apply_retry(
         &mut self,

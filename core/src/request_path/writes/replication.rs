@@ -11,7 +11,7 @@
 //! datacenters are reached through `relay`.
 
 use super::relay::Relays;
-use super::{Action, Awaits, Displaced, Writes};
+use super::{Action, Awaits, Change, Displaced, Writes};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::WriteRole;
@@ -19,6 +19,7 @@ use crate::model::quorum::write::{Answer, WriteQuorum};
 use crate::model::quorum::{Need, QuorumTracker, Requirement, Verdict};
 use crate::model::request::Acks;
 use crate::model::target::Target;
+use crate::model::version::{DotSet, KeyState, Siblings, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::Message;
 use crate::request_path::cluster_view::ClusterView;
@@ -54,11 +55,37 @@ impl Writes {
         // not count as a primary's copy.
         let lacks_copy =
             draft.destination != Destination::Object && cluster_view.holds(ctx.config.node, &draft.target);
+        let part = self.blind_writes_alone(ctx, draft).map(|part| codec::record(&KeyState::Causal(part)));
+        let record = part.as_ref().unwrap_or(record);
         let (op, markers) = self.send(ctx, cluster_view, (&draft.target, record), &draft.unsent, lacks_copy);
         if draft.destination == Destination::Object {
             return (op, markers);
         }
         (if lacks_copy { ctx.op() } else { op }, Vec::new())
+    }
+
+    /// Returns a draft's unsent writes without the other siblings, if they are all new and blind. A write with a
+    /// context travels with the whole state, because its context may cover versions that those siblings replaced.
+    fn blind_writes_alone(&self, ctx: &StepContext, draft: &Draft) -> Option<Siblings> {
+        let Some(KeyState::Causal(siblings)) = draft.state() else { return None };
+        let is_plain = draft.destination == Destination::Object && draft.target.keeps_plain_siblings();
+        if !is_plain || siblings.len() <= draft.unsent.len() {
+            return None;
+        }
+        let mut seen = DotSet::new();
+        for op in &draft.unsent {
+            let write = self.writes.get(op)?;
+            let Awaits::Replicas { applied_write, .. } = &write.awaits else { return None };
+            if !write.seen().is_empty() || matches!(write.change, Change::Retry(_)) {
+                return None;
+            }
+            seen.join(&applied_write.issued.claim());
+        }
+        let part = siblings.part(seen)?;
+        if mutant!(ctx, PartClaimsSiblings) {
+            return Siblings::from_parts(siblings.seen().clone(), part.iter().cloned().collect());
+        }
+        Some(part)
     }
 
     /// Sends a state under the current plan. With `to_self`, this node also receives it like any other

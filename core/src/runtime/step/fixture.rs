@@ -105,7 +105,9 @@ impl Fixture {
     /// Returns the tickets of the reads and writes in `effects`.
     pub(crate) fn tickets(effects: &Effects) -> Vec<Ticket> {
         let ticket = |effect: &Effect| match effect {
-            Effect::Read { ticket, .. } | Effect::Write { ticket, .. } => Some(*ticket),
+            Effect::Read { ticket, .. } | Effect::ReadHead { ticket, .. } | Effect::Write { ticket, .. } => {
+                Some(*ticket)
+            }
             _ => None,
         };
         effects.iter().filter_map(ticket).collect()

@@ -425,7 +425,10 @@ mod mutants {
             };
             let (event, mut effects) = (Event::Message { from: cluster.id(2), message }, Vec::new());
             cluster.nodes[0].handle(cluster.now, event, &mut effects);
-            assert_eq!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })), mutant.is_some());
+            assert_eq!(
+                effects.iter().any(|effect| matches!(effect, Effect::Read { .. } | Effect::ReadHead { .. })),
+                mutant.is_some()
+            );
         }
     }
 }

@@ -7,7 +7,6 @@ use super::{Driver, Link, LoopState, PRESSURE_PERIOD_MS};
 use crate::net::frames::Incoming;
 use crate::node::inbox::{Drain, Input, Rearmed};
 use crate::node::store;
-use bytes::Bytes;
 use merganser_core::base::id::{ClientTicket, Millis, Ticket};
 use merganser_core::base::maintenance::Order;
 use merganser_core::base::uptime::Uptime;
@@ -193,7 +192,11 @@ impl Driver {
                 match effect {
                     Effect::Read { ticket, key } => {
                         self.spans.storage(within, ticket, "read");
-                        again.extend(self.read(ticket, key));
+                        again.extend(self.read(store::Read { ticket, key, head_only: false }));
+                    }
+                    Effect::ReadHead { ticket, key } => {
+                        self.spans.storage(within, ticket, "read");
+                        again.extend(self.read(store::Read { ticket, key, head_only: true }));
                     }
                     Effect::Scan { ticket, page } => {
                         self.spans.storage(within, ticket, "scan");
@@ -315,13 +318,14 @@ impl Driver {
     }
 
     /// Starts a read, and returns its event if it completes or is refused at once.
-    fn read(&mut self, ticket: Ticket, key: Bytes) -> Option<Event> {
+    fn read(&mut self, read: store::Read) -> Option<Event> {
+        let ticket = read.ticket;
         self.metrics.effects_read.add(1);
-        if let Some(result) = store::try_get(&self.db, &key) {
+        if let Some(result) = read.try_now(&self.db) {
             return Some(Event::ReadDone { ticket, result });
         }
         self.metrics.reads_blocked.add(1);
-        if self.readers.read(ticket, key) {
+        if self.readers.read(read) {
             return None;
         }
         self.metrics.reads_refused.add(1);

@@ -303,6 +303,9 @@ fn a_request_by_a_later_plan_waits_and_its_sender_is_asked_for_the_metadata() {
             matches!(effect, Effect::Send { message: Message::Consensus(ConsensusMessage::At(_)), .. })
         };
         assert_eq!(effects.iter().any(is_head), asks);
-        assert_eq!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })), !asks);
+        assert_eq!(
+            effects.iter().any(|effect| matches!(effect, Effect::Read { .. } | Effect::ReadHead { .. })),
+            !asks
+        );
     }
 }
