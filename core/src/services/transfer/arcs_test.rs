@@ -232,7 +232,7 @@ fn a_chunk_waits_for_a_key_that_is_being_read_and_is_not_hidden_by_its_write() {
         let message = Message::Replicate { plan: layout(&cluster).plan, op: None, keyspace, key, record };
         let (event, mut effects) = (Event::Message { from: cluster.id(0), message }, Vec::new());
         cluster.nodes[joiner].handle(cluster.now, event, &mut effects);
-        let [Effect::Read { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
+        let [Effect::ReadHead { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
         cluster.run_for(600);
         cluster.queue.push_back((joiner, Event::ReadDone { ticket, result: Ok(None) }));
         cluster.advance(10);
