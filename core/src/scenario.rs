@@ -451,19 +451,9 @@ impl Cluster {
                     self.queue.push_back((to, Event::Message { from, message }));
                 }
             }
-            Effect::Read { ticket, key } => {
-                let result = match self.hidden(at, &key) {
-                    true => Err(StorageFailure::Corrupt("a damaged block".into())),
-                    false => Ok(self.disks[at].get(&key).cloned()),
-                };
-                self.queue.push_back((at, Event::ReadDone { ticket, result }));
-            }
+            Effect::Read { ticket, key } => self.read(at, ticket, &key, Record::clone),
             Effect::ReadHead { ticket, key } => {
-                let result = match self.hidden(at, &key) {
-                    true => Err(StorageFailure::Corrupt("a damaged block".into())),
-                    false => Ok(self.disks[at].get(&key).map(|record| Record::of_head(record.head.clone()))),
-                };
-                self.queue.push_back((at, Event::ReadDone { ticket, result }));
+                self.read(at, ticket, &key, |record| Record::of_head(record.head.clone()))
             }
             Effect::Scan { ticket, page } => {
                 let PageWanted {
@@ -574,6 +564,15 @@ impl Cluster {
             Effect::KeepPlugins { hashes } => drop(self.kept_plugins.insert(at, hashes)),
             Effect::Notice(notice) => self.notices.push(notice),
         }
+    }
+
+    /// Answers a read with the part of the record that was asked for.
+    fn read(&mut self, at: usize, ticket: Ticket, key: &Bytes, part: fn(&Record) -> Record) {
+        let result = match self.hidden(at, key) {
+            true => Err(StorageFailure::Corrupt("a damaged block".into())),
+            false => Ok(self.disks[at].get(key).map(part)),
+        };
+        self.queue.push_back((at, Event::ReadDone { ticket, result }));
     }
 
     fn merge(&mut self, at: usize, key: Bytes, record: Record) {
