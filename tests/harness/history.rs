@@ -103,6 +103,8 @@ pub struct Op {
     pub acknowledged: bool,
     /// Until when a client waited for a reply.
     pub awaited_until_us: u64,
+    /// When the first attempt that said it was a retry was sent.
+    pub retried_us: Option<u64>,
 }
 
 impl Op {
@@ -122,6 +124,7 @@ impl Op {
             dots,
             acknowledged: false,
             awaited_until_us: 0,
+            retried_us: None,
         }
     }
 
@@ -138,6 +141,8 @@ pub struct DotFact {
     pub key: KeyIndex,
     /// The client request, or `None` for a stored resolution.
     pub op: Option<OpIndex>,
+    /// The mark of that request.
+    pub mark: Option<RequestMark>,
     /// The value, or `None` for a delete.
     pub value: Option<Bytes>,
     /// The time from which the write reads as a delete.
@@ -226,6 +231,10 @@ pub struct History {
     /// For each resolution, the deletes and expired values that it covered when it was stored. Its receipt
     /// does not list them.
     passed_over: BTreeMap<Dot, Vec<Dot>>,
+    /// The writes under each request mark.
+    pub marked_dots: BTreeMap<RequestMark, Vec<Dot>>,
+    /// For each retry that was stored with a context that covers its first attempts, their mark.
+    pub first_marks: BTreeMap<Dot, RequestMark>,
     /// For each conditional write, the writes that were no longer versions of its key once it was stored.
     pub dead_at: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
@@ -341,6 +350,9 @@ impl History {
         if fact.value.is_none() || fact.expires_at.is_some() {
             self.tombstones.entry(fact.key).or_default().push(dot);
         }
+        if let Some(mark) = fact.mark {
+            self.marked_dots.entry(mark).or_default().push(dot);
+        }
         self.dots.insert(dot, fact);
     }
 
@@ -398,10 +410,17 @@ impl History {
                     || retired.is_some_and(|dots| dots.contains(*later))
                     || self.named_dead.contains(dot) && self.dots.contains_key(later)
             };
-            later.iter().any(is_known)
+            later.iter().chain(self.retries_of(*dot)).any(is_known)
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
         within.filter(|dot| lives(dot) && !superseded(dot)).collect()
+    }
+
+    /// Returns the retries that have replaced this write as their first attempt.
+    fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
+        let mark = self.dots.get(&dot).and_then(|fact| fact.mark);
+        let others = mark.and_then(|mark| self.marked_dots.get(&mark.of_retry()));
+        others.into_iter().flatten().filter(|retry| self.first_marks.contains_key(retry))
     }
 
     /// Records that a node garbage-collects a state with no live value.
@@ -495,6 +514,8 @@ impl History {
             if reached.insert(dot) {
                 open.extend_from_slice(self.seen_by(dot));
                 open.extend_from_slice(self.passed_over.get(&dot).map_or(&[], Vec::as_slice));
+                let first_attempts = self.first_marks.get(&dot).and_then(|mark| self.marked_dots.get(mark));
+                open.extend(first_attempts.into_iter().flatten());
             }
         }
         reached

@@ -124,6 +124,8 @@ pub enum Mutant {
     /// A retry of a write whose version has since been replaced is executed again by a coordinator that does
     /// not have the request in memory.
     RetryElsewhereTakesEffect,
+    /// A retry does not replace a first attempt that its coordinator has not seen.
+    RetryKeepsFirstAttempt,
     /// Of two decrees for one version, a proposer picks the one with the later timestamp.
     TieBreakByClock,
     /// A voter sends its promise without persisting it.
@@ -382,7 +384,7 @@ impl Mutant {
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.
-    pub const ALL: [Mutant; 129] = [
+    pub const ALL: [Mutant; 130] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -396,6 +398,7 @@ impl Mutant {
         Mutant::MergeOnEveryReplica,
         Mutant::CollapseEqualBytes,
         Mutant::RetryGetsNewDot,
+        Mutant::RetryKeepsFirstAttempt,
         Mutant::LatticeOverwrite,
         Mutant::FailedJoinIsAValue,
         Mutant::ContextClaimsUnseen,

@@ -2,16 +2,16 @@
 //!
 //! In a causal keyspace, a violation is a request that gets another live dot after a write that had seen its
 //! value was acknowledged. In an `lww` keyspace, it is a request that gets another, winning dot after a later
-//! write began and was acknowledged.
+//! write began and was acknowledged. Nor may a first attempt outlive a retry that was stored without knowing it.
 //!
 //! Exemption: unless majorities of primaries stored both writes and kept them, the retry may reach no replica
 //! that knows the first attempt (api.md, "Retries": "Outside these cases the retry is applied again"). C15 covers
 //! operations on built-in types.
 
 use super::{Check, Final, violated};
-use crate::history::{Acknowledgement, History, OpIndex};
+use crate::history::{Acknowledgement, DotFact, History, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::KeyState;
+use merganser_core::model::version::{DotSet, KeyState};
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let live = match &end.joined {
@@ -20,6 +20,27 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
         KeyState::Lattice(_) | KeyState::Atomic(_) => Vec::new(),
     };
     live.into_iter().try_for_each(|dot| on_live(history, end, dot))
+}
+
+pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
+    let KeyState::Causal(siblings) = state else { return Ok(()) };
+    siblings.iter().try_for_each(|(dot, _)| check_not_retried(history, siblings.seen(), *dot))
+}
+
+/// Checks that a live version is not the first attempt of a retry that the key has seen.
+fn check_not_retried(history: &History, seen: &DotSet, dot: Dot) -> Check {
+    let Some(DotFact { op: Some(op), mark: Some(mark), .. }) = history.dots.get(&dot) else { return Ok(()) };
+    let times = history.issued_us(dot).zip(history.ops[*op].retried_us);
+    if times.is_none_or(|(issued_us, retried_us)| issued_us >= retried_us) {
+        return Ok(());
+    }
+    let mut retries = history.marked_dots.get(&mark.of_retry()).into_iter().flatten();
+    match retries.find(|retry| seen.contains(**retry)) {
+        Some(retry) => {
+            violated("C16", format!("op {op} was retried as {retry}, but its first attempt {dot} is live"))
+        }
+        None => Ok(()),
+    }
 }
 
 fn on_live(history: &History, end: &Final, dot: Dot) -> Check {

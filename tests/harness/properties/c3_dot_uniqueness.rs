@@ -7,7 +7,7 @@
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{KeyState, Version};
+use merganser_core::model::version::{KeyState, RequestMark, Version};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     match state {
@@ -20,6 +20,10 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
                     }
                     if op.is_some_and(|op| history.ops[op].is_conditional) {
                         history.condition_met_within(key, *dot, state);
+                    }
+                    let first_mark = version.request.map(RequestMark::of_retry);
+                    if let Some(mark) = first_mark.filter(|mark| siblings.seen().contains(mark.dot())) {
+                        history.first_marks.insert(*dot, mark);
                     }
                 }
                 on_version(history, key, *dot, version)?;
@@ -37,6 +41,7 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
     let fact = DotFact {
         key,
         op: version.request.and_then(|mark| history.op_marked(mark)),
+        mark: version.request,
         value: version.content.value().cloned(),
         expires_at: version.expires_at,
         stamp: version.stamp,

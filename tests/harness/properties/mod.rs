@@ -110,6 +110,7 @@ pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check
     if !history.is_document(key) {
         c11_plugins::on_state(history, key, state)?;
     }
+    c16_no_second_effect::on_state(history, state)?;
     c53_expiry::on_state(history, key, state)?;
     c19_checked::on_state(history, key, state)
 }

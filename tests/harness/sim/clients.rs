@@ -289,6 +289,7 @@ impl World {
         }
         if marks_retry && facts.attempts > facts.refused {
             request.retry_of_ms_ago = Some((self.now_us - facts.begun_us).div_ceil(1000));
+            facts.retried_us.get_or_insert(self.now_us);
         }
         facts.attempts += 1;
         facts.awaited_until_us = facts.awaited_until_us.max(until_us);

@@ -132,6 +132,7 @@ impl Profile {
             }
             Profile::Scopes => {
                 options.tune_for_scopes(rng);
+                options.marks_retries = seed % 2;
                 if rng.chance(600) {
                     options.tune_for_moves(rng);
                 }

@@ -117,6 +117,9 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         (options.write_quorum, options.blind_permille) = (options.replicas, 900);
         (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
     }
+    if bug == Bug::Core(Mutant::RetryKeepsFirstAttempt) {
+        options.marks_retries = 1;
+    }
     let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGcMarker];
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
         options.collect_period_ms = 20;

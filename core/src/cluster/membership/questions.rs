@@ -5,6 +5,7 @@ use super::{BootInfo, MemberState, Membership};
 use crate::base::id::{ActorId, DiskId, Millis, NodeId, PluginHash};
 use crate::model::catalog::{CatalogDigest, Protocol};
 use crate::model::config::Config;
+use crate::model::version::FIRST_ATTEMPTS;
 
 /// A member counts as silent after this many periods without a heartbeat. With one more period until the
 /// rebalancer checks, writes in Join wait for it at most about 3 s.
@@ -91,7 +92,7 @@ impl Membership {
 
     /// Returns whether an actor will never issue a dot again.
     pub(crate) fn is_dead_actor(&self, actor: ActorId) -> bool {
-        self.dead_actors.contains(&actor)
+        actor == FIRST_ATTEMPTS || self.dead_actors.contains(&actor)
     }
 
     /// Returns a counter that grows whenever this node learns of new dead actors.

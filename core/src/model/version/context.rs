@@ -14,7 +14,7 @@
 use super::codec::{put_dot, read_dot};
 use super::fill::squeezed;
 use super::lineage::LINEAGE_SPANS_MAX;
-use super::{DotSet, KeyState, Kind, Lineage, Parent, Shown, Span, Stamp};
+use super::{DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, Shown, Span, Stamp};
 use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
 use crate::base::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -123,7 +123,8 @@ impl Context {
         match state {
             KeyState::Lww(register) => self.stamp.unwrap_or_default() <= register.stamp(),
             KeyState::Causal(_) | KeyState::Lattice(_) | KeyState::Atomic(_) => {
-                self.seen.is_empty() || self.seen.within(&state.seen())
+                // A first attempt is no write that the client saw, and GC may have retired it.
+                self.seen.is_empty() || self.seen.without(&[FIRST_ATTEMPTS]).within(&state.seen())
             }
         }
     }

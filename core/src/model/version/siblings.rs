@@ -3,7 +3,7 @@
 //! A merge keeps each version that is on both sides, or is on one side and not covered by the other's
 //! context. The merged context is the union. Resolution and sibling limits are handled elsewhere.
 
-use super::{Content, Done, DoneSet, DotSet, RequestMark, Version};
+use super::{Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
 use crate::base::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,6 +118,8 @@ impl Siblings {
         self.versions.retain(|(dot, _)| !context.contains(*dot));
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
+        self.drop_first_attempts();
+        debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
         self.versions.insert(at, (dot, version));
         self.check();
@@ -178,8 +180,16 @@ impl Siblings {
         }
         self.versions = joined;
         self.seen.join(&other.seen);
+        self.drop_first_attempts();
         self.check();
         reused
+    }
+
+    /// Drops the versions that a retry of their request has replaced.
+    fn drop_first_attempts(&mut self) {
+        if self.seen.last(FIRST_ATTEMPTS) > 0 {
+            self.versions.retain(|(_, version)| !self.seen.covers_first_attempt(version));
+        }
     }
 
     fn same_dots(&self, other: &Siblings) -> bool {

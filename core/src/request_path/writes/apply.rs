@@ -11,12 +11,12 @@ use crate::base::id::{Dot, Millis, OpId};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::view::distinct;
-use crate::model::catalog::DeleteSemantics;
+use crate::model::catalog::{DeleteSemantics, Protocol};
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{
-    Ancestry, Context, Done, DotSet, FragmentValue, Fragments, KeyState, Kind, Parent, Past, Register, Shown,
-    Siblings, ValidationStatus, Version, filled,
+    Ancestry, Context, Done, DotSet, FragmentValue, Fragments, KeyState, Kind, Parent, Past, Register,
+    RequestMark, Shown, Siblings, ValidationStatus, Version, filled,
 };
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::cluster_view::ClusterView;
@@ -113,6 +113,9 @@ impl Writes {
         seen.join(&issued.claim());
         let mut parent = None;
         if let KeyState::Causal(siblings) = state {
+            if let Some(mark) = write.mark().filter(|mark| siblings.seen().contains(mark.dot())) {
+                seen.add_first_attempt(mark);
+            }
             seen = filled(&seen, siblings);
             parent = write.target.if_ancestors(|| written_earlier(siblings, issued.dot)).flatten();
         }
@@ -149,7 +152,8 @@ impl Write {
         if mutant!(ctx, RetryElsewhereTakesEffect) && is_replaced() {
             return Ok(None);
         }
-        if Some(request) != self.mark() && !mutant!(ctx, ReusedIdIsARetry) {
+        let is_same = self.mark().is_some_and(|mark| request == mark || request == mark.of_retry());
+        if !is_same && !mutant!(ctx, ReusedIdIsARetry) {
             return Err(Problem::RequestIdReused);
         }
         // Siblings are looked up by their dot, so the span need not be the exact one.
@@ -200,7 +204,7 @@ impl Write {
         let Some(state) = draft.state() else { return Ok(Applied::Done) };
         let wall = issuer.membership.wall_time(ctx.now);
         self.recheck_condition(ctx, &issuer.cluster_view(), state)?;
-        let (known, seen) = (state.seen(), self.seen());
+        let (known, mut seen) = (state.seen(), self.seen());
         match draft.destination {
             Destination::Object => issuer.membership.observe(ctx, &seen, &known),
             Destination::Hints(_) => issuer.membership.observe_all(ctx, &seen),
@@ -223,7 +227,11 @@ impl Write {
         let applied_write = match state {
             KeyState::Causal(siblings) => {
                 let ancestry = self.ancestry(ctx, issuer.membership, shown_values, siblings, issued);
-                self.add_sibling(ctx, wall, draft, (issued, ancestry), seen, &known)
+                let mark = match ancestry {
+                    Some(_) => self.mark(),
+                    None => self.cover_first_attempt(ctx, &issuer.cluster_view(), &known, &mut seen),
+                };
+                self.add_sibling(ctx, wall, draft, (issued, mark, ancestry), seen, &known)
             }
             _ => self.change_operands(ctx, issuer, draft, issued, seen, &known),
         };
@@ -232,6 +240,30 @@ impl Write {
         self.attach_to(draft, op, applied_write);
         let has_shrunk = is_lattice && matches!(self.change, Change::Delete { .. });
         Ok(if has_shrunk { Applied::Shrunk } else { Applied::Done })
+    }
+
+    /// Adds the write's first attempt to `seen`, if this is a retry, or the key or the client knows of one. Returns
+    /// the mark to store the write under.
+    fn cover_first_attempt(
+        &self,
+        ctx: &StepContext,
+        cluster_view: &ClusterView,
+        known: &DotSet,
+        seen: &mut DotSet,
+    ) -> Option<RequestMark> {
+        let mark = self.mark()?;
+        let is_covered = known.contains(mark.dot()) || seen.contains(mark.dot());
+        // Nodes of earlier protocols would keep the first attempt, and take the retry's mark for another request's.
+        let may_cover = self.retry_of_ms_ago().is_some()
+            && known.has_room_for_first_attempt()
+            && cluster_view.metadata_service.catalog().protocol() >= Protocol::V8;
+        if !is_covered && !may_cover {
+            return Some(mark);
+        }
+        if !mutant!(ctx, RetryKeepsFirstAttempt) {
+            seen.add_first_attempt(mark);
+        }
+        Some(mark.of_retry())
     }
 
     /// Checks a write against a lattice's state. Returns whether it must wait for the plugin.
@@ -266,7 +298,7 @@ impl Write {
         ctx: &mut StepContext,
         wall: Millis,
         draft: &mut Draft,
-        (issued, ancestry): (Issued, Option<Box<Ancestry>>),
+        (issued, mark, ancestry): (Issued, Option<RequestMark>, Option<Box<Ancestry>>),
         seen: DotSet,
         known: &DotSet,
     ) -> Option<AppliedWrite> {
@@ -276,7 +308,7 @@ impl Write {
             (true, _) => &DotSet::new(),
             (_, true) => known,
         };
-        let version = Version { ancestry, ..self.change.take_version(issued.stamp, self.mark())? };
+        let version = Version { ancestry, ..self.change.take_version(issued.stamp, mark)? };
         let parent = version.ancestry.as_ref().map(|ancestry| {
             let shown = Shown::of(version.content.value().map(|value| &value[..]));
             Box::new(Parent { lineage: ancestry.lineage.clone().shortened(), shown })

@@ -76,7 +76,8 @@ impl Writes {
         for op in &draft.unsent {
             let write = self.writes.get(op)?;
             let Awaits::Replicas { applied_write, .. } = &write.awaits else { return None };
-            if !write.seen().is_empty() || matches!(write.change, Change::Retry(_)) {
+            let has_context = !write.seen().is_empty() || applied_write.seen.first_attempts() > 0;
+            if has_context || matches!(write.change, Change::Retry(_)) {
                 return None;
             }
             seen.join(&applied_write.issued.claim());

@@ -4,6 +4,8 @@ use crate::base::id::{ClientTicket, RequestId};
 use crate::model::catalog::Policy;
 use crate::model::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
+use crate::model::storage_key;
+use crate::model::version::codec;
 use crate::protocol::event::Event;
 use crate::scenario::{Cluster, values};
 use bytes::Bytes;
@@ -12,6 +14,21 @@ const ID: RequestId = RequestId([9; 16]);
 
 /// Retries the put, as first sent `ago_ms` ago.
 fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcome {
+    send_retry(cluster, node, Level::All, value, ID, ago_ms)
+}
+
+fn retry(cluster: &mut Cluster, node: usize, level: Level, value: &str, request_id: RequestId) -> Outcome {
+    send_retry(cluster, node, level, value, request_id, 1)
+}
+
+fn send_retry(
+    cluster: &mut Cluster,
+    node: usize,
+    level: Level,
+    value: &str,
+    request_id: RequestId,
+    ago_ms: u64,
+) -> Outcome {
     let ticket = ClientTicket(cluster.next_ticket);
     cluster.next_ticket += 1;
     let value = Bytes::copy_from_slice(value.as_bytes());
@@ -19,7 +36,7 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
         value,
         content_type: None,
         basis: Basis::Blind,
-        request_id: ID,
+        request_id,
         ttl_ms: None,
         base: None,
         merge: Default::default(),
@@ -27,7 +44,7 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
     let request = Request {
         keyspace: "k".to_owned(),
         key: Bytes::from_static(b"key"),
-        level: Level::All,
+        level,
         sloppiness: Sloppiness::Keyspace,
         timeout_ms: None,
         until: None,
@@ -106,6 +123,88 @@ fn a_retry_does_not_bring_back_what_was_deleted_also_once_the_delete_was_collect
             }
         }
     }
+}
+
+/// Stores a put only on the disk of node 0, which then crashes, and retries it at node 1.
+fn retry_after_crash(policy: Policy) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", policy);
+    cluster.wrote(0, Level::All, "v0", Basis::Blind);
+    cluster.isolate(0);
+    let first = cluster.put_as(0, Level::One, "v1", Basis::Blind, ID);
+    assert!(matches!(first, Outcome::Wrote(_)), "{first:?}");
+    cluster.crash(0, true);
+    assert!(matches!(retry(&mut cluster, 1, Level::Quorum, "v1", ID), Outcome::Wrote(_)));
+    cluster
+}
+
+fn bring_back(cluster: &mut Cluster) {
+    cluster.blocked_links.clear();
+    cluster.boot(0);
+    cluster.run_for(300);
+}
+
+#[test]
+fn a_first_attempt_does_not_outlive_its_retry() {
+    for policy in [Policy::Siblings, Policy::Resolver(crate::scenario::named("union"))] {
+        let mut cluster = retry_after_crash(policy);
+        // These writes make the key forget the request's mark.
+        for _ in 0..10 {
+            cluster.run_for(10_000);
+            let context = cluster.get(2, Level::Quorum).context;
+            cluster.wrote(2, Level::Quorum, "v2", Basis::Context(context));
+        }
+        bring_back(&mut cluster);
+        assert_eq!(values(&cluster.get(0, Level::All)), ["v2"]);
+    }
+}
+
+#[test]
+fn a_first_attempt_does_not_hide_a_delete() {
+    let mut cluster = retry_after_crash(Policy::Siblings);
+    let basis = Basis::Context(cluster.get(1, Level::Quorum).context);
+    let delete = Operation::Delete { basis, request_id: RequestId([8; 16]) };
+    assert!(matches!(cluster.request(1, Level::Quorum, delete), Outcome::Wrote(_)));
+    bring_back(&mut cluster);
+    assert_ne!(cluster.get(0, Level::All).presence, Presence::Found);
+}
+
+#[test]
+fn a_third_attempt_finds_the_retry() {
+    let mut cluster = retry_after_crash(Policy::Siblings);
+    let Outcome::Wrote(third) = retry(&mut cluster, 2, Level::Quorum, "v1", ID) else {
+        panic!("it succeeds")
+    };
+    bring_back(&mut cluster);
+    let read = cluster.get(0, Level::All);
+    let of_v1 = read.siblings.iter().find(|sibling| sibling.content.as_deref() == Some(b"v1"));
+    assert_eq!(of_v1.map(|sibling| &sibling.dots[..]), Some(&[third.dot][..]));
+    assert_eq!(retry(&mut cluster, 0, Level::All, "v3", ID), Outcome::Failed(Problem::RequestIdReused));
+}
+
+#[test]
+fn retries_keep_the_context_small() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.crash(2, true);
+    for number in 0..100 {
+        assert!(matches!(
+            retry(&mut cluster, 0, Level::Quorum, "v", RequestId([number; 16])),
+            Outcome::Wrote(_)
+        ));
+        let context = cluster.get(0, Level::Quorum).context;
+        cluster.wrote(0, Level::Quorum, "v", Basis::Context(context));
+    }
+    assert_eq!(first_attempts(&cluster, 0), 64);
+    cluster.boot(2);
+    cluster.run_for(20_000);
+    assert_eq!([0, 1, 2].map(|node| first_attempts(&cluster, node)), [0; 3]);
+}
+
+/// Returns how many first attempts the key's context covers on a node's disk.
+fn first_attempts(cluster: &Cluster, node: usize) -> usize {
+    let object = cluster.disks[node].iter().find(|(key, _)| storage_key::parse_object(key).is_some());
+    codec::state(object.expect("the key is stored").1).unwrap().seen().first_attempts()
 }
 
 #[test]

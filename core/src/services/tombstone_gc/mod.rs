@@ -58,6 +58,8 @@ use walk::Walk;
 
 /// Dead actors are retired from a key's context once it has this many without a live version.
 const RETIRE_FROM: usize = 2;
+/// The first attempts that a key's context covers are retired once there are this many, even without dead actors.
+const RETIRE_FIRST_ATTEMPTS_FROM: usize = 8;
 /// GC markers age by at most this many periods at once. Any further time is assumed to be a pause of this
 /// node.
 const PERIODS_AT_ONCE: u64 = 2;
@@ -224,10 +226,14 @@ pub(crate) fn collector(
 /// a round.
 fn to_retire(membership: &Membership, state: &KeyState) -> Vec<ActorId> {
     let mut dead = state.retirable(|actor| membership.is_dead_actor(actor));
-    if dead.len() < RETIRE_FROM {
+    if dead.len() < RETIRE_FROM && !has_many_first_attempts(state) {
         dead.clear();
     }
     dead
+}
+
+fn has_many_first_attempts(state: &KeyState) -> bool {
+    matches!(state, KeyState::Causal(siblings) if siblings.seen().first_attempts() >= RETIRE_FIRST_ATTEMPTS_FROM)
 }
 
 impl TombstoneGc {
@@ -356,7 +362,8 @@ impl TombstoneGc {
         };
         self.largest[0] = self.largest[0].max(actors);
         let gone_at = state.collectable_at();
-        let may_retire = actors > RETIRE_FROM && !to_retire(membership, state).is_empty();
+        let is_long = actors > RETIRE_FROM || has_many_first_attempts(state);
+        let may_retire = is_long && !to_retire(membership, state).is_empty();
         if (gone_at.is_none() && !may_retire) || !collects() {
             return;
         }
