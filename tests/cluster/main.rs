@@ -27,6 +27,7 @@ mod inspect;
 mod languages;
 mod linearizable;
 mod members;
+#[cfg(target_os = "linux")]
 mod memory_cap;
 #[cfg(target_os = "linux")]
 mod network_partition;
