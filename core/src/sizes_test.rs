@@ -131,9 +131,9 @@ fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() 
 
     let traffic = watch(&mut cluster, 20);
     assert_eq!(stored(&cluster), held_up);
-    assert!(
-        traffic.bytes_per_s["tombstone gc"] <= 20_000 && traffic.bytes_per_s["members on disk"] <= 50_000
-    );
+    assert!(traffic.bytes_per_s["tombstone gc"] <= 20_000);
+    // Each member's record has 32 bytes for each of the scenario's four plugins.
+    assert!(traffic.bytes_per_s["members on disk"] <= 58_000);
     assert!((11..=32).contains(&traffic.round_members_max), "{}", traffic.round_members_max);
     let views = cluster.nodes[..down].iter().map(|node| node.collection(cluster.now));
     assert_eq!(views.flat_map(|view| view.waiting_for).collect::<BTreeSet<_>>(), [cluster.id(down)].into());
