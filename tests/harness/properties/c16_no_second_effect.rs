@@ -5,13 +5,17 @@
 //! write began and was acknowledged. Nor may a first attempt outlive a retry that was stored without knowing it.
 //!
 //! Exemption: unless majorities of primaries stored both writes and kept them, the retry may reach no replica
-//! that knows the first attempt (api.md, "Retries": "Outside these cases the retry is applied again"). C15 covers
-//! operations on built-in types.
+//! that knows the first attempt (api.md, "Retries": "Outside these cases the retry is applied again"). The same goes for
+//! a first attempt that is no longer "one of the key's last eight versions that were replaced" (the same section).
+//! C15 covers operations on built-in types.
 
 use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, DotFact, History, OpIndex};
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{DotSet, KeyState};
+
+/// How many replaced versions a key remembers the requests of.
+const REPLACED_MAX: usize = 8;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let live = match &end.joined {
@@ -61,6 +65,9 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
     let of_op =
         |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted).filter(strict);
     for first in of_op(op).filter(|ack| ack.dot != dot && ack.at_us < issued_us) {
+        if matches!(end.joined, KeyState::Causal(_)) && is_forgotten(history, first.dot, issued_us) {
+            continue;
+        }
         let supersedes = |ack: &&Acknowledgement| {
             let later = &history.ops[ack.op];
             let knew = later.seen.dots.contains(&first.dot);
@@ -79,4 +86,19 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
         }
     }
     Ok(())
+}
+
+/// Returns whether, by `at_us`, enough later versions were replaced for the key to forget the request of `dot`.
+fn is_forgotten(history: &History, dot: Dot, at_us: u64) -> bool {
+    let Some(first) = history.dots.get(&dot) else { return false };
+    let is_issued = |dot: &Dot| history.issued_us(*dot).is_some_and(|issued_us| issued_us <= at_us);
+    let mut replaced = 0;
+    for (later, fact) in &history.dots {
+        let is_later =
+            fact.key == first.key && fact.mark.is_some() && (fact.stamp, *later) > (first.stamp, dot);
+        if is_later && history.superseders.get(later).is_some_and(|by| by.iter().any(is_issued)) {
+            replaced += 1;
+        }
+    }
+    replaced >= REPLACED_MAX
 }

@@ -10,7 +10,7 @@
 //! a coordinator whose disk refused a write between the two.
 
 use super::{Check, c8_freshness, c28_listings, violated};
-use crate::history::{Acknowledgement, END, History, OpIndex};
+use crate::history::{Acknowledgement, END, History, KeyIndex, OpIndex};
 use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{Context, DotSet};
@@ -18,12 +18,12 @@ use merganser_core::model::version::{Context, DotSet};
 /// Checks an acknowledged write whose condition was that the key had nothing beyond `context`.
 pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Context) -> Check {
     let read = c8_freshness::Read { op, begun_us: history.ops[op].begun_us, quorum: read, readers: None };
-    c8_freshness::on_read_except(history, read, context, |dot| is_replaced(history, dot, context)).map_err(
-        |missed| super::Violation {
-            property: "C29",
-            text: format!("a condition was wrongly met: {}", missed.text),
-        },
-    )
+    let key = history.ops[op].key;
+    let is_no_version = |dot| is_replaced(history, dot, context) || is_agreed_deleted(history, key, dot);
+    c8_freshness::on_read_except(history, read, context, is_no_version).map_err(|missed| super::Violation {
+        property: "C29",
+        text: format!("a condition was wrongly met: {}", missed.text),
+    })
 }
 
 /// Returns whether a write within `context` has replaced `dot`. A condition fails only on "a version that the
@@ -35,6 +35,12 @@ fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
     has_seen_successor
         || history.dead_at.iter().any(|(later, dead)| context.seen.contains(*later) && dead.contains(&dot))
+}
+
+/// Returns whether garbage collection has agreed to remove `dot`. If the key is written during that round, it is not
+/// collected, but the tombstone is no longer one of its versions.
+fn is_agreed_deleted(history: &History, key: KeyIndex, dot: Dot) -> bool {
+    history.agreed_deleted.get(&key).is_some_and(|agreed| agreed.seen.contains(dot))
 }
 
 /// Checks an acknowledged write whose condition was that the key had no value.
