@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import inspect
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -13,6 +14,9 @@ from google.rpc import status_pb2
 import merganser
 from merganser.v1 import conflicts_pb2, keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
+
+# This poller runs every five seconds, which completes a handshake with grpcio's server but not with a node.
+os.environ["GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS"] = "0"
 
 
 class Node(grpc.GenericRpcHandler):

@@ -12,7 +12,7 @@ from merganser import errors
 from merganser._decode import protocol_error, too_large
 from merganser._lookup import Lookup
 from merganser._pipeline import Fields
-from merganser._transport import Method, Reply, Transport
+from merganser._transport import NOW, Method, Reply, Transport
 from merganser.v1 import kv_pb2 as kv
 from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
 
@@ -20,7 +20,6 @@ BatchableRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
 WriteRequest: TypeAlias = BatchableRequest | kv.PatchRequest
 ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
 
-_NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
 _GET = Method("Kv/Get", kv.GetRequest, kv.GetReply, fields=Fields("get", "get"))
 _GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
 _TOPOLOGY = Method("Cluster/Topology", TopologyRequest, TopologyReply, "unary_stream")
@@ -127,7 +126,7 @@ class Node:
 
     async def _read_clock(self, limit: float) -> tuple[int, int, float]:
         try:
-            reply = await self.transport.call(_NOW, kv.NowRequest(), limit)
+            reply = await self.transport.call(NOW, kv.NowRequest(), limit)
             if not reply.HasField("moment"):
                 raise protocol_error(f"{self.transport.address}: the reply to `Now` has no time")
         except (errors.Unavailable, errors.ServerError) as error:

@@ -18,6 +18,7 @@ from merganser import errors
 from merganser._decode import FailedCall, from_call
 from merganser._pipeline import Fields, Pipeline
 from merganser._settings import Settings
+from merganser.v1 import kv_pb2 as kv
 
 Reply = TypeVar("Reply", bound=Message)
 
@@ -28,6 +29,8 @@ _USE_PROXY = "grpc.enable_http_proxy"
 _CLOSE_GRACE = 50 * 86_400
 # The most polls of watches on one connection. HTTP/2 recommends that servers allow at least this many calls.
 _POLLS_MAX = 100
+# Longer than the pause between two connection attempts plus the timeout of one.
+_RECONNECT_SECONDS = 4
 
 
 @dataclass(frozen=True, eq=False)
@@ -41,6 +44,9 @@ class Method(Generic[Reply]):
     headers: tuple[tuple[str, str], ...] = ()
     fields: Fields | None = None
     """Set if it can be pipelined."""
+
+
+NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
 
 
 class Transport:
@@ -57,6 +63,8 @@ class Transport:
         # up the concurrent calls that a node allows.
         self._polls: dict[Any, set[Any]] = {}
         self._polls_lock = threading.Lock()
+        # The last call that waited for a connection; see `_failure`.
+        self._reconnecting: Any = None
         may_pipeline = _may_pipeline(address, settings, blocking=blocking)
         self._pipeline = Pipeline(address, settings, blocking=blocking) if may_pipeline else None
 
@@ -78,7 +86,7 @@ class Transport:
             call = stub(request, timeout=timeout, metadata=headers)
             reply: Reply = call if self._blocking else await call
         except grpc.RpcError as error:
-            raise from_call(self.address, cast("FailedCall", error)) from None
+            raise self._failure(error, self._channel) from None
         except ValueError:
             self._check_open()  # Another thread may have closed the channel just now.
             raise
@@ -113,7 +121,7 @@ class Transport:
                     if first_only:
                         break
         except grpc.RpcError as error:
-            raise from_call(self.address, cast("FailedCall", error)) from None
+            raise self._failure(error, self._channel) from None
         finally:
             call.cancel()
 
@@ -146,7 +154,7 @@ class Transport:
             self._check_open()
             raise errors.Refused("the poll was cancelled") from None
         except grpc.RpcError as error:
-            raise from_call(self.address, cast("FailedCall", error)) from None
+            raise self._failure(error, channel) from None
         finally:
             call.cancel()
             with self._polls_lock:
@@ -157,6 +165,8 @@ class Transport:
         """Closes the connections."""
         with self._polls_lock:
             self._closed = True
+            if self._reconnecting is not None:
+                self._reconnecting.cancel()
             for polls in self._polls.values():
                 for call in polls:
                     call.cancel()
@@ -171,6 +181,23 @@ class Transport:
                 await channel.close()
             # Cancelling the calls would raise `CancelledError` in tasks that nobody has cancelled.
             await self._channel.close(_CLOSE_GRACE)
+
+    def _failure(self, error: grpc.RpcError, channel: Any) -> errors.Error:
+        """Converts a failed call. If it had no connection, starts a background call that waits for one.
+
+        The blocking API of older grpcio versions does network I/O only while some call waits. Calls without a
+        connection fail at once, so after an outage of all nodes, each new connection would time out in its
+        handshake.
+        """
+        failure = from_call(self.address, cast("FailedCall", error))
+        if self._blocking and isinstance(failure, errors.Unavailable) and not failure.sent:
+            with self._polls_lock:
+                if not self._closed and (self._reconnecting is None or self._reconnecting.done()):
+                    stub, headers = self._stub(channel, NOW)
+                    self._reconnecting = stub.future(
+                        kv.NowRequest(), timeout=_RECONNECT_SECONDS, metadata=headers, wait_for_ready=True
+                    )
+        return failure
 
     def _check_open(self) -> None:
         if self._closed:
