@@ -19,7 +19,7 @@ use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::storage_key;
 use crate::model::version::Ballot;
 use crate::model::version::codec::{put_ballot, read_ballot};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 
 /// Maximum number of former actors to remember; the newest are kept. Tombstone GC normally retires an actor
 /// much earlier, once no context names it. The list only fills up when members are offline for so long that
@@ -174,10 +174,7 @@ impl Identity {
         if has_floor {
             put_ballot(&mut head, self.ballot_floor);
         }
-        WriteOp::Put {
-            key: storage_key::identity(),
-            record: Record { head: head.freeze(), body: Bytes::new() },
-        }
+        WriteOp::Put { key: storage_key::identity(), record: Record::of_head(head.freeze()) }
     }
 }
 
@@ -291,6 +288,7 @@ pub(crate) fn read_u64s(r: &mut Reader, max: usize, what: &'static str) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     /// Encoded size of the `rebuilding` flag and the owner.
     const NAMES_BYTES: usize = 1 + 5 + 2;

@@ -152,7 +152,7 @@ impl LeafRecord {
         head.varint(self.to);
         head.slice(&self.sum.0.to_be_bytes());
         self.counts.iter().for_each(|counts| counts.put(&mut head));
-        Record { head: Bytes::copy_from_slice(head.as_slice()), body: Bytes::new() }
+        Record::of_head(Bytes::copy_from_slice(head.as_slice()))
     }
 
     /// Decodes a record.

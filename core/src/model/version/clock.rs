@@ -39,6 +39,11 @@ impl DotSet {
         DotSet { spans: vec![Span { actor: dot.actor, after: previous, upto: dot.counter }] }
     }
 
+    /// Returns the set of exactly this dot.
+    pub(crate) fn only(dot: Dot) -> DotSet {
+        DotSet::single(dot, dot.counter - 1)
+    }
+
     /// Returns the union of any number of sets, with a single sort of their spans.
     pub fn union<'a>(sets: impl Iterator<Item = &'a DotSet>) -> DotSet {
         let mut all = DotSet { spans: sets.flat_map(|set| set.spans.iter().copied()).collect() };

@@ -113,7 +113,7 @@ impl Context {
     pub fn required(&self) -> DotSet {
         let mut required = self.seen.clone();
         if let Some(dot) = self.requires {
-            required.join(&DotSet::single(dot, dot.counter - 1));
+            required.join(&DotSet::only(dot));
         }
         required
     }
@@ -123,7 +123,7 @@ impl Context {
         match state {
             KeyState::Lww(register) => self.stamp.unwrap_or_default() <= register.stamp(),
             KeyState::Causal(_) | KeyState::Lattice(_) | KeyState::Atomic(_) => {
-                // A first attempt is no write that the client saw, and GC may have retired it.
+                // The dots of first attempts stand for nothing that the client saw, and GC may have retired them.
                 self.seen.is_empty() || self.seen.without(&[FIRST_ATTEMPTS]).within(&state.seen())
             }
         }

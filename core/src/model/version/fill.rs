@@ -28,7 +28,7 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     }
     let mut live = DotSet::new();
     for (dot, _) in state.iter() {
-        live.join(&alone(*dot));
+        live.join(&DotSet::only(*dot));
     }
     let mut filled = state.seen().minus(&live);
     filled.join(client);
@@ -54,10 +54,6 @@ pub(crate) fn squeezed(seen: &DotSet, live: impl Iterator<Item = Dot>, spans_max
     let mut squeezed = DotSet::new();
     kept.into_iter().for_each(|index| squeezed.push(spans[index]));
     squeezed
-}
-
-fn alone(dot: Dot) -> DotSet {
-    DotSet::single(dot, dot.counter - 1)
 }
 
 #[cfg(test)]

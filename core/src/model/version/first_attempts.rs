@@ -47,8 +47,7 @@ impl DotSet {
 
     /// Covers the first attempt of the request with this mark.
     pub(crate) fn add_first_attempt(&mut self, mark: RequestMark) {
-        let dot = mark.dot();
-        self.join(&DotSet::single(dot, dot.counter - 1));
+        self.join(&DotSet::only(mark.dot()));
     }
 
     /// Returns whether the set covers this version as a first attempt. A version with ancestors is never covered,

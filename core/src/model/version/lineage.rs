@@ -66,10 +66,7 @@ impl Lineage {
 
     /// Returns the lineage of a write whose ancestors are not known.
     pub(crate) fn unknown(dot: Dot) -> Lineage {
-        Lineage::era_after(&[Lineage {
-            era: Some(Era::Hash([0; 16])),
-            dots: DotSet::single(dot, dot.counter - 1),
-        }])
+        Lineage::era_after(&[Lineage { era: Some(Era::Hash([0; 16])), dots: DotSet::only(dot) }])
     }
 
     /// Returns the lineage of whatever a client makes of all these siblings.

@@ -24,7 +24,7 @@ impl Siblings {
             return None;
         }
         for (dot, _) in older.iter().filter(|(dot, _)| !self.is_live(*dot)) {
-            seen.join(&DotSet::single(*dot, dot.counter - 1));
+            seen.join(&DotSet::only(*dot));
         }
         let part = self.part(seen)?.with_done(self.done().clone());
         let mut merged = part.clone();

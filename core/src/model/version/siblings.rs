@@ -1,7 +1,8 @@
 //! The state of a key in a `siblings` or `resolver` keyspace: a causal context and the live versions.
 //!
 //! A merge keeps each version that is on both sides, or is on one side and not covered by the other's
-//! context. The merged context is the union. Resolution and sibling limits are handled elsewhere.
+//! context. The merged context is the union, and also removes the first attempts that it covers (see
+//! `first_attempts`). Resolution and sibling limits are handled elsewhere.
 
 use super::{Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
 use crate::base::id::{Dot, Millis, RequestId};

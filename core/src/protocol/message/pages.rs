@@ -168,7 +168,7 @@ mod tests {
             op: OpId(2),
             records: Rows::from_iter([
                 (key.clone(), Record { head: head.clone(), body: Bytes::from_static(b"value") }),
-                (key.clone(), Record { head: head.clone(), body: Bytes::new() }),
+                (key.clone(), Record::of_head(head.clone())),
             ]),
             upto: key.clone(),
             in_full,

@@ -182,7 +182,7 @@ fn own_span(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: 
         || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == previous);
     match is_exact || mutant!(ctx, LineageSpansCollection) {
         true => issued.claim(),
-        false => DotSet::single(issued.dot, issued.dot.counter - 1),
+        false => DotSet::only(issued.dot),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::model::target::Target;
 use crate::protocol::event::{Durability, Effect, Record, ScanPage, StorageFailure, WriteOp};
 use crate::protocol::message::change_log::LogRequest;
 use crate::runtime::step::{self, Component, StepContext, Tasks};
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use copy::Copying;
 use state::{Loading, LogState};
 use std::collections::{BTreeMap, VecDeque};
@@ -184,7 +184,7 @@ impl ChangeLogs {
         let (key, log) = (storage_key::log_entry(keyspace, position), self.log(keyspace));
         log.last = position;
         log.new_bytes += (key.len() + head.len()) as u64;
-        WriteOp::Put { key, record: Record { head: head.freeze(), body: Bytes::new() } }
+        WriteOp::Put { key, record: Record::of_head(head.freeze()) }
     }
 
     /// Notes that a batch has completed or failed. Call this for every batch.

@@ -72,7 +72,7 @@ impl LogState {
         b.varint(self.change.0);
         b.varint(self.suppliers.len() as u64);
         self.suppliers.iter().for_each(|disk| b.put_u64(disk.0));
-        let record = Record { head: b.freeze(), body: Bytes::new() };
+        let record = Record::of_head(b.freeze());
         WriteOp::Put { key: storage_key::log_state(keyspace), record }
     }
 

@@ -102,7 +102,7 @@ impl Loss {
         head.bytes(&self.to);
         head.varint(self.peers.len() as u64);
         self.peers.iter().for_each(|peer| head.put_u64(peer.0));
-        Record { head: head.freeze(), body: Bytes::new() }
+        Record::of_head(head.freeze())
     }
 
     /// Decodes a loss record.
