@@ -232,9 +232,9 @@ pub struct History {
     /// does not list them.
     passed_over: BTreeMap<Dot, Vec<Dot>>,
     /// The writes under each request mark.
-    pub marked_dots: BTreeMap<RequestMark, Vec<Dot>>,
-    /// For each retry that was stored with a context that covers its first attempts, their mark.
-    pub first_marks: BTreeMap<Dot, RequestMark>,
+    marked_dots: BTreeMap<RequestMark, Vec<Dot>>,
+    /// The retries that were stored with a context that covers their first attempt.
+    pub retries: BTreeSet<Dot>,
     /// For each conditional write, the writes that were no longer versions of its key once it was stored.
     pub dead_at: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
@@ -418,9 +418,13 @@ impl History {
 
     /// Returns the retries that have replaced this write as their first attempt.
     fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
+        self.other_attempts(dot).iter().filter(|retry| self.retries.contains(retry))
+    }
+
+    /// Returns the writes of the same request under its other mark: the retries of a first attempt, or the reverse.
+    pub fn other_attempts(&self, dot: Dot) -> &[Dot] {
         let mark = self.dots.get(&dot).and_then(|fact| fact.mark);
-        let others = mark.and_then(|mark| self.marked_dots.get(&mark.of_retry()));
-        others.into_iter().flatten().filter(|retry| self.first_marks.contains_key(retry))
+        mark.and_then(|mark| self.marked_dots.get(&mark.of_retry())).map_or(&[], Vec::as_slice)
     }
 
     /// Records that a node garbage-collects a state with no live value.
@@ -514,8 +518,9 @@ impl History {
             if reached.insert(dot) {
                 open.extend_from_slice(self.seen_by(dot));
                 open.extend_from_slice(self.passed_over.get(&dot).map_or(&[], Vec::as_slice));
-                let first_attempts = self.first_marks.get(&dot).and_then(|mark| self.marked_dots.get(mark));
-                open.extend(first_attempts.into_iter().flatten());
+                if self.retries.contains(&dot) {
+                    open.extend_from_slice(self.other_attempts(dot));
+                }
             }
         }
         reached

@@ -33,13 +33,12 @@ pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
 
 /// Checks that a live version is not the first attempt of a retry that the key has seen.
 fn check_not_retried(history: &History, seen: &DotSet, dot: Dot) -> Check {
-    let Some(DotFact { op: Some(op), mark: Some(mark), .. }) = history.dots.get(&dot) else { return Ok(()) };
+    let Some(DotFact { op: Some(op), .. }) = history.dots.get(&dot) else { return Ok(()) };
     let times = history.issued_us(dot).zip(history.ops[*op].retried_us);
     if times.is_none_or(|(issued_us, retried_us)| issued_us >= retried_us) {
         return Ok(());
     }
-    let mut retries = history.marked_dots.get(&mark.of_retry()).into_iter().flatten();
-    match retries.find(|retry| seen.contains(**retry)) {
+    match history.other_attempts(dot).iter().find(|retry| seen.contains(**retry)) {
         Some(retry) => {
             violated("C16", format!("op {op} was retried as {retry}, but its first attempt {dot} is live"))
         }

@@ -7,7 +7,7 @@
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{KeyState, RequestMark, Version};
+use merganser_core::model::version::{KeyState, Version};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     match state {
@@ -21,9 +21,8 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
                     if op.is_some_and(|op| history.ops[op].is_conditional) {
                         history.condition_met_within(key, *dot, state);
                     }
-                    let first_mark = version.request.map(RequestMark::of_retry);
-                    if let Some(mark) = first_mark.filter(|mark| siblings.seen().contains(mark.dot())) {
-                        history.first_marks.insert(*dot, mark);
+                    if version.request.is_some_and(|mark| siblings.seen().contains(mark.of_retry().dot())) {
+                        history.retries.insert(*dot);
                     }
                 }
                 on_version(history, key, *dot, version)?;
