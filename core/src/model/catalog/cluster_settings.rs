@@ -30,9 +30,11 @@ impl Protocol {
     pub const V7: Protocol = Protocol(7);
     /// Adds merging at write and atomic keyspaces. Request ids belong to their user.
     pub const V8: Protocol = Protocol(8);
+    /// Adds what cancels the abandoned attempts of retried writes in documents and lattices.
+    pub const V9: Protocol = Protocol(9);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.
-    pub const NEWEST: Protocol = Protocol::V8;
+    pub const NEWEST: Protocol = Protocol::V9;
 }
 
 impl Default for Protocol {
