@@ -421,11 +421,11 @@ mod tests {
             change(&mut hello);
             this.check_hello(&hello, None).unwrap_err()
         };
-        let newer = with(|hello| (hello.protocol, hello.protocol_oldest) = (10, 9));
-        assert!(newer.to_string().starts_with("the peer supports protocols 9 to 10"), "{newer}");
+        let newer = with(|hello| (hello.protocol, hello.protocol_oldest) = (100, 99));
+        assert!(newer.to_string().starts_with("the peer supports protocols 99 to 100"), "{newer}");
         let older = with(|hello| (hello.protocol, hello.protocol_oldest) = (2, 0));
         assert!(older.to_string().starts_with("the peer supports protocol 2"), "{older}");
-        let newer = Hello { protocol: 9, protocol_oldest: 2, ..good.clone() };
+        let newer = Hello { protocol: 99, protocol_oldest: 2, ..good.clone() };
         assert!(this.check_hello(&newer, None).is_ok(), "the version ranges overlap");
         assert!(matches!(with(|hello| hello.cluster = "x".into()), Refusal::Cluster { .. }));
         assert!(matches!(with(|hello| hello.node = "x".into()), Refusal::UnknownNode { .. }));
