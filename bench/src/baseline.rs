@@ -107,6 +107,7 @@ fn write_reply() -> v1::WriteReply {
         accepts_base: false,
         merge: None,
         answer: None,
+        missed_read_quorum: false,
         durability: Some(v1::Durability::Sync.into()),
         dot: Some(dot),
         context: context(),

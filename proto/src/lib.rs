@@ -5,6 +5,7 @@
 //! crates belong in `server` and `client`, not here.
 #![allow(missing_docs, unreachable_pub, clippy::all)]
 
+mod causes;
 mod codec;
 pub mod lists;
 pub mod metadata;

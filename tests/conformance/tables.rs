@@ -32,10 +32,12 @@ pub(crate) fn problem(failure: &Value) -> Option<v1::Problem> {
 fn detail(name: &str, failure: &Value) -> Detail {
     use v1::invalid_context::Reason;
     let retry_after_ms = failure["retry_after_ms"].as_u64().unwrap_or_default() as u32;
+    let cause = failure["cause"].as_i64().unwrap_or_default() as i32;
     let reason = if failure["unknown_seal"] == true { Reason::UnknownSeal } else { Reason::Forged };
     match name {
         "uncertain" => Detail::Uncertain(v1::Uncertain {
             dot: failure["dot"].as_u64().map(|counter| v1::Dot { actor: u64::MAX, counter }),
+            cause,
             ..Default::default()
         }),
         "not_enough_replicas" => Detail::NotEnoughReplicas(v1::NotEnoughReplicas {
@@ -57,6 +59,7 @@ fn detail(name: &str, failure: &Value) -> Detail {
         "operand_limit" => Detail::OperandLimit(Default::default()),
         "unresolved" => Detail::Unresolved(v1::Unresolved {
             reason: failure["reason"].as_str().unwrap_or_default().into(),
+            cause,
         }),
         "context_required" => Detail::ContextRequired(Default::default()),
         "request_id_reused" => Detail::RequestIdReused(Default::default()),

@@ -160,7 +160,10 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             "`key`: it is empty",
         ),
         (
-            problem(Code::FailedPrecondition, Detail::Unresolved(v1::Unresolved { reason: "trap".into() })),
+            problem(
+                Code::FailedPrecondition,
+                Detail::Unresolved(v1::Unresolved { reason: "trap".into(), ..Default::default() }),
+            ),
             "unresolved",
             "the key is unresolved: trap",
         ),

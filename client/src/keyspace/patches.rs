@@ -59,6 +59,7 @@ impl Keyspace {
             ttl_ms: self.expiry_to_wire().0,
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
+            may_be_retry: self.options.request_id.is_some(),
             base: patch.context.base().cloned(),
             ..Default::default()
         };

@@ -239,13 +239,11 @@ impl Keyspace {
             op,
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
-            timeout_ms: 0,
-            until: None,
-            context: Bytes::new(),
-            sort_key: Bytes::new(),
+            may_be_retry: self.options.request_id.is_some(),
             ttl_ms: self.expiry_to_wire().0,
             extend_ttl: self.options.extend_ttl,
             query: self.options.apply_query.clone(),
+            ..Default::default()
         })
     }
 

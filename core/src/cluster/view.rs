@@ -7,14 +7,14 @@ use crate::base::id::{Dot, Millis};
 use crate::model::catalog::{DeleteSemantics, KeyspaceEntry, Policy};
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginSibling};
 use crate::model::request::{
-    CONTENT_TYPE_BYTES_MAX, Presence, Resolution, SiblingView, VALUE_BYTES_MAX, Want,
+    CONTENT_TYPE_BYTES_MAX, Presence, Resolution, SiblingView, UnresolvedCause, VALUE_BYTES_MAX, Want,
 };
 use crate::model::target::Target;
 use crate::model::version::{
     Acceptor, Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Shown, Siblings,
     Stamp, codec, expiry,
 };
-use crate::runtime::plugin_calls::{key_info, reason, within_limit};
+use crate::runtime::plugin_calls::{cause, key_info, reason, within_limit};
 use bytes::{Bytes, BytesMut};
 
 /// The maximum number of excluded operands that a reason lists.
@@ -145,8 +145,8 @@ pub(crate) fn with_plugin_result(entry: &KeyspaceEntry, state: &KeyState, answer
         }
         Err(PluginAnswer::Delete) => View { presence: Presence::Deleted, siblings: Vec::new(), resolution },
         Err(other) => {
-            let reason = reason(other);
-            let resolution = Resolution::Unresolved { reason, plugin, epoch };
+            let (cause, reason) = (cause(&other), reason(other));
+            let resolution = Resolution::Unresolved { cause, reason, plugin, epoch };
             View { presence: Presence::Found, siblings: candidates, resolution }
         }
     }
@@ -351,9 +351,9 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
             with_excluded(entry, fragments, view)
         }
         other => {
-            let reason = reason(other);
+            let (cause, reason) = (cause(&other), reason(other));
             let siblings = operands(entry, fragments.iter());
-            let resolution = Resolution::Unresolved { reason, plugin, epoch };
+            let resolution = Resolution::Unresolved { cause, reason, plugin, epoch };
             View { presence: Presence::Found, siblings, resolution }
         }
     }
@@ -381,7 +381,11 @@ fn with_excluded(entry: &KeyspaceEntry, fragments: &Fragments, mut view: View) -
         more => format!(" and {more} more"),
     };
     let reason = format!("not in the value: {named}{more}");
-    view.resolution = Resolution::Unresolved { reason, plugin: plugin.hash, epoch: entry.epoch };
+    let is_pending = fragments
+        .unjoined()
+        .any(|it| it.validation_status.in_epoch(entry.epoch) == EffectiveStatus::Unvalidated);
+    let cause = if is_pending { UnresolvedCause::Pending } else { UnresolvedCause::Failed };
+    view.resolution = Resolution::Unresolved { cause, reason, plugin: plugin.hash, epoch: entry.epoch };
     // They follow the value, because the read's context covers them and a delete with that context removes
     // them.
     view.siblings.extend(excluded);

@@ -352,9 +352,16 @@ pub enum PluginAnswer {
     /// A failure that does not depend on the input, such as overload, a timeout, or a missing or quarantined
     /// plugin (R7).
     Failed(String),
+    /// The request's time ran out before the plugin answered. Only `core` itself gives this answer.
+    TimedOut,
 }
 
 impl PluginAnswer {
+    /// Returns whether the call failed for a reason that does not depend on its input.
+    pub fn is_transient_failure(&self) -> bool {
+        matches!(self, PluginAnswer::Failed(_) | PluginAnswer::TimedOut)
+    }
+
     /// Returns the report of a three-way merge that produced a value.
     pub fn report(&self) -> Option<&MergeReport> {
         match self {

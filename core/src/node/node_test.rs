@@ -71,7 +71,7 @@ fn a_write_that_reaches_too_few_is_uncertain_and_its_retry_has_no_second_effect(
     cluster.isolate(0);
     let id = RequestId([9; 16]);
     let (dot, context) = match cluster.put_as(0, Level::Quorum, "v", Basis::Blind, id) {
-        Outcome::Failed(Problem::Uncertain { dot: Some(dot), context, acks }) => {
+        Outcome::Failed(Problem::Uncertain { dot: Some(dot), context, acks, .. }) => {
             assert_eq!(acks.replicas.len(), 1);
             (dot, context)
         }

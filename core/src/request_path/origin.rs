@@ -1,6 +1,7 @@
 //! The source of a request, and delivery of its outcome to a local client or to the peer that forwarded it.
 
 use crate::base::id::{ClientTicket, NodeId, OpId};
+use crate::model::catalog::Protocol;
 use crate::model::request::{Outcome, Problem, UnderReplicated};
 use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
@@ -84,6 +85,9 @@ impl Origin {
                 {
                     // The earlier release does not support a context in an uncertain reply.
                     context.clear();
+                }
+                if !cluster_view.speaks(node, Protocol::V9) {
+                    outcome.downgrade_to_v8();
                 }
                 ctx.send(node, Message::Forwarded { op, outcome });
                 cost

@@ -3,7 +3,7 @@
 
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::plugin::{KeyInfo, MergeReport, PluginAnswer};
-use crate::model::request::{MERGED_BYTES_MAX, Problem};
+use crate::model::request::{MERGED_BYTES_MAX, PLUGIN_TIMED_OUT, Problem, UnresolvedCause};
 use crate::model::target::Target;
 use crate::protocol::event::{Effect, Notice};
 use crate::runtime::step::StepContext;
@@ -29,9 +29,23 @@ pub(crate) fn reason(answer: PluginAnswer) -> String {
         PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
             format!("merged value too large: {size_bytes} bytes, the limit is {limit_bytes}")
         }
+        PluginAnswer::TimedOut => PLUGIN_TIMED_OUT.into(),
         PluginAnswer::Rejected { kind, message } => format!("{kind}: {message}"),
         other => format!("unexpected result for this plugin call: {other:?}"),
     }
+}
+
+/// Classifies an answer that is no usable result.
+pub(crate) fn cause(answer: &PluginAnswer) -> UnresolvedCause {
+    match answer {
+        PluginAnswer::TimedOut => UnresolvedCause::TimedOut,
+        _ => UnresolvedCause::Failed,
+    }
+}
+
+/// Returns the client's error for an answer that is no usable result.
+pub(crate) fn unresolved(answer: PluginAnswer) -> Problem {
+    Problem::Unresolved { cause: cause(&answer), reason: reason(answer) }
 }
 
 /// Converts a result that exceeds `MERGED_BYTES_MAX` into `TooLarge`.
@@ -53,7 +67,7 @@ pub(crate) fn result_of_query(field: &'static str, answer: PluginAnswer) -> Resu
         PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
             Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes })
         }
-        other => Err(Problem::Unresolved { reason: reason(other) }),
+        other => Err(unresolved(other)),
     }
 }
 

@@ -1,13 +1,16 @@
 //! The options of an operation on a replicated type, and the answer to its query.
 
 use super::{Presence, VALUE_BYTES_MAX};
-use crate::base::id::Millis;
+use crate::base::id::{Dot, Millis};
+use crate::model::catalog::Protocol;
 use bytes::Bytes;
 
 /// The largest answer that an operation returns, in bytes.
 pub const ANSWER_BYTES_MAX: usize = VALUE_BYTES_MAX;
+/// The most dots in [`ApplyOptions::observed`].
+pub const OBSERVED_MAX: usize = 16;
 
-/// The options of an operation. Each needs protocol 8.
+/// The options of an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApplyOptions {
     /// The time to live of a value that the operation creates. 0 means no expiry, and `None` uses the keyspace's
@@ -17,6 +20,24 @@ pub struct ApplyOptions {
     pub extend_ttl: bool,
     /// A query of the state that the operation produces. If it fails, the operation has no effect.
     pub query: Option<Bytes>,
+    /// Whether the operation fails unless it has read R primaries.
+    pub require_read_quorum: bool,
+    /// The client's earlier operations on the key. Each dot stands for its actor's writes up to that one. They are
+    /// not signed, so they must never become part of a claim or a context.
+    pub observed: Vec<Dot>,
+}
+
+impl ApplyOptions {
+    /// Returns the oldest protocol in which the options can be forwarded.
+    pub fn protocol(&self) -> Protocol {
+        if self.require_read_quorum || !self.observed.is_empty() {
+            Protocol::V9
+        } else if *self != ApplyOptions::default() {
+            Protocol::V8
+        } else {
+            Protocol::OLDEST
+        }
+    }
 }
 
 /// The answer to the query of an operation.

@@ -5,6 +5,7 @@
 
 mod apply;
 mod changes;
+mod downgrade;
 mod items;
 mod merge;
 mod problem;
@@ -22,11 +23,11 @@ use bytes::Bytes;
 
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
-pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, QueryAnswer};
+pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, OBSERVED_MAX, QueryAnswer};
 pub use changes::{Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause};
 pub use items::{Item, LoneValue, LoneValues, Piece};
 pub use merge::{MergeOptions, WriteMerge};
-pub use problem::Problem;
+pub use problem::{Problem, UncertainCause, UnresolvedCause};
 pub use states::{Inspection, KeyExport, OpenConflict};
 pub use watch::{WATCH_WAIT_MS_MAX, Watch, WatchReply};
 
@@ -42,8 +43,8 @@ pub const SCAN_BYTES_MAX: u32 = 2 << 20;
 pub const SCAN_PAGE_BYTES_MAX: usize = 3 << 20;
 /// Largest operation or query path in bytes.
 pub const OPERATION_BYTES_MAX: usize = 64 << 10;
-/// Why a request is unresolved if its time ran out while the plugin was at work. Clients look for this text, and repeat
-/// the request with more time.
+/// The reason that goes with [`UnresolvedCause::TimedOut`]. It must not change, because clients before release 0.1.4
+/// look for it.
 pub const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 
 /// The consistency level: how many replicas must reply.
@@ -124,7 +125,7 @@ pub struct Request {
     pub until: Option<Uptime>,
     /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
     pub retry_of_ms_ago: Option<u64>,
-    /// Whether the write may have been sent before, at an unknown time. Only atomic keyspaces use this.
+    /// Whether the write may have been sent before, at an unknown time.
     pub may_be_retry: bool,
     /// The operation to perform.
     pub operation: Operation,
@@ -296,7 +297,7 @@ impl Operation {
     /// Returns the oldest protocol in which the operation can be forwarded.
     pub fn protocol(&self) -> Protocol {
         match self {
-            Operation::Apply { options, .. } if *options != ApplyOptions::default() => Protocol::V8,
+            Operation::Apply { options, .. } => options.protocol(),
             Operation::Watch(Watch { query: Some(_), .. }) => Protocol::V8,
             Operation::Changes(_) | Operation::FeedRead { .. } => Protocol::V8,
             Operation::Watch(_)
@@ -548,6 +549,8 @@ pub enum Resolution {
     },
     /// The plugin failed or declined, so the siblings are returned (R7).
     Unresolved {
+        /// The kind of failure.
+        cause: UnresolvedCause,
         /// A human-readable explanation.
         reason: String,
         /// The plugin.
@@ -576,6 +579,8 @@ pub struct WriteReply {
     pub merge: Option<Box<WriteMerge>>,
     /// Set if the write is an operation with a query.
     pub answer: Option<Box<QueryAnswer>>,
+    /// Whether this is an operation that was applied after reading fewer than R primaries.
+    pub missed_read_quorum: bool,
 }
 
 /// The outcome of an earlier write, as far as the replicas that answered know.

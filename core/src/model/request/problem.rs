@@ -1,6 +1,6 @@
 //! The reasons why a request fails. Each corresponds to a different next step for the caller.
 
-use super::Acks;
+use super::{Acks, PLUGIN_TIMED_OUT};
 use crate::base::id::{Dot, KeyspaceId};
 use crate::model::catalog::MissingRight;
 use crate::model::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, TokenSigner};
@@ -24,8 +24,10 @@ pub enum Problem {
         rebuilding: u32,
     },
     /// The write may or may not become visible.
-    #[error("the write may or may not have taken effect (acknowledgements: {} received, {} needed); retry with the same request id", acks.replicas.len(), acks.needed)]
+    #[error("the write may or may not have taken effect {}", cause.explain(acks))]
     Uncertain {
+        /// Why the outcome is unknown.
+        cause: UncertainCause,
         /// The write's dot, or `None` if another node was coordinating it.
         dot: Option<Dot>,
         /// A context token that covers the write. A read with it as `at_least` shows whether the write is
@@ -188,6 +190,8 @@ pub enum Problem {
     /// The request needed a plugin call, which failed (R7). Nothing was written.
     #[error("plugin call failed: {reason}")]
     Unresolved {
+        /// The kind of failure.
+        cause: UnresolvedCause,
         /// A human-readable explanation.
         reason: String,
     },
@@ -219,6 +223,65 @@ pub enum Problem {
         /// A human-readable explanation.
         reason: String,
     },
+}
+
+/// Why the outcome of a write is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UncertainCause {
+    /// Too few replicas acknowledged in time. A retry can settle it.
+    Unacknowledged,
+    /// The key no longer shows whether an earlier attempt took effect, so no retry can settle it.
+    Forgotten,
+}
+
+impl UncertainCause {
+    fn explain(self, acks: &Acks) -> String {
+        match self {
+            UncertainCause::Unacknowledged => format!(
+                "(acknowledgements: {} received, {} needed); retry with the same request id",
+                acks.replicas.len(),
+                acks.needed
+            ),
+            UncertainCause::Forgotten => {
+                "(the key no longer remembers its first attempt); read the key".into()
+            }
+        }
+    }
+}
+
+/// Why a plugin has produced no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnresolvedCause {
+    /// The outcome comes from, or goes to, a peer before protocol 9.
+    Unspecified,
+    /// The plugin failed or declined.
+    Failed,
+    /// The request's time ran out while the plugin was at work.
+    TimedOut,
+    /// Operands of a lattice wait to be validated or joined in the background.
+    Pending,
+}
+
+impl Problem {
+    /// Returns the error for a write that too few replicas have acknowledged, and that has no context.
+    pub fn unacknowledged(dot: Option<Dot>, acks: Acks) -> Problem {
+        Problem::Uncertain { cause: UncertainCause::Unacknowledged, dot, context: Bytes::new(), acks }
+    }
+
+    /// Returns the error for a retry whose key no longer shows whether the first attempt took effect.
+    pub fn forgotten(acks: Acks) -> Problem {
+        Problem::Uncertain { cause: UncertainCause::Forgotten, dot: None, context: Bytes::new(), acks }
+    }
+
+    /// Returns the error for a plugin that failed or declined.
+    pub fn plugin_failed(reason: impl Into<String>) -> Problem {
+        Problem::Unresolved { cause: UnresolvedCause::Failed, reason: reason.into() }
+    }
+
+    /// Returns the error for a request whose time ran out while the plugin was at work.
+    pub fn plugin_timed_out() -> Problem {
+        Problem::Unresolved { cause: UnresolvedCause::TimedOut, reason: PLUGIN_TIMED_OUT.into() }
+    }
 }
 
 fn being_rebuilt(replicas: u32) -> String {

@@ -3,15 +3,16 @@
 //! This is not the public protocol, which is gRPC and belongs to the server.
 
 use super::merge::{put_options, put_report, put_write_merge, read_options, read_report, read_write_merge};
-use super::problem::{put_problem, read_problem};
+use super::problem::{put_cause, put_problem, read_cause, read_problem};
 use super::*;
 use crate::base::id::{AT_LEAST_MAX, Millis, NodeId};
 use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
+use crate::model::catalog::Protocol;
 use crate::model::request::{
-    ApplyOptions, MergeOptions, OutcomeReply, Piece, QueryAnswer, SCAN_KEYS_MAX, Segment, Watch, WatchReply,
-    WriteEffect, WriteId,
+    ApplyOptions, MergeOptions, OutcomeReply, Piece, QueryAnswer, SCAN_KEYS_MAX, Segment, UnresolvedCause,
+    Watch, WatchReply, WriteEffect, WriteId,
 };
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
@@ -24,7 +25,7 @@ const EACH_QUORUM: u64 = LOCAL_ONE + 2;
 /// The most siblings in one outcome, over all its keys. A sibling is much larger once decoded, so the size of a
 /// message does not bound memory well enough.
 const SIBLINGS_MAX: usize = 1 << 18;
-/// A flag in the byte of a request's sloppiness. Only requests for atomic keys have it, and so only protocol 8.
+/// A flag in the byte of a request's sloppiness. It needs protocol 8.
 const MAY_BE_RETRY: u8 = 0x80;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
@@ -86,15 +87,26 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.put_slice(&request_id.0);
         }
         Operation::Apply { op, context, request_id, options } => {
-            let has_options = *options != ApplyOptions::default();
-            b.put_u8(if has_options { 15 } else { 4 });
+            let protocol = options.protocol();
+            b.put_u8(match protocol {
+                Protocol::V9 => 18,
+                Protocol::V8 => 15,
+                _ => 4,
+            });
             b.bytes(op);
             put_optional(b, context.as_ref());
             b.put_slice(&request_id.0);
-            if has_options {
+            if protocol >= Protocol::V8 {
                 b.varint(options.ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
                 b.put_u8(u8::from(options.extend_ttl));
                 put_optional(b, options.query.as_ref());
+            }
+            if protocol >= Protocol::V9 {
+                b.put_u8(u8::from(options.require_read_quorum));
+                b.varint(options.observed.len() as u64);
+                for dot in &options.observed {
+                    put_dot(b, *dot);
+                }
             }
         }
         Operation::Query { path, at_least } if at_least.len() <= 1 => {
@@ -188,11 +200,11 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             merge: if matches!(kind, 13 | 14) { read_options(r)? } else { MergeOptions::default() },
         },
         3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
-        kind @ (4 | 15) => Operation::Apply {
+        kind @ (4 | 15 | 18) => Operation::Apply {
             op: r.bytes("operation")?,
             context: read_optional(r)?,
             request_id: RequestId(r.array("request id")?),
-            options: if kind == 15 { read_apply_options(r)? } else { ApplyOptions::default() },
+            options: if kind == 4 { ApplyOptions::default() } else { read_apply_options(r, kind == 18)? },
         },
         5 => Operation::Query { path: r.bytes("path")?, at_least: read_optional(r)?.into_iter().collect() },
         7 => Operation::Get { want: read_want(r)?, at_least: read_contexts(r)? },
@@ -243,11 +255,13 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     })
 }
 
-fn read_apply_options(r: &mut Reader) -> Result<ApplyOptions, Malformed> {
+fn read_apply_options(r: &mut Reader, is_v9: bool) -> Result<ApplyOptions, Malformed> {
     Ok(ApplyOptions {
         ttl_ms: r.varint("ttl")?.checked_sub(1),
         extend_ttl: r.flag("extend ttl")?,
         query: read_optional(r)?,
+        require_read_quorum: is_v9 && r.flag("require read quorum")?,
+        observed: if is_v9 { read_dots(r)? } else { Vec::new() },
     })
 }
 
@@ -401,6 +415,8 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
         Outcome::Wrote(reply) => {
             b.put_u8(match (&reply.merge, &reply.answer) {
                 (Some(_), _) => 8,
+                (None, Some(_)) if reply.missed_read_quorum => 12,
+                (None, None) if reply.missed_read_quorum => 11,
                 (None, Some(_)) => 9,
                 (None, None) => 2,
             });
@@ -467,7 +483,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
 pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
     Ok(match r.u8("outcome")? {
         1 => Outcome::Got(read_got(r, SIBLINGS_MAX)?),
-        kind @ (2 | 8 | 9) => Outcome::Wrote(WriteReply {
+        kind @ (2 | 8 | 9 | 11 | 12) => Outcome::Wrote(WriteReply {
             dot: read_dot(r)?,
             context: r.bytes("context")?,
             acks: read_acks(r)?,
@@ -476,7 +492,8 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             // The node that forwarded the write fills this in.
             durability: Durability::None,
             merge: if kind == 8 { Some(Box::new(read_write_merge(r)?)) } else { None },
-            answer: if kind == 9 { Some(Box::new(read_answer(r)?)) } else { None },
+            answer: if matches!(kind, 9 | 12) { Some(Box::new(read_answer(r)?)) } else { None },
+            missed_read_quorum: matches!(kind, 11 | 12),
         }),
         kind @ (3 | 10) => Outcome::Queried(QueryReply {
             presence: read_presence(r)?,
@@ -623,8 +640,9 @@ fn put_resolution(b: &mut BytesMut, resolution: &Resolution) {
                 put_report(b, report);
             }
         }
-        Resolution::Unresolved { reason, plugin, epoch } => {
-            b.put_u8(3);
+        Resolution::Unresolved { cause, reason, plugin, epoch } => {
+            b.put_u8(if *cause == UnresolvedCause::Unspecified { 3 } else { 5 });
+            put_cause(b, *cause);
             b.bytes(reason.as_bytes());
             b.put_slice(&plugin.0);
             b.varint(*epoch);
@@ -641,7 +659,8 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
             epoch: r.varint("epoch")?,
             report: if kind == 4 { Some(Box::new(read_report(r)?)) } else { None },
         },
-        3 => Resolution::Unresolved {
+        kind @ (3 | 5) => Resolution::Unresolved {
+            cause: if kind == 5 { read_cause(r)? } else { UnresolvedCause::Unspecified },
             reason: r.string("reason")?,
             plugin: PluginHash(r.array("plugin")?),
             epoch: r.varint("epoch")?,
@@ -654,11 +673,41 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
 mod tests {
     use super::*;
     use crate::base::id::{ActorId, Dot};
+    use crate::model::request::Problem;
 
     fn decode_items(items: &[Item]) -> Result<usize, Malformed> {
         let mut encoded = BytesMut::new();
         put_items(&mut encoded, items);
         read_items(&mut Reader::new(encoded.freeze())).map(|items| items.len())
+    }
+
+    #[test]
+    fn operations_keep_their_options() {
+        let dot = Dot { actor: ActorId(1), counter: 2 };
+        for (require_read_quorum, observed) in [(false, vec![]), (true, vec![]), (false, vec![dot])] {
+            let options = ApplyOptions { require_read_quorum, observed, ..ApplyOptions::default() };
+            let operation =
+                Operation::Apply { op: "+1".into(), context: None, request_id: RequestId([1; 16]), options };
+            let mut request = Request::strict("k".into(), "key".into(), Level::One, operation);
+            (request.retry_of_ms_ago, request.may_be_retry) = (Some(7), true);
+            let mut encoded = BytesMut::new();
+            put_request(&mut encoded, &request);
+            assert_eq!(read_request(&mut Reader::new(encoded.freeze())), Ok(request));
+        }
+    }
+
+    #[test]
+    fn causes_travel_only_in_protocol_9() {
+        for (problem, released_tag) in
+            [(Problem::plugin_timed_out(), 11), (Problem::forgotten(Acks::default()), 2)]
+        {
+            let (mut outcome, mut encoded) = (Outcome::Failed(problem), BytesMut::new());
+            put_outcome(&mut encoded, &outcome);
+            assert_eq!(read_outcome(&mut Reader::new(encoded.split().freeze())), Ok(outcome.clone()));
+            outcome.downgrade_to_v8();
+            put_outcome(&mut encoded, &outcome);
+            assert_eq!(encoded[1], released_tag);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::forward::{put_acks, read_acks, read_dots};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::catalog::{MissingRight, Right};
-use crate::model::request::Problem;
+use crate::model::request::{Problem, UncertainCause, UnresolvedCause};
 use crate::model::version::codec::{put_dot, read_dot};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -44,6 +44,25 @@ fn read_name(r: &mut Reader) -> Result<&'static str, Malformed> {
     Ok(NAMES.iter().find(|known| **known == name).copied().unwrap_or("request"))
 }
 
+/// Encodes a cause. An unspecified one takes no bytes, because it has a tag of its own.
+pub(super) fn put_cause(b: &mut BytesMut, cause: UnresolvedCause) {
+    match cause {
+        UnresolvedCause::Unspecified => {}
+        UnresolvedCause::Failed => b.put_u8(1),
+        UnresolvedCause::TimedOut => b.put_u8(2),
+        UnresolvedCause::Pending => b.put_u8(3),
+    }
+}
+
+pub(super) fn read_cause(r: &mut Reader) -> Result<UnresolvedCause, Malformed> {
+    match r.u8("cause")? {
+        1 => Ok(UnresolvedCause::Failed),
+        2 => Ok(UnresolvedCause::TimedOut),
+        3 => Ok(UnresolvedCause::Pending),
+        _ => Err(Malformed("cause")),
+    }
+}
+
 pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
     match problem {
         Problem::NotEnoughReplicas { needed, reachable, rebuilding } => {
@@ -52,7 +71,11 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.varint(u64::from(*reachable));
             b.varint(u64::from(*rebuilding));
         }
-        Problem::Uncertain { dot, context, acks } => {
+        Problem::Uncertain { cause: UncertainCause::Forgotten, acks, .. } => {
+            b.put_u8(30);
+            put_acks(b, acks);
+        }
+        Problem::Uncertain { cause: UncertainCause::Unacknowledged, dot, context, acks } => {
             b.put_u8(if context.is_empty() { 2 } else { 26 });
             b.put_u8(u8::from(dot.is_some()));
             if let Some(dot) = dot {
@@ -126,8 +149,9 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             put_name(b, field);
             b.bytes(reason.as_bytes());
         }
-        Problem::Unresolved { reason } => {
-            b.put_u8(11);
+        Problem::Unresolved { cause, reason } => {
+            b.put_u8(if *cause == UnresolvedCause::Unspecified { 11 } else { 31 });
+            put_cause(b, *cause);
             b.bytes(reason.as_bytes());
         }
         Problem::ClockSkew { node, ahead_ms } => {
@@ -165,8 +189,9 @@ pub(super) fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
             let dot = if r.u8("dot")? == 0 { None } else { Some(read_dot(r)?) };
             let acks = read_acks(r)?;
             let context = if kind == 26 { r.bytes("context")? } else { Bytes::new() };
-            Problem::Uncertain { dot, context, acks }
+            Problem::Uncertain { cause: UncertainCause::Unacknowledged, dot, context, acks }
         }
+        30 => Problem::forgotten(read_acks(r)?),
         3 => Problem::SiblingLimit {
             siblings: r.varint_u32("siblings")?,
             limit: r.varint_u32("limit")?,
@@ -205,7 +230,8 @@ pub(super) fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
         9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },
         10 => Problem::InvalidArgument { field: read_name(r)?, reason: r.string("reason")? },
-        11 => Problem::Unresolved { reason: r.string("reason")? },
+        11 => Problem::Unresolved { cause: UnresolvedCause::Unspecified, reason: r.string("reason")? },
+        31 => Problem::Unresolved { cause: read_cause(r)?, reason: r.string("reason")? },
         12 => Problem::ClockSkew { node: r.string("node")?, ahead_ms: r.u64("ahead")?.cast_signed() },
         13 => Problem::Storage { reason: r.string("reason")? },
         14 => {

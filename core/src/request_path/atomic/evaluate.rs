@@ -121,7 +121,10 @@ impl Chosen<'_> {
                 let is_conclusive = write.may_be_retry && write.condition != Condition::Absent;
                 Problem::Changed { context: self.context(cluster_view), is_conclusive }
             }
-            Verdict::Unknown => waiting.uncertain(ctx),
+            Verdict::Unknown => {
+                ctx.counters.uncertain += 1;
+                Problem::forgotten(Acks { needed: self.acks.needed, ..Acks::default() })
+            }
             Verdict::IdReused => Problem::RequestIdReused,
         };
         Some(Outcome::Failed(problem))
@@ -140,6 +143,7 @@ impl Chosen<'_> {
             durability: self.target.entry.settings.durability,
             merge: None,
             answer: None,
+            missed_read_quorum: false,
         })
     }
 

@@ -97,7 +97,7 @@ impl Waiting {
     pub(super) fn uncertain(&self, ctx: &mut StepContext) -> Problem {
         ctx.counters.uncertain += 1;
         let acks = Acks { needed: self.needed, ..Acks::default() };
-        Problem::Uncertain { dot: None, context: Bytes::new(), acks }
+        Problem::unacknowledged(None, acks)
     }
 }
 

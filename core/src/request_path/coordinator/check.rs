@@ -5,7 +5,7 @@ use crate::base::key;
 use crate::base::limits::RECORD_BYTES_MAX;
 use crate::model::catalog::TTL_MS_MAX;
 use crate::model::request::{
-    AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, Changes, FEED_SEGMENTS_MAX, KEY_BYTES_MAX,
+    AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, Changes, FEED_SEGMENTS_MAX, KEY_BYTES_MAX, OBSERVED_MAX,
     OPERATION_BYTES_MAX, Operation, Problem, Request, Scan, VALUE_BYTES_MAX, WATCH_WAIT_MS_MAX, Watch,
 };
 use crate::model::version::context::CONTEXT_BYTES_MAX;
@@ -41,6 +41,10 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         Operation::Apply { op, context, options, .. } => {
             check_ttl(options.ttl_ms)?;
             check_query(options.query.as_ref())?;
+            if options.observed.len() > OBSERVED_MAX {
+                let reason = format!("must have at most {OBSERVED_MAX} dots, got {}", options.observed.len());
+                return Err(Problem::InvalidArgument { field: "observed", reason });
+            }
             limit("operation", op.len(), OPERATION_BYTES_MAX)?;
             limit("context", context.as_ref().map_or(0, Bytes::len), CONTEXT_BYTES_MAX)?;
         }

@@ -18,7 +18,6 @@ use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
-use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// A forwarded read leaves one part in this many of its time for the way back, but at most `RETURN_MS_MAX`.
@@ -231,7 +230,7 @@ impl Forwarding {
             return Problem::NotEnoughReplicas { needed, reachable: 0, rebuilding: 0 };
         }
         ctx.counters.uncertain += 1;
-        Problem::Uncertain { dot: None, context: Bytes::new(), acks: Acks { needed, ..Acks::default() } }
+        Problem::unacknowledged(None, Acks { needed, ..Acks::default() })
     }
 }
 

@@ -21,7 +21,7 @@ use crate::protocol::event::Effect;
 use crate::request_path::admitted::{Goal, Resolved};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::plugin_calls::{
-    count_report, key_info, plugin_failed, reason, result_of_query, within_limit,
+    count_report, key_info, plugin_failed, reason, result_of_query, unresolved, within_limit,
 };
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -146,15 +146,15 @@ impl Reads {
         if let Some(id) = read.call.take() {
             self.view_cache.put(id, &answer, ctx.config.view_cache_bytes);
         }
-        if let PluginAnswer::Failed(reason) | PluginAnswer::Broke(reason) = &answer {
-            plugin_failed(ctx, &read.target.entry, reason.clone());
+        if answer.is_transient_failure() || matches!(answer, PluginAnswer::Broke(_)) {
+            plugin_failed(ctx, &read.target.entry, reason(answer.clone()));
         }
         match (&read.goal, read.awaits) {
             // A watch ends at an error that is not retryable, which a busy plugin must not cause.
-            (Goal::Query { .. }, _) if read.is_for_watch() && matches!(answer, PluginAnswer::Failed(_)) => {
+            (Goal::Query { .. }, _) if read.is_for_watch() && answer.is_transient_failure() => {
                 self.fail(ctx, op, Problem::Overloaded { retry_after_ms: QUERY_RETRY_MS })
             }
-            _ if read.must_not_be_unresolved() && matches!(answer, PluginAnswer::Failed(_)) => {
+            _ if read.must_not_be_unresolved() && answer.is_transient_failure() => {
                 self.fail(ctx, op, Problem::Overloaded { retry_after_ms: QUERY_RETRY_MS })
             }
             (Goal::Query { .. }, Awaits::View) => match result_of_query("path", answer) {
@@ -166,7 +166,7 @@ impl Reads {
             },
             (Goal::Query { .. }, _) => match answer {
                 PluginAnswer::Value(state) => self.query(ctx, op, state),
-                other => self.fail(ctx, op, Problem::Unresolved { reason: reason(other) }),
+                other => self.fail(ctx, op, unresolved(other)),
             },
             (Goal::WriteBack, _) => {
                 let Some(read) = self.finish(ctx, op) else { return };
@@ -200,11 +200,13 @@ impl Reads {
             Goal::Query { .. } => {
                 match view.siblings.into_iter().next().and_then(|sibling| sibling.content) {
                     Some(_) if has_no_valid_operand(&read.live()) => {
-                        let reason = match view.resolution {
-                            Resolution::Unresolved { reason, .. } => reason,
-                            _ => "no operand of the key is valid".to_owned(),
+                        let problem = match view.resolution {
+                            Resolution::Unresolved { cause, reason, .. } => {
+                                Problem::Unresolved { cause, reason }
+                            }
+                            _ => Problem::plugin_failed("no operand of the key is valid"),
                         };
-                        self.fail(ctx, op, Problem::Unresolved { reason });
+                        self.fail(ctx, op, problem);
                     }
                     Some(state) if view.presence == Presence::Found => self.query(ctx, op, state),
                     _ => self.reply_to_query(
@@ -234,8 +236,10 @@ impl Reads {
     ) {
         let Some(read) = self.finish(ctx, op) else { return };
         if read.is_for_watch() {
-            let retry_at =
-                matches!(answer, Some(PluginAnswer::Failed(_))).then(|| read.viewed_at.after(WATCH_RETRY_MS));
+            let retry_at = answer
+                .as_ref()
+                .is_some_and(PluginAnswer::is_transient_failure)
+                .then(|| read.viewed_at.after(WATCH_RETRY_MS));
             if let Some(at) = read.merged.next_expiry(read.viewed_at).into_iter().chain(retry_at).min() {
                 self.actions.push(Action::Recheck(read.target.storage_key.clone(), at));
             }

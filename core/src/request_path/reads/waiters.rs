@@ -8,7 +8,7 @@ use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::Need;
-use crate::model::request::{Outcome, PLUGIN_TIMED_OUT, Problem};
+use crate::model::request::{Outcome, Problem};
 use crate::model::version::Context;
 use crate::request_path::admitted::Goal;
 use crate::request_path::cluster_view::ClusterView;
@@ -120,8 +120,7 @@ impl Reads {
         if let Awaits::Join | Awaits::View = read.awaits {
             // The plugin took too long. The timed-out waiters get the unresolved siblings (R7).
             let shown = if is_over { op } else { self.split_off(ctx, op, late) };
-            let answer = PluginAnswer::Failed(PLUGIN_TIMED_OUT.into());
-            return self.view_done(ctx, cluster_view, shown, answer);
+            return self.view_done(ctx, cluster_view, shown, PluginAnswer::TimedOut);
         }
         read.record_missing_replies(ctx.now, &mut self.latencies, op);
         let problem = match read.quorum.result() {

@@ -5,6 +5,7 @@
 //! tombstone GC scan reaches it.
 
 use crate::base::id::Millis;
+use crate::model::request::{Problem, UnresolvedCause};
 use crate::model::target::Target;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -44,13 +45,16 @@ impl Backoffs {
     }
 
     /// Returns the last failure if a join for an operation should not be retried yet.
-    pub(super) fn recent_failure(&self, now: Millis, storage_key: &Bytes) -> Option<String> {
+    pub(super) fn recent_failure(&self, now: Millis, storage_key: &Bytes) -> Option<Problem> {
         let backoff = self.entries.get(storage_key)?;
         if backoff.failures == 0 || backoff.until <= now {
             return None;
         }
         let is_final = backoff.until.since(backoff.tried_at) > BACKOFF_MS_MAX;
-        (is_final || now < backoff.tried_at.after(BACKOFF_MS)).then(|| backoff.reason.clone())
+        (is_final || now < backoff.tried_at.after(BACKOFF_MS)).then(|| Problem::Unresolved {
+            cause: if is_final { UnresolvedCause::Failed } else { UnresolvedCause::Pending },
+            reason: format!("the operands of the key could not be joined: {}", backoff.reason),
+        })
     }
 
     /// Records a failure and schedules a retry.

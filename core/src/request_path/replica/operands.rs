@@ -16,7 +16,6 @@ use super::{Job, Neighbours, Replica, Task};
 use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{PLUGIN_TIMED_OUT, Problem};
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, EffectiveStatus, Fragments, KeyState, Kind};
@@ -61,10 +60,7 @@ impl Replica {
                 }
                 Attempt::JoinFirst | Attempt::Again => {
                     match self.backoffs.recent_failure(ctx.now, &active.name) {
-                        Some(reason) => {
-                            let reason = format!("the operands of the key could not be joined: {reason}");
-                            components.refuse(ctx, op, Problem::Unresolved { reason });
-                        }
+                        Some(problem) => components.refuse(ctx, op, problem),
                         None => {
                             active.operations.push_front(op);
                             is_awaited = true;
@@ -209,9 +205,11 @@ impl Replica {
                 self.work(ctx, components, &name);
             }
             Some((Some(call), _)) if call.id == id => {
-                let is_for_request = matches!(call.purpose, Purpose::Apply(_));
-                let reason = if is_for_request { PLUGIN_TIMED_OUT } else { "no answer in time" };
-                self.on_plugin_result(ctx, components, &name, id, PluginAnswer::Failed(reason.into()));
+                let answer = match call.purpose {
+                    Purpose::Apply(_) => PluginAnswer::TimedOut,
+                    _ => PluginAnswer::Failed("no answer in time".into()),
+                };
+                self.on_plugin_result(ctx, components, &name, id, answer);
             }
             _ => drop(self.calls.remove(&id)),
         }

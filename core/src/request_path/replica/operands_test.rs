@@ -393,7 +393,7 @@ fn a_refused_query_blames_the_state_or_the_path() {
         let unreadable = || PluginAnswer::Unresolved("not a state of this plugin".into());
         matches!(call, PluginCall::Query { .. }).then(|| MockReply::Answer(unreadable()))
     };
-    let unresolved = Problem::Unresolved { reason: "not a state of this plugin".into() };
+    let unresolved = Problem::plugin_failed("not a state of this plugin");
     assert_eq!(query(&mut cluster, 1, Level::One, None), Outcome::Failed(unresolved));
 
     cluster.plugin_override = |call| {

@@ -317,7 +317,7 @@ impl Write {
                 plugin_failed(ctx, &self.target.entry, format!("validate: {reason}"));
                 if self.target.entry.settings.on_unvalidated == OnUnvalidated::Refuse {
                     let reason = format!("the value could not be validated: {reason}");
-                    return Err(Problem::Unresolved { reason });
+                    return Err(Problem::plugin_failed(reason));
                 }
                 ctx.counters.unvalidated += 1;
                 self.unvalidated = Some(reason);

@@ -155,7 +155,7 @@ pub(super) fn of_operation(
     cluster_view: &ClusterView,
     target: &Target,
     body: Bytes,
-    ApplyOptions { ttl_ms, extend_ttl, query }: ApplyOptions,
+    ApplyOptions { ttl_ms, extend_ttl, query, .. }: ApplyOptions,
 ) -> Result<Change, Problem> {
     if extend_ttl && ttl_ms.or(target.entry.settings.ttl_ms).is_none() {
         let reason = "needs a time to live, of the operation or of its keyspace".to_owned();

@@ -6,8 +6,8 @@ use crate::base::mutant::Mutant;
 use crate::model::catalog::{Change, DeleteSemantics, Policy, Protocol, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
-    ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, PLUGIN_TIMED_OUT, Presence,
-    Problem, QueryAnswer, QueryReply, Request, Resolution, Scan, Show, Watch, WriteReply,
+    ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, Presence, Problem, QueryAnswer,
+    QueryReply, Request, Resolution, Scan, Show, Watch, WriteReply,
 };
 use crate::model::storage_key;
 use crate::model::target::Target;
@@ -460,7 +460,7 @@ fn a_put_that_is_merged_first_awaits_a_slow_validation() {
     assert_eq!(wrote(put("b", Some(PluginAnswer::Valid))).unvalidated, None);
     let refused = put("huge", Some(PluginAnswer::Valid));
     assert!(matches!(refused, Outcome::Failed(Problem::InvalidValue { .. })), "{refused:?}");
-    assert_eq!(put("c", None), Outcome::Failed(Problem::Unresolved { reason: PLUGIN_TIMED_OUT.into() }));
+    assert_eq!(put("c", None), Outcome::Failed(Problem::plugin_timed_out()));
     assert_eq!(query(&mut cluster, first, "").result, "a b");
 }
 

@@ -23,7 +23,7 @@ use crate::model::version::{
     DotSet, EffectiveStatus, Fragment, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus,
 };
 use crate::runtime::draft::{Applying, Attempt, Draft, Issued};
-use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
+use crate::runtime::plugin_calls::{cause, key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
@@ -329,9 +329,9 @@ fn value_of(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Res
             Err(Problem::TooLarge { what: "state", size_bytes, limit_bytes })
         }
         other => {
-            let reason = reason(other);
+            let (cause, reason) = (cause(&other), reason(other));
             plugin_failed(ctx, &target.entry, format!("apply: {reason}"));
-            Err(Problem::Unresolved { reason })
+            Err(Problem::Unresolved { cause, reason })
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{AppliedWrite, Awaits, Displaced, RETRY_AFTER_MS, Write, Writes};
 use crate::base::id::OpId;
 use crate::model::catalog::Policy;
 use crate::model::recent::{Recent, RecentWrite, recent_id};
-use crate::model::request::{Acks, Operation, Outcome, PLUGIN_TIMED_OUT, Problem, Request, WriteReply};
+use crate::model::request::{Acks, Operation, Outcome, Problem, Request, UncertainCause, WriteReply};
 use crate::model::version::context::SPANS_MAX;
 use crate::model::version::{Context, squeezed};
 use crate::protocol::event::{Effect, Notice};
@@ -33,8 +33,7 @@ impl Writes {
         if let Change::Retry(issued) = write.change {
             ctx.counters.uncertain += 1;
             write.remember(cluster_view, &mut self.recent, issued);
-            let problem =
-                Problem::Uncertain { dot: Some(issued.dot), context: Bytes::new(), acks: write.no_acks() };
+            let problem = Problem::unacknowledged(Some(issued.dot), write.no_acks());
             return write.end(ctx, cluster_view, op, Outcome::Failed(problem));
         }
         if let Some(request_id) = write.request_id {
@@ -70,7 +69,7 @@ impl Writes {
             Awaits::Replicas { .. } | Awaits::SiblingCount { .. } => {
                 return self.leave_uncertain(ctx, cluster_view, op);
             }
-            Awaits::Plugin => Problem::Unresolved { reason: PLUGIN_TIMED_OUT.into() },
+            Awaits::Plugin => Problem::plugin_timed_out(),
             Awaits::Validation(_) | Awaits::Merge(_) | Awaits::Key => {
                 Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }
             }
@@ -97,6 +96,7 @@ impl Writes {
         ctx.counters.uncertain += 1;
         write.remember(cluster_view, &mut self.recent, applied_write.issued);
         let problem = Problem::Uncertain {
+            cause: UncertainCause::Unacknowledged,
             dot: Some(applied_write.issued.dot),
             context: write.context_token(cluster_view, applied_write),
             acks,
@@ -126,6 +126,7 @@ impl Writes {
             durability: write.target.entry.settings.durability,
             merge: write.merge.as_mut().and_then(|merge| merge.result.take()).map(Box::new),
             answer: write.answer.take(),
+            missed_read_quorum: false,
         };
         write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
     }
@@ -134,7 +135,7 @@ impl Writes {
 impl Write {
     /// Returns the error for a retry when it is unknown whether the first attempt took effect.
     pub(super) fn first_attempt_unknown(&self) -> Problem {
-        Problem::Uncertain { dot: None, context: Bytes::new(), acks: self.no_acks() }
+        Problem::forgotten(self.no_acks())
     }
 
     fn no_acks(&self) -> Acks {

@@ -54,7 +54,7 @@ mod tests {
         compiling.keep(&BTreeSet::new());
         compiling.on_request(ClientTicket(3), plugin);
         for (ticket, is_retryable) in [(1, true), (2, false), (3, true)] {
-            let mut outcome = Outcome::Failed(Problem::Unresolved { reason: "no answer".into() });
+            let mut outcome = Outcome::Failed(Problem::plugin_failed("no answer"));
             compiling.on_reply(ClientTicket(ticket), &mut outcome);
             assert_eq!(matches!(outcome, Outcome::Failed(Problem::Overloaded { .. })), is_retryable);
         }

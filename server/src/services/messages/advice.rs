@@ -1,7 +1,6 @@
 //! What a client needs to know about a failure without understanding its detail: whether a write may have happened, and whether
 //! to retry. The advice travels in `Problem` and as plain trailers, which every gRPC library can read.
 
-use merganser_core::model::request::PLUGIN_TIMED_OUT;
 use merganser_proto::metadata;
 use merganser_proto::v1::invalid_context::Reason;
 use merganser_proto::v1::problem::{Detail, Effect, Retry};
@@ -28,7 +27,8 @@ impl Advice {
         match detail {
             Detail::Uncertain(uncertain) => {
                 // A change by an operator has no request id; `Cluster.GetChange` tells its outcome.
-                let retry = if uncertain.change.is_empty() { Retry::SameNode } else { Retry::No };
+                let can_be_settled = uncertain.change.is_empty() && !uncertain.is_forgotten();
+                let retry = if can_be_settled { Retry::SameNode } else { Retry::No };
                 Advice { effect: Effect::Unknown, ..refused("uncertain", retry) }
             }
             Detail::Overloaded(detail) => shed("overloaded", detail.retry_after_ms),
@@ -52,9 +52,7 @@ impl Advice {
             Detail::UnknownKeyspace(_) => refused("unknown_keyspace", Retry::No),
             Detail::InvalidArgument(_) => refused("invalid_argument", Retry::No),
             // The node keeps the answer of a slow call for the retry.
-            Detail::Unresolved(detail) if detail.reason == PLUGIN_TIMED_OUT => {
-                refused("unresolved", Retry::SameNode)
-            }
+            Detail::Unresolved(detail) if detail.is_timeout() => refused("unresolved", Retry::SameNode),
             Detail::Unresolved(_) => refused("unresolved", Retry::No),
             Detail::RequestIdReused(_) => refused("request_id_reused", Retry::No),
             Detail::BaseNeeded(_) => refused("base_needed", Retry::No),
@@ -128,12 +126,16 @@ mod tests {
     #[test]
     fn the_trailers_repeat_the_advice() {
         let overloaded = Detail::Overloaded(v1::Overloaded { retry_after_ms: 50 });
-        let slow = Detail::Unresolved(v1::Unresolved { reason: PLUGIN_TIMED_OUT.into() });
+        let cause = v1::unresolved::Cause::TimedOut.into();
+        let slow = Detail::Unresolved(v1::Unresolved { cause, ..Default::default() });
+        let cause = v1::uncertain::Cause::Forgotten.into();
+        let forgotten = Detail::Uncertain(v1::Uncertain { cause, ..Default::default() });
         let change = Detail::Uncertain(v1::Uncertain { change: "7".into(), ..Default::default() });
         for (code, detail, expected) in [
             (Code::ResourceExhausted, Some(overloaded), ["overloaded", "none", "other_node", "50"]),
             (Code::DeadlineExceeded, Some(change), ["uncertain", "unknown", "no", ""]),
             (Code::FailedPrecondition, Some(slow), ["unresolved", "none", "same_node", ""]),
+            (Code::DeadlineExceeded, Some(forgotten), ["uncertain", "unknown", "no", ""]),
             (Code::Internal, None, ["", "unknown", "other_node", ""]),
             (Code::AlreadyExists, None, ["", "none", "no", ""]),
         ] {

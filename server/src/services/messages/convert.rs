@@ -15,8 +15,8 @@ use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
     Acks, ApplyOptions, Basis, Changes, ChangesReply, Counts, GetReply, Item, Level, LoneValues,
     MergeOptions, Operation, OutcomeReply, Piece, Presence, Problem, QueryReply, Request, ResetCause,
-    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want, Watch, WatchReply,
-    WriteEffect, WriteId, WriteReply,
+    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, UnresolvedCause, Want, Watch,
+    WatchReply, WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -98,7 +98,9 @@ pub(crate) fn patch(patch: v1::PatchRequest, ids: &UserIds<'_>) -> Result<Reques
         merge: MergeOptions { patch: Some(format), ..MergeOptions::default() },
     };
     let times = (patch.timeout_ms, patch.until, patch.retry_of_ms_ago);
-    request(patch.keyspace, whole_key(patch.key, &patch.sort_key)?, patch.write, "write", times, operation)
+    let key = whole_key(patch.key, &patch.sort_key)?;
+    let request = request(patch.keyspace, key, patch.write, "write", times, operation)?;
+    Ok(Request { may_be_retry: patch.may_be_retry, ..request })
 }
 
 pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -114,11 +116,24 @@ pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Req
 
 pub(crate) fn apply(apply: v1::ApplyRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
     let context = (!apply.context.is_empty()).then_some(apply.context);
-    let options = ApplyOptions { ttl_ms: apply.ttl_ms, extend_ttl: apply.extend_ttl, query: apply.query };
+    // A context says all that the client has seen.
+    let observed = if context.is_none() { apply.observed } else { Vec::new() };
+    let options = ApplyOptions {
+        ttl_ms: apply.ttl_ms,
+        extend_ttl: apply.extend_ttl,
+        query: apply.query,
+        require_read_quorum: apply.require_read_quorum,
+        observed: observed
+            .iter()
+            .map(|dot| Dot { actor: ActorId(dot.actor), counter: dot.counter })
+            .collect(),
+    };
     let operation =
         Operation::Apply { op: apply.op, context, request_id: ids.of(&apply.request_id)?, options };
     let key = whole_key(apply.key, &apply.sort_key)?;
-    request(apply.keyspace, key, apply.write, "write", (apply.timeout_ms, apply.until, 0), operation)
+    let times = (apply.timeout_ms, apply.until, apply.retry_of_ms_ago);
+    let request = request(apply.keyspace, key, apply.write, "write", times, operation)?;
+    Ok(Request { may_be_retry: apply.may_be_retry, ..request })
 }
 
 pub(crate) fn query(query: v1::QueryRequest) -> Result<Request, Problem> {
@@ -378,6 +393,7 @@ pub(crate) fn content_type(bytes: Option<Bytes>) -> String {
 fn resolution(from: Resolution) -> v1::Resolution {
     use resolution::Kind;
     let mut merge_report = None;
+    let mut cause = UnresolvedCause::Unspecified;
     let (kind, reason, plugin) = match from {
         Resolution::NoneNeeded => (Kind::NoneNeeded, String::new(), None),
         Resolution::Siblings => (Kind::Siblings, String::new(), None),
@@ -385,7 +401,10 @@ fn resolution(from: Resolution) -> v1::Resolution {
             merge_report = found.map(|found| report(*found));
             (Kind::Resolved, String::new(), Some((plugin, epoch)))
         }
-        Resolution::Unresolved { reason, plugin, epoch } => (Kind::Unresolved, reason, Some((plugin, epoch))),
+        Resolution::Unresolved { cause: found, reason, plugin, epoch } => {
+            cause = found;
+            (Kind::Unresolved, reason, Some((plugin, epoch)))
+        }
     };
     v1::Resolution {
         kind: kind.into(),
@@ -393,11 +412,22 @@ fn resolution(from: Resolution) -> v1::Resolution {
         plugin_hash: plugin.map_or_else(Bytes::new, |(hash, _)| Bytes::copy_from_slice(&hash.0)),
         policy_epoch: plugin.map_or(0, |(_, epoch)| epoch),
         report: merge_report,
+        cause: unresolved_cause(cause).into(),
     }
 }
 
 pub(crate) fn report(MergeReport { discarded, coincided, is_unknown }: MergeReport) -> v1::MergeReport {
     v1::MergeReport { discarded, coincided, unknown: is_unknown }
+}
+
+pub(super) fn unresolved_cause(cause: UnresolvedCause) -> v1::unresolved::Cause {
+    use v1::unresolved::Cause;
+    match cause {
+        UnresolvedCause::Unspecified => Cause::Unspecified,
+        UnresolvedCause::Failed => Cause::Failed,
+        UnresolvedCause::TimedOut => Cause::TimedOut,
+        UnresolvedCause::Pending => Cause::Pending,
+    }
 }
 
 pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply {
@@ -420,6 +450,7 @@ pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply 
         acks: Some(acks(&reply.acks, directory)),
         siblings: reply.siblings,
         unvalidated: reply.unvalidated.unwrap_or_default(),
+        missed_read_quorum: reply.missed_read_quorum,
         durability: Some(durability(reply.durability).into()),
     }
 }

@@ -8,7 +8,7 @@ use super::advice::Advice;
 use super::{convert, shorten};
 use crate::cluster::directory::Directory;
 use merganser_core::model::catalog::{MissingRight, Right};
-use merganser_core::model::request::Problem;
+use merganser_core::model::request::{Problem, UncertainCause};
 use merganser_core::protocol::admin::AdminProblem;
 use merganser_proto::lists;
 use merganser_proto::v1::{self, invalid_context::Reason, problem::Detail};
@@ -42,10 +42,14 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
             })),
         ),
         // gRPC defines this code as: "may be returned even if the operation has completed".
-        Problem::Uncertain { dot, context, acks } => (
+        Problem::Uncertain { cause, dot, context, acks } => (
             Code::DeadlineExceeded,
             Some(Detail::Uncertain(v1::Uncertain {
                 change: String::new(),
+                cause: match cause {
+                    UncertainCause::Unacknowledged => v1::uncertain::Cause::Unacknowledged.into(),
+                    UncertainCause::Forgotten => v1::uncertain::Cause::Forgotten.into(),
+                },
                 dot: dot.map(convert::dot),
                 acks: Some(convert::acks(acks, directory)),
                 context: context.clone(),
@@ -139,8 +143,10 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
                 reason: reason.clone(),
             })),
         ),
-        Problem::Unresolved { reason } => {
-            (Code::FailedPrecondition, Some(Detail::Unresolved(v1::Unresolved { reason: reason.clone() })))
+        Problem::Unresolved { cause, reason } => {
+            let detail =
+                v1::Unresolved { cause: convert::unresolved_cause(*cause).into(), reason: reason.clone() };
+            (Code::FailedPrecondition, Some(Detail::Unresolved(detail)))
         }
         // Nothing was done. A retry on another node may succeed.
         Problem::ClockSkew { node, ahead_ms } => (

@@ -33,7 +33,7 @@ pub(crate) fn texts(problem: &mut v1::Problem, bytes_max: usize) {
             Detail::UnknownKeyspace(v1::UnknownKeyspace { keyspace: long })
             | Detail::MissingRight(v1::MissingRight { keyspace: long, .. })
             | Detail::InvalidArgument(v1::InvalidArgument { reason: long, .. })
-            | Detail::Unresolved(v1::Unresolved { reason: long }),
+            | Detail::Unresolved(v1::Unresolved { reason: long, .. }),
         ) => text(long, bytes_max),
         Some(Detail::LimitReached(limit)) => {
             let mut bytes = 0;
@@ -148,7 +148,7 @@ mod tests {
             let reply = v1::WriteReply { context: vec![1; context_bytes].into(), ..Default::default() };
             v1::WriteOutcome { outcome: Some(write_outcome::Outcome::Reply(reply)) }
         };
-        let detail = Detail::Unresolved(v1::Unresolved { reason: "r".repeat(4_096) });
+        let detail = Detail::Unresolved(v1::Unresolved { reason: "r".repeat(4_096), ..Default::default() });
         let refusal = problem::new(Code::FailedPrecondition, "m".repeat(4_096), Some(detail));
         let refused = v1::WriteOutcome { outcome: Some(write_outcome::Outcome::Problem(refusal)) };
         for (written, without_context) in [(10, 0), (100, 41)] {

@@ -100,6 +100,11 @@ pub(super) const APPLY_TTL: &Param = &query(
 );
 pub(super) const EXTEND_TTL: &Param =
     &query("extend_ttl", Kind::Flag, "An existing value, too, lives for at least the TTL from now.");
+pub(super) const REQUIRE_READ_QUORUM: &Param = &query(
+    "require_read_quorum",
+    Kind::Flag,
+    "Fails unless the operation can read R primaries first. Otherwise it succeeds with `missed_read_quorum`.",
+);
 pub(super) const APPLY_QUERY: &Param = &query(
     "query",
     Kind::Bytes,
@@ -449,6 +454,7 @@ impl KeyWrite<'_> {
                     timeout_ms,
                     request_id,
                     retry_of_ms_ago,
+                    may_be_retry,
                     until: None,
                 };
                 kv.patch(service_request(head, patch)).await
@@ -489,7 +495,11 @@ impl KeyWrite<'_> {
                     write,
                     timeout_ms,
                     request_id,
+                    retry_of_ms_ago,
+                    may_be_retry,
+                    require_read_quorum: args.flag(REQUIRE_READ_QUORUM),
                     until: None,
+                    observed: Vec::new(),
                 };
                 kv.apply(service_request(head, apply)).await
             }

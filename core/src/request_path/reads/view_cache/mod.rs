@@ -57,6 +57,10 @@ pub(super) fn call_id(target: &Target, state: &KeyState, call: &PluginCall) -> O
     match (call, state) {
         (PluginCall::Resolve { siblings, .. }, KeyState::Causal(_)) => {
             hasher.update(b"resolve");
+            if target.entry.settings.ancestors > 0 {
+                // The bases also depend on the versions that the plugin does not get, and on the context.
+                hasher.update(&state.digest().0);
+            }
             for sibling in siblings {
                 number(&mut hasher, sibling.dots.len() as u64);
                 for dot in &sibling.dots {
@@ -156,7 +160,8 @@ impl ViewCache {
             PluginAnswer::Valid
             | PluginAnswer::Rejected { .. }
             | PluginAnswer::Broke(_)
-            | PluginAnswer::Failed(_) => return,
+            | PluginAnswer::Failed(_)
+            | PluginAnswer::TimedOut => return,
         };
         let bytes = size + id.storage_key.len() + ENTRY_BYTES;
         if bytes > bytes_max / SHARE_MAX {

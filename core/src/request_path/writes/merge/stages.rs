@@ -315,13 +315,11 @@ impl Merger<'_> {
         match answer {
             _ if !self.write.is_patch() => Ok(Next::Sibling),
             PluginAnswer::Failed(_) => Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }),
-            PluginAnswer::Keep { .. } => {
-                Err(Problem::Unresolved { reason: "the merged value is too large".into() })
-            }
+            PluginAnswer::Keep { .. } => Err(Problem::plugin_failed("the merged value is too large")),
             other => {
                 let reason =
                     format!("the document could not be merged, so it was not patched: {}", reason(other));
-                Err(Problem::Unresolved { reason })
+                Err(Problem::plugin_failed(reason))
             }
         }
     }

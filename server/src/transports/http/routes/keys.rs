@@ -139,6 +139,8 @@ pub(super) const ROUTES: &[Route] = &[
             keys::APPLY_TTL,
             keys::EXTEND_TTL,
             keys::APPLY_QUERY,
+            keys::REQUIRE_READ_QUORUM,
+            keys::RETRY_OF,
             IDEMPOTENCY_KEY,
             WRITE,
             QUORUMS,
