@@ -225,6 +225,8 @@ pub struct PluginOperation {
     pub seen: Option<DotSet>,
     /// The state's dots that `seen` lacks. Empty unless the plugin is built in.
     pub unseen: DotSet,
+    /// Writes that precede the operation but have not reached this node, such as its client's own.
+    pub missing: DotSet,
     /// Whether an earlier attempt of this operation may have been stored, perhaps where this node cannot see it.
     pub is_retry: bool,
     /// Whether the state includes a fresh read of all the key's replicas, so that ids of old operations may go.

@@ -255,8 +255,8 @@ impl Write {
             (Some(seen), Some(base)) if is_built_in && !seen.is_empty() => base.claim.minus(seen),
             _ => DotSet::new(),
         };
-        let (body, is_retry, may_forget) = (body.clone(), false, false);
-        PluginOperation { body, dot, previous, stamp, op_id, seen, unseen, is_retry, may_forget }
+        let (body, missing, is_retry, may_forget) = (body.clone(), DotSet::new(), false, false);
+        PluginOperation { body, dot, previous, stamp, op_id, seen, unseen, missing, is_retry, may_forget }
     }
 
     /// Replaces the fragment that the plugin received with its result.
