@@ -283,7 +283,7 @@ impl History {
 
     /// Returns whether a key is a document, whose keyspace merges at write.
     pub fn is_document(&self, key: KeyIndex) -> bool {
-        Plugin::of_key(self, key) == Some(Plugin::Documents)
+        Plugin::of_key(self, key).is_some_and(Plugin::is_three_way)
     }
 
     /// Returns the request id of an op, which encodes the op's index.

@@ -8,6 +8,7 @@
 //!   document           the documents that clients edit, and their three-way merge
 //!   models             reference models of the built-in types
 //!   losses             power and disk losses, and the data loss that they permit
+//!   exemptions         the limits of the manual that excuse a violation, and how often each did
 //!   quorums            consistency levels, and which of them overlap
 //!   properties         the checkers, one per file
 //!   scenarios          bugs reported in other systems, as scenario tests
@@ -23,6 +24,7 @@
 pub mod anti_entropy_cost;
 pub mod atomic_history;
 pub mod document;
+pub mod exemptions;
 pub mod history;
 pub mod losses;
 pub mod models;

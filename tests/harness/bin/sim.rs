@@ -36,7 +36,9 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    administration (all operators at once, with two datacenters, full disks and losses),
                    atomic (clients use atomic keys, whose histories must be linearizable),
                    expiry (the values of built-in types expire, on nodes whose clocks differ),
-                   feed (consumers follow change feeds, in every policy and with all faults)
+                   feed (consumers follow change feeds, in every policy and with all faults),
+                   isolations (coordinators are cut off while they store writes, and clients retry elsewhere),
+                   json (clients edit, delete and recreate json-merge documents, through isolations and partitions)
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step

@@ -97,7 +97,7 @@ pub(crate) fn ids_of(history: &History, key: KeyIndex, value: &bytes::Bytes) -> 
         Some(plugin) if plugin.world() == World::ReplicatedType => {
             Some(history.models.ops(value)?.into_iter().map(History::write_id).collect())
         }
-        Some(plugins::Plugin::Documents) => Some(Document::decode(value)?.tally.into_keys().collect()),
+        Some(plugin) if plugin.is_three_way() => Some(Document::decode(value)?.tally.into_keys().collect()),
         Some(plugins::Plugin::Values) => match history.models.ids_of_answer(value) {
             Some(ids) => Some(ids.to_vec()),
             None => plugins::ids(value),

@@ -5,16 +5,20 @@
 //! shown must also have each of its edits once, together with the edits on which they were based, and must show no
 //! value that one of them replaced.
 
+use super::c57_nothing_returns::{Delete, Stored};
 use super::{Check, violated};
 use crate::document::{self, Document, EditId, Field};
+use crate::exemptions::Exemption;
 use crate::history::{History, KeyIndex, OpIndex};
+use bytes::Bytes;
+use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::LogEntry;
 use merganser_core::model::plugin::Base;
 use merganser_core::model::request::WriteMerge;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A client's change to one field.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Edit {
     /// The field that it sets.
     pub field: Field,
@@ -24,6 +28,14 @@ pub struct Edit {
     pub passed_over: Vec<EditId>,
     /// Whether it was sent without a context.
     pub is_blind: bool,
+    /// The bytes of `base`, if the client got or sent it as one value.
+    pub base_value: Option<Bytes>,
+    /// The item that it removes from the array.
+    pub removed_item: Option<EditId>,
+    /// Whether the client merged siblings into `base`.
+    pub resolves_siblings: bool,
+    /// Whether the client is a plain gRPC stub, which never sends its base.
+    pub is_of_stub: bool,
 }
 
 impl Edit {
@@ -40,7 +52,11 @@ pub struct Ledger {
     pub edits: BTreeMap<EditId, Edit>,
     /// The edit that each put or patch sends. Several requests send the same edit if it is resent.
     pub sent: BTreeMap<OpIndex, EditId>,
-    /// The edits that a client had seen when it deleted their document.
+    /// The documents that coordinators stored, in that order.
+    pub stored: Vec<Stored>,
+    /// The deletes that clients sent.
+    pub deletes: BTreeMap<OpIndex, Delete>,
+    /// The edits that a stored delete had seen. C57 checks when they may return.
     pub deleted: BTreeSet<EditId>,
     /// The values that a client chose among siblings. Its put writes them anew.
     pub chosen: BTreeSet<EditId>,
@@ -57,6 +73,15 @@ pub struct Ledger {
 }
 
 impl Ledger {
+    /// Records that a request was stored under a dot.
+    pub fn on_stored(&mut self, op: OpIndex, dot: Dot) {
+        if let Some(delete) = self.deletes.get_mut(&op)
+            && delete.dots.insert(dot)
+        {
+            self.deleted.extend(&delete.edits);
+        }
+    }
+
     /// Records an entry of the conflict log.
     pub fn on_logged(&mut self, entry: &LogEntry) {
         let mut values: Vec<_> = entry.conflict.inputs.iter().map(|input| &input.content).collect();
@@ -117,14 +142,29 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
             return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
         }
     }
+    check_items(history, shown)
+}
+
+/// Checks that a document's array has the item of each of its edits once, unless another of them removed it.
+fn check_items(history: &History, shown: &Document) -> Check {
+    let (ledger, Some(items)) = (&history.ledger, &shown.items) else { return Ok(()) };
+    let removed = BTreeSet::from_iter(shown.tally.keys().filter_map(|id| ledger.edits[id].removed_item));
+    for id in shown.tally.keys().chain(items).filter(|id| !ledger.deleted.contains(id)) {
+        let expected = usize::from(shown.has(*id) && !removed.contains(id));
+        let found = items.iter().filter(|item| *item == id).count();
+        if found < expected || (found > expected && !may_apply_twice(history, *id)) {
+            return violated("C46", format!("item {id} occurs {found} times in {shown:?}"));
+        }
+    }
     Ok(())
 }
 
 /// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".
 fn may_apply_twice(history: &History, id: EditId) -> bool {
-    let requests = history.ledger.sent.iter().filter(|(_, sent)| **sent == id);
-    let attempts: u32 = requests.map(|(op, _)| history.ops[*op].attempts - history.ops[*op].refused).sum();
-    attempts > 1 && (history.ledger.edits[&id].is_blind || history.ledger.unreceived.contains(&id))
+    let ledger = &history.ledger;
+    let is_stored_twice = ledger.stored.iter().filter(|stored| stored.edit == Some(id)).count() > 1;
+    Exemption::EditResent
+        .applies_if(is_stored_twice && (ledger.edits[&id].is_blind || ledger.unreceived.contains(&id)))
 }
 
 /// Checks what the reply to a put says about its merge.

@@ -73,6 +73,7 @@ pub mod c51_atomic_progress;
 pub mod c52_votes;
 pub mod c53_expiry;
 pub mod c54_feeds;
+pub mod c57_nothing_returns;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;
 pub mod c7_hints;

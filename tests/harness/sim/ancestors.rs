@@ -58,7 +58,7 @@ impl World {
                 Base::Lost => "base lost",
             });
         }
-        if bases.is_empty() || plugin == Plugin::Documents {
+        if bases.is_empty() || plugin.is_three_way() {
             return Ok(());
         }
         self.descents.on_bases(&self.history, siblings, bases)

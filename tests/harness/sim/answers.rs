@@ -447,8 +447,10 @@ impl World {
         }
         let token = reply.context.clone();
         if self.history.is_document(key) {
-            let documents = self.on_documents_read(op, reply)?;
-            let base = Context::names_value(&token).then(|| documents[0].encode());
+            let documents = self.on_documents_read(op, reply, &context)?;
+            let base = Context::names_value(&token)
+                .then(|| reply.siblings.iter().find_map(|it| it.content.clone()))
+                .flatten();
             return Ok(Memory { token, seen, base, documents });
         }
         Ok(Memory { token, seen, base: self.note_read(key, reply, &context), documents: Vec::new() })

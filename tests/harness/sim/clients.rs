@@ -105,7 +105,8 @@ impl World {
             self.clients[client].finished = true;
             return Ok(());
         }
-        let (op, request) = self.next_request(client, None);
+        let key = self.usual_document(client);
+        let (op, request) = self.next_request(client, key);
         self.attempt(Some(client), op, request)?;
         self.pipeline(client, op)
     }
@@ -213,8 +214,9 @@ impl World {
         let node = self.random_node(client);
         // Clients do not contact machines that are not members.
         let mut from_there = (node..node + self.machines.len()).map(|node| node % self.machines.len());
-        let node =
-            self.client_target(from_there.find(|node| !self.machines[*node].is_outside).unwrap_or(node));
+        let node = from_there.find(|node| !self.machines[*node].is_outside).unwrap_or(node);
+        let node = self.route_with_isolations(op, node);
+        let node = self.client_target(node);
         self.attempt_at(node, client, op, request)
     }
 
@@ -372,7 +374,7 @@ impl World {
         }
     }
 
-    fn is_write(&self, op: OpIndex) -> bool {
+    pub(super) fn is_write(&self, op: OpIndex) -> bool {
         !matches!(self.history.ops[op].what, What::Get | What::Query)
     }
 

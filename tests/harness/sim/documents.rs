@@ -1,16 +1,19 @@
-//! Clients that edit documents in a keyspace that merges at write, and the options of `--profile documents`.
+//! Clients that edit documents in a keyspace that merges at write, and the options of the profiles
+//! `documents` and `json`.
 //!
 //! This module plans their requests, and passes the replies to the checker of C46.
 
 use super::bug::Bug;
 use super::clients::Attempt;
 use super::options::Options;
+use super::plugins::Plugin;
 use super::rng::SeededRng;
 use super::workload::{DOCUMENTS, Memory, Plan};
 use super::world::World;
 use crate::document::{self, Document, EditId, Field};
 use crate::history::{History, KeyIndex, Op, OpIndex, Seen, What};
 use crate::properties::c46_edits::{self, Edit};
+use crate::properties::c57_nothing_returns::{self, Delete, Stored};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::base::mutant::Mutant;
@@ -19,7 +22,7 @@ use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{DotSet, KeyState, Lineage, Past, codec};
+use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, codec};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -30,6 +33,8 @@ const READ_PERMILLE: u64 = 450;
 const WITH_BASE_PERMILLE: u64 = 200;
 /// The share of puts that ask to be refused if they overlap with another.
 const REFUSE_OVERLAP_PERMILLE: u64 = 150;
+/// The share of the puts of a JSON document that also remove an item.
+const REMOVE_ITEM_PERMILLE: u64 = 700;
 /// The time within which a resolution that a reader got is in the conflict log.
 const LOGGED_US_MAX: u64 = 5_000_000;
 /// How much shorter a wait can be because nodes count whole milliseconds.
@@ -58,6 +63,40 @@ impl Options {
             }
             _ => {}
         }
+    }
+
+    /// Makes clients of the libraries edit JSON documents while coordinators are isolated.
+    pub(super) fn tune_for_json(&mut self, rng: &mut SeededRng) {
+        (self.keyspaces, self.json, self.ancestors, self.conflict_log) = (DOCUMENTS, 1, 16, 1);
+        (self.ttl_permille, self.blind_permille, self.leaves_siblings) = (0, 0, 1);
+        (self.clients, self.keys) = (rng.between(3, 6), rng.between(1, 3));
+        self.patch_permille = rng.below(3) * 200;
+        self.tune_for_isolations(rng);
+        match rng.below(4) {
+            // Editors save through any node, and so change the sides of a partition.
+            0 => self.editors = rng.between(1, self.clients),
+            // Three coordinators keep joining each other's versions.
+            1 => {
+                self.place_in_datacenters(3, rng);
+                (self.keys, self.local_clients) = (1, 1);
+                self.isolation_permille *= rng.below(2);
+            }
+            // Each client fills and deletes a cart, of which the others sometimes save an old copy.
+            2 => {
+                (self.keys, self.usual_key_permille) = (self.clients, rng.between(700, 1_000));
+                (self.delete_permille, self.collect_period_ms) = (300, 10);
+                if rng.chance(400) {
+                    // Tombstones are collected only while all nodes are connected.
+                    (self.isolation_permille, self.faults, self.think_us_max) = (0, 0, 400_000);
+                }
+            }
+            _ => self.keys = rng.between(2, 6),
+        }
+    }
+
+    /// Returns the plugin that merges documents.
+    pub(super) fn document_plugin(&self) -> Plugin {
+        if self.json == 1 { Plugin::Json } else { Plugin::Documents }
     }
 
     /// Creates the conditions under which no base may be lost: see [`Options::has_two_coordinators`].
@@ -106,9 +145,16 @@ impl Options {
 }
 
 impl World {
+    /// Returns the document that a client usually edits, if its next request is for that one.
+    pub(super) fn usual_document(&mut self, client: usize) -> Option<KeyIndex> {
+        let permille = self.options.usual_key_permille;
+        (permille > 0 && self.client_rng.chance(permille)).then(|| client % self.history.keys.len())
+    }
+
     /// Replaces the kind and the content of a request that was planned for a document.
     pub(super) fn plan_edit(&mut self, client: usize, plan: &mut Plan) {
         let memory = self.clients[client].remembers[plan.key].clone();
+        let can_edit = |memory: &Memory| memory.documents.len() < 2 || self.options.leaves_siblings == 0;
         let (is_stub, is_editor) = (self.is_stub(Some(client)), (client as u64) < self.options.editors);
         let (options, rng) = (&self.options, &mut self.client_rng);
         let id = History::write_id(self.history.ops.len());
@@ -117,23 +163,35 @@ impl World {
         (plan.basis, plan.base, plan.seen, plan.at_least) =
             (Basis::Unsaid, None, Seen::default(), Vec::new());
 
-        let mut edit = Edit { field, base: Document::default(), passed_over: Vec::new(), is_blind: false };
+        let mut edit = Edit { field, base: Document::empty(options.document_plugin()), ..Edit::default() };
         if rng.chance(options.patch_permille) {
             plan.merge.patch = Some(PatchFormat::MergePatch);
         } else if rng.chance(options.blind_permille) {
             (plan.basis, edit.is_blind) = (Basis::Blind, true);
-        } else if let Some(memory) = memory.clone().filter(|_| is_editor || !rng.chance(READ_PERMILLE)) {
+        } else if let Some(memory) =
+            memory.clone().filter(can_edit).filter(|_| is_editor || !rng.chance(READ_PERMILLE))
+        {
             plan.basis = match rng.chance(options.condition_permille / 4) {
-                true => Basis::Unchanged(memory.token),
-                false => Basis::Context(memory.token),
+                true => Basis::Unchanged(memory.token.clone()),
+                false => Basis::Context(memory.token.clone()),
             };
             plan.seen = memory.seen;
             if rng.chance(options.delete_permille) {
                 plan.what = What::Delete;
-                self.history.ledger.deleted.extend(memory.documents.iter().flat_map(|it| it.tally.keys()));
+                let context = self.decode_context(plan.key, &memory.token).unwrap_or_default();
+                let delete = Delete::new(&memory.documents, &context);
+                self.history.ledger.deletes.insert(self.history.ops.len(), delete);
                 return;
             }
-            (edit.base, edit.passed_over) = resolve_by_hand(&self.history, &memory.documents);
+            (edit.base, edit.passed_over) = resolve_by_hand(&self.history, edit.base, &memory.documents);
+            edit.is_of_stub = is_stub;
+            edit.resolves_siblings = memory.documents.len() > 1;
+            edit.base_value = memory.base.clone();
+            if let Some(items) = &edit.base.items
+                && rng.chance(REMOVE_ITEM_PERMILLE)
+            {
+                edit.removed_item = rng.pick(items).copied();
+            }
             let is_disputed = |edit: &&EditId| memory.documents.iter().any(|sibling| !sibling.shows(**edit));
             self.history.ledger.chosen.extend(edit.base.fields.values().filter(is_disputed));
             if !is_stub {
@@ -148,6 +206,9 @@ impl World {
         }
         let mut edited = edit.base.clone();
         edited.edit(field, id);
+        if let Some(items) = &mut edited.items {
+            items.retain(|item| Some(*item) != edit.removed_item);
+        }
         let value = if plan.merge.patch.is_some() { document::patch(field, id) } else { edited.encode() };
         plan.what = What::Put(value, vec![id]);
         self.history.ledger.sent.insert(self.history.ops.len(), id);
@@ -177,12 +238,13 @@ impl World {
         };
         match problem {
             Problem::BaseNeeded if merge.can_send_base && base.is_none() => {
-                *base = Some(self.history.ledger.edits[edit].base.encode());
+                let edit = &self.history.ledger.edits[edit];
+                *base = Some(edit.base_value.clone().unwrap_or_else(|| edit.base.encode()));
                 self.count("base asked for");
                 Ok(())
             }
             Problem::BaseNeeded => violated("C46", format!("op {op} is asked for a base in vain")),
-            Problem::Unresolved { reason } if merge.patch.is_none() => {
+            Problem::Unresolved { reason, .. } if merge.patch.is_none() => {
                 violated("C46", format!("op {op} is refused because of its plugin: {reason}"))
             }
             _ => Ok(()),
@@ -215,11 +277,15 @@ impl World {
         &mut self,
         op: OpIndex,
         reply: &GetReply,
+        context: &Context,
     ) -> Result<Vec<Document>, Violation> {
         let values = reply.siblings.iter().filter_map(|sibling| sibling.content.as_deref());
         let shown: Vec<Document> = values.filter_map(Document::decode).collect();
         for document in &shown {
             c46_edits::on_document(&self.history, document)?;
+        }
+        if let [document] = &shown[..] {
+            c57_nothing_returns::on_read(&self.history, self.history.ops[op].key, document, &context.seen)?;
         }
         let Some(attempt) = self.attempts.iter().rfind(|attempt| attempt.op == op) else { return Ok(shown) };
         if let (Operation::Get { at_least, .. }, Some(client)) = (&attempt.request.operation, attempt.client)
@@ -294,8 +360,13 @@ impl World {
     }
 
     /// Checks the documents in a state that a node writes or sends.
-    pub(super) fn check_documents(&mut self, state: &KeyState) -> Check {
+    pub(super) fn check_documents(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
         let KeyState::Causal(siblings) = state else { return Ok(()) };
+        for (dot, _) in siblings.iter() {
+            if let Some(op) = self.history.dots[dot].op {
+                self.history.ledger.on_stored(op, *dot);
+            }
+        }
         for (dot, version) in siblings.values() {
             let Some(document) = version.content.value().and_then(|value| Document::decode(value)) else {
                 return violated("C9", format!("{dot} is not a document"));
@@ -305,7 +376,19 @@ impl World {
                 let lineages = Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage));
                 format!("{} is {document:?}, with the lineages {lineages:?}", self.history.name(*dot))
             });
-            c46_edits::on_document(&self.history, &document)?;
+            if !self.history.ledger.stored.iter().any(|stored| stored.dot == *dot) {
+                let lineage = Lineage::of_version(*dot, version).dots;
+                let stored = Stored::new(
+                    &self.history,
+                    node,
+                    *dot,
+                    document.clone(),
+                    lineage,
+                    &self.stored_at(node, key).0,
+                );
+                c57_nothing_returns::on_stored(&mut self.history, stored)?;
+                c46_edits::on_document(&self.history, &document)?;
+            }
         }
         Ok(())
     }
@@ -329,6 +412,10 @@ impl World {
                 let shown = self.read_document(key)?;
                 self.run_for(LOGGED_US_MAX)?;
                 c46_edits::at_end(&self.history, key, &shown, self.may_miss_log_entries())?;
+                if shown.len() > 1 {
+                    let live = self.final_state(key).joined.live_dots();
+                    c57_nothing_returns::on_unresolved_at_end(&self.history, key, &live)?;
+                }
             }
         }
         Ok(())
@@ -351,11 +438,11 @@ impl World {
 }
 
 /// Merges siblings as a careful person would. Returns the result, and the values that it leaves out.
-fn resolve_by_hand(history: &History, siblings: &[Document]) -> (Document, Vec<EditId>) {
+fn resolve_by_hand(history: &History, empty: Document, siblings: &[Document]) -> (Document, Vec<EditId>) {
     if let [document] = siblings {
         return (document.clone(), Vec::new());
     }
-    let mut resolved = Document::default();
+    let mut resolved = empty;
     // A blind put may have been applied twice. If two clients each removed one copy, their merge would have none.
     for (edit, count) in siblings.iter().flat_map(|sibling| &sibling.tally) {
         let most = resolved.tally.entry(*edit).or_default();
@@ -366,6 +453,11 @@ fn resolve_by_hand(history: &History, siblings: &[Document]) -> (Document, Vec<E
         .sort_by_key(|(_, edit)| (!history.ledger.is_replaced(**edit, |later| resolved.has(later)), **edit));
     for (field, edit) in &values {
         resolved.fields.insert(**field, **edit);
+    }
+    if let Some(items) = &mut resolved.items {
+        let removed =
+            Vec::from_iter(resolved.tally.keys().filter_map(|id| history.ledger.edits[id].removed_item));
+        items.extend(resolved.tally.keys().filter(|id| !removed.contains(id)));
     }
     let passed_over = values.iter().map(|(_, edit)| **edit).filter(|edit| !resolved.shows(*edit)).collect();
     (resolved, passed_over)

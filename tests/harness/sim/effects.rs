@@ -247,7 +247,7 @@ impl World {
         if !is_for_restored_key(call) {
             self.check_bases(plugin, call)?;
         }
-        if plugin == Plugin::Documents {
+        if plugin.is_three_way() {
             self.note_document_call(call, &answer);
         } else {
             c11_plugins::on_call(plugin, call, &answer)?;
@@ -267,7 +267,7 @@ impl World {
             PluginAnswer::Rejected { .. } => "plugin rejected",
             PluginAnswer::TooLarge { .. } => "plugin too large",
             PluginAnswer::Broke(_) => "plugin broke",
-            PluginAnswer::Failed(_) => "plugin failed",
+            PluginAnswer::Failed(_) | PluginAnswer::TimedOut => "plugin failed",
         };
         self.trace.note(self.now_us, "pl", [plugin as u64, kind.len() as u64, 0], || {
             format!("{plugin:?}: {call:?} → {answer:?}")

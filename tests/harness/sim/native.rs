@@ -3,10 +3,12 @@
 //!
 //! Answers have the form that the plugin host would return. Wasm and its resource limits are not involved.
 
-use merganser_core::model::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, PluginSibling};
+use merganser_core::model::plugin::{
+    Base, KeyInfo, MergeReport, PluginAnswer, PluginCall, PluginOperation, PluginSibling,
+};
 use merganser_plugin_sdk::{
-    Content, Dot, Kept, KeyInfo as Key, Operation, Rejection, ReplicatedType, Resolver, Sibling, Span, Stamp,
-    Verdict,
+    Base as Ancestor, Content, Dot, Kept, KeyInfo as Key, Operation, Rejection, ReplicatedType, Report,
+    Resolver, Sibling, Span, Stamp, ThreeWay, Verdict,
 };
 
 fn key(key: &KeyInfo) -> Key {
@@ -56,6 +58,37 @@ fn rejected(rejection: &Rejection) -> PluginAnswer {
     }
 }
 
+fn of_verdict(verdict: Verdict, report: Option<Box<MergeReport>>) -> PluginAnswer {
+    match verdict {
+        Verdict::Keep(Kept { value, content_type }) => {
+            PluginAnswer::Keep { value: value.into(), content_type: content_type.map(Into::into), report }
+        }
+        Verdict::Delete => PluginAnswer::Delete,
+        Verdict::Unresolved(why) => PluginAnswer::Unresolved(why),
+    }
+}
+
+/// Has a three-way plugin merge two siblings.
+pub(crate) fn three_way<T: ThreeWay>(
+    of: &KeyInfo,
+    base: &Base,
+    left: &PluginSibling,
+    right: &PluginSibling,
+) -> PluginAnswer {
+    let base = match base {
+        Base::Value { value, .. } => Ancestor::Value(Kept { value: value.to_vec(), content_type: None }),
+        Base::None => Ancestor::None,
+        _ => Ancestor::Lost,
+    };
+    let verdict = T::merge(&key(of), &base, &sibling(left), &sibling(right));
+    let report = Report::take().map(|Report { discarded, coincided }| MergeReport {
+        discarded,
+        coincided,
+        is_unknown: false,
+    });
+    of_verdict(verdict, report.map(Box::new))
+}
+
 /// Calls a resolver.
 pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
     match call {
@@ -65,15 +98,7 @@ pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
         },
         PluginCall::Resolve { key: of, siblings, .. } => {
             let siblings: Vec<Sibling> = siblings.iter().map(sibling).collect();
-            match R::resolve(&key(of), &siblings) {
-                Verdict::Keep(Kept { value, content_type }) => PluginAnswer::Keep {
-                    value: value.into(),
-                    content_type: content_type.map(Into::into),
-                    report: None,
-                },
-                Verdict::Delete => PluginAnswer::Delete,
-                Verdict::Unresolved(why) => PluginAnswer::Unresolved(why),
-            }
+            of_verdict(R::resolve(&key(of), &siblings), None)
         }
         _ => unsupported_call(),
     }

@@ -227,6 +227,14 @@ options! {
     feed_ms,
     /// If 1, a run with consumers ends by replacing every disk (C56).
     replaces_disks,
+    /// The share of writes whose coordinator is isolated as they arrive, unless one is isolated already.
+    isolation_permille,
+    /// If 1, documents are JSON, and `json-merge` merges them.
+    json,
+    /// The share of a client's requests that are for the one document that it usually edits.
+    usual_key_permille,
+    /// If 1, clients do not resolve the siblings of a document, like an `update` without a conflict callback.
+    leaves_siblings,
 }
 
 impl Options {

@@ -1,7 +1,7 @@
 //! The simulator's plugins, as native code that gives the same answers as the Wasm modules.
 //!
 //! Most are the built-in plugins. The others are test plugins, because the checkers need values that identify
-//! the writes in them. Apart from documents (`document.rs`), these values are:
+//! the writes in them. Apart from documents (`document`), these values are:
 //!
 //! ```text
 //!   plain   0 │ write id u64 │ filler derived from the id
@@ -51,13 +51,15 @@ pub enum Plugin {
     Latest,
     /// The built-in resolver `mv-register`.
     Values,
-    /// The three-way test plugin of `document.rs`.
+    /// The three-way test plugin of `document`.
     Documents,
+    /// The built-in `json-merge`.
+    Json,
 }
 
 impl Plugin {
     /// All plugins.
-    pub const ALL: [Plugin; 8] = [
+    pub const ALL: [Plugin; 9] = [
         Plugin::Union,
         Plugin::Set,
         Plugin::Counter,
@@ -66,6 +68,7 @@ impl Plugin {
         Plugin::Latest,
         Plugin::Values,
         Plugin::Documents,
+        Plugin::Json,
     ];
 
     /// Returns the plugin's hash.
@@ -82,10 +85,15 @@ impl Plugin {
     pub fn world(self) -> World {
         match self {
             Plugin::Union | Plugin::Latest | Plugin::Values => World::Resolver,
-            Plugin::Documents => World::ThreeWay,
+            Plugin::Documents | Plugin::Json => World::ThreeWay,
             Plugin::Set => World::Lattice,
             Plugin::Counter | Plugin::OrSet | Plugin::Map => World::ReplicatedType,
         }
+    }
+
+    /// Returns whether the plugin merges documents.
+    pub fn is_three_way(self) -> bool {
+        self.world() == World::ThreeWay
     }
 
     /// Returns the plugin's catalog entry.
@@ -121,7 +129,9 @@ impl Plugin {
             (Plugin::Counter, call) => replicated_type::<PnCounter>(call),
             (Plugin::OrSet, call) => replicated_type::<OrSet>(call),
             (Plugin::Map, call) => replicated_type::<LwwMap>(call),
-            (Plugin::Documents, call) => document::answer(call).unwrap_or_else(unsupported_call),
+            (Plugin::Documents | Plugin::Json, call) => {
+                document::answer(self, call).unwrap_or_else(unsupported_call)
+            }
             (_, PluginCall::Validate { value, .. }) => validate(value),
             (Plugin::Latest, call) => resolver::<Lww>(call),
             (Plugin::Values, call) => resolver::<MvRegister>(call),

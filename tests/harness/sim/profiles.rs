@@ -54,11 +54,15 @@ pub enum Profile {
     Expiry,
     /// Consumers follow change feeds, in every policy and with all kinds of faults and changes.
     Feed,
+    /// Coordinators are isolated while they store writes of any policy, and clients retry at other nodes.
+    Isolations,
+    /// Clients edit, delete and recreate `json-merge` documents, through isolations and long network partitions.
+    Json,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 20] = [
+    pub const ALL: [Profile; 22] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -79,6 +83,8 @@ impl Profile {
         Profile::Atomic,
         Profile::Expiry,
         Profile::Feed,
+        Profile::Isolations,
+        Profile::Json,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -109,6 +115,8 @@ impl Profile {
             Profile::Atomic => options.tune_for_atomic(rng),
             Profile::Expiry => options.tune_for_expiry(rng),
             Profile::Feed => options.tune_for_feed(rng),
+            Profile::Isolations => options.tune_for_isolations(rng),
+            Profile::Json => options.tune_for_json(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

@@ -4,6 +4,7 @@
 
 use super::options::Options;
 use super::world::{Coverage, World};
+use crate::exemptions::Exemption;
 use crate::properties::{Check, Violation};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
@@ -68,6 +69,9 @@ pub fn run(options: Options, lines: bool) -> Report {
     assert!(cfg!(debug_assertions) || options.bug.is_none(), "mutants need a build with debug assertions");
     let mut world = World::new(options.clone(), lines);
     let violation = catch_panic(|| world.run()).err();
+    for (exemption, uses) in Exemption::take_uses() {
+        world.coverage.insert(format!("exemption {exemption:?}"), uses);
+    }
     Report {
         violation,
         trace_hash: world.trace.hash(),

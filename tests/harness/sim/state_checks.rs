@@ -263,7 +263,7 @@ impl World {
             violation
         })?;
         if self.history.is_document(key) {
-            self.check_documents(&state)
+            self.check_documents(node, key, &state)
         } else {
             self.check_lineages(key, &state)
         }

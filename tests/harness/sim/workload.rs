@@ -48,7 +48,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         "resolver" | "views" => Policy::Resolver(Plugin::Union.reference()),
         "latest" => Policy::Resolver(Plugin::Latest.reference()),
         "values" => Policy::Resolver(Plugin::Values.reference()),
-        "documents" => Policy::Resolver(Plugin::Documents.reference()),
+        "documents" => Policy::Resolver(options.document_plugin().reference()),
         "lww" => Policy::Lww,
         ATOMIC_NAME => Policy::Atomic,
         "set" | "resets" => Policy::Lattice(Plugin::Set.reference()),
@@ -315,6 +315,7 @@ pub(super) fn apply_options(options: &Options, rng: &mut SeededRng) -> ApplyOpti
         ttl_ms: Some(if rng.chance(15) { LONG_TTL_MS } else { options.type_ttl_ms }),
         extend_ttl: rng.chance(options.extend_permille),
         query: rng.chance(500).then(Bytes::new),
+        ..ApplyOptions::default()
     }
 }
 

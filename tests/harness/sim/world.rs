@@ -144,8 +144,10 @@ pub(super) struct World {
     pub(super) machines: Machines,
     /// The duplicate process of a member, if one is running.
     pub(super) second: Option<Second>,
-    /// When the last long absence, or network partition between datacenters, ends.
+    /// When the last long absence, isolation, or network partition between datacenters, ends.
     pub(super) back_us: u64,
+    /// The coordinator that was isolated last.
+    pub(super) isolated: Option<usize>,
     pub(super) network: Network,
     pub(super) clients: Vec<Client>,
     pub(super) attempts: Vec<Attempt>,
@@ -242,6 +244,7 @@ impl World {
             machines,
             second: None,
             back_us: 0,
+            isolated: None,
             clients: (0..options.clients).map(|_| Client::new(history.keys.len())).collect(),
             attempts: Vec::new(),
             ops_left: options.ops,
@@ -488,8 +491,10 @@ impl World {
         let mut config = Config::new(machine.id, members, SECRET.to_vec());
         config.invited_at = machine.invited_at;
         // The older release cannot read the entry of a three-way plugin.
-        let is_used =
-            |plugin: &Plugin| *plugin != Plugin::Documents || self.options.keyspaces & DOCUMENTS != 0;
+        let is_used = |plugin: &Plugin| {
+            !plugin.is_three_way()
+                || (self.options.keyspaces & DOCUMENTS != 0 && *plugin == self.options.document_plugin())
+        };
         config.built_in = Plugin::ALL.into_iter().filter(is_used).map(Plugin::entry).collect();
         config.timeout_ms = 1_000;
         // Option lines from before gossip existed have no period.

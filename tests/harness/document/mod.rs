@@ -8,7 +8,12 @@
 //!   document   2 │ number of fields │ (field, edit u16)… │ (edit u16, count)…
 //!   patch      field │ edit u16
 //! ```
+//!
+//! `json` has the same documents for the real `json-merge`.
 
+mod json;
+
+use crate::sim::plugins::Plugin;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use merganser_core::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall, PluginSibling};
 use merganser_core::model::three_way;
@@ -31,13 +36,25 @@ pub struct Document {
     pub fields: BTreeMap<Field, EditId>,
     /// How often each edit was applied.
     pub tally: BTreeMap<EditId, u8>,
+    /// An array to which each edit appends its id, and from which some remove another. Only JSON has it.
+    pub items: Option<Vec<EditId>>,
 }
 
 impl Document {
+    /// Returns a document without edits, in the format that a plugin merges.
+    pub fn empty(plugin: Plugin) -> Document {
+        Document { items: (plugin == Plugin::Json).then(Vec::new), ..Document::default() }
+    }
+
     /// Applies an edit.
     pub fn edit(&mut self, field: Field, edit: EditId) {
         self.fields.insert(field, edit);
         *self.tally.entry(edit).or_default() += 1;
+        if let Some(items) = &mut self.items
+            && !items.contains(&edit)
+        {
+            items.push(edit);
+        }
     }
 
     /// Returns whether an edit was applied.
@@ -52,6 +69,9 @@ impl Document {
 
     /// Returns the document as a value.
     pub fn encode(&self) -> Bytes {
+        if let Some(items) = &self.items {
+            return json::encode(self, items);
+        }
         let mut bytes = BytesMut::from(&[TAG, self.fields.len() as u8][..]);
         for (field, edit) in &self.fields {
             bytes.put(patch(*field, *edit));
@@ -65,7 +85,7 @@ impl Document {
 
     /// Parses a value, if it is a document.
     pub fn decode(value: &[u8]) -> Option<Document> {
-        let [TAG, field_count, entries @ ..] = value else { return None };
+        let [TAG, field_count, entries @ ..] = value else { return json::decode(value) };
         let (fields, tally) = entries.split_at_checked(usize::from(*field_count) * ENTRY_BYTES)?;
         let mut document = Document::default();
         for entry in fields.chunks(ENTRY_BYTES) {
@@ -104,7 +124,8 @@ impl Document {
 impl fmt::Debug for Document {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let edits = self.tally.iter().flat_map(|(edit, count)| vec![edit; usize::from(*count)]);
-        write!(f, "{:?} of {:?}", self.fields, Vec::from_iter(edits))
+        write!(f, "{:?} of {:?}", self.fields, Vec::from_iter(edits))?;
+        self.items.as_ref().map_or(Ok(()), |items| write!(f, " with the items {items:?}"))
     }
 }
 
@@ -125,18 +146,21 @@ pub fn discarded(report: &MergeReport) -> Vec<EditId> {
 }
 
 /// Answers a call of the documents' plugin. Returns `None` for an input that no client sends.
-pub fn answer(call: &PluginCall) -> Option<PluginAnswer> {
+pub fn answer(plugin: Plugin, call: &PluginCall) -> Option<PluginAnswer> {
     match call {
         PluginCall::Validate { value, .. } => Document::decode(value).map(|_| PluginAnswer::Valid),
         PluginCall::Patch { document, patch, .. } => {
-            let mut document = document.as_deref().map_or(Some(Document::default()), Document::decode)?;
+            let mut document = document.as_deref().map_or(Some(Document::empty(plugin)), Document::decode)?;
             let (field, edit) = decode_patch(patch)?;
             document.edit(field, edit);
             Some(PluginAnswer::Value(document.encode()))
         }
-        PluginCall::Resolve { siblings, bases, .. } => {
+        PluginCall::Resolve { key, siblings, bases } => {
             let Ok(answer) = three_way::fold(siblings, bases, &mut |base, left, right| {
-                Ok::<_, Infallible>(merge_pair(&base, left, right))
+                Ok::<_, Infallible>(match plugin {
+                    Plugin::Json => json::merge_pair(key, &base, left, right),
+                    _ => merge_pair(&base, left, right),
+                })
             });
             Some(answer)
         }

@@ -1,0 +1,234 @@
+//! C57, nothing returns: in a keyspace that merges at write, a deleted edit or an overwritten value stays gone, and
+//! no document stays unresolved once the replicas are equal.
+//!
+//! C46 compares a document with what its clients had seen. This checker also follows what coordinators stored, because
+//! a patch, a merged put and a retry all replace values that their client never saw.
+
+use super::{Check, violated};
+use crate::document::{Document, EditId};
+use crate::exemptions::Exemption;
+use crate::history::{History, KeyIndex, OpIndex};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{Context, DotSet, Stamp};
+use std::collections::BTreeSet;
+
+/// A client's delete of a document.
+#[derive(Debug, Default)]
+pub struct Delete {
+    /// The edits that the client had seen.
+    pub edits: BTreeSet<EditId>,
+    /// The dots under which it was stored.
+    pub dots: BTreeSet<Dot>,
+    /// The writes that it deletes.
+    covered: DotSet,
+    /// The edits that created the document again.
+    successors: BTreeSet<EditId>,
+}
+
+impl Delete {
+    /// Returns the delete of a client that has these documents and their context.
+    pub fn new(documents: &[Document], context: &Context) -> Delete {
+        let edits = documents.iter().flat_map(|document| document.tally.keys().copied()).collect();
+        Delete { edits, covered: context.seen.clone(), ..Delete::default() }
+    }
+}
+
+/// A document that a coordinator stored.
+#[derive(Debug)]
+pub struct Stored {
+    /// The dot of the write.
+    pub dot: Dot,
+    /// The edit that the write applied, or `None` for a resolution.
+    pub edit: Option<EditId>,
+    key: KeyIndex,
+    op: Option<OpIndex>,
+    document: Document,
+    lineage: DotSet,
+    /// Whether the request had been neither stored nor retried before.
+    is_first_attempt: bool,
+    /// The edits that the coordinator had acknowledged before the request began, and still had.
+    found: BTreeSet<EditId>,
+}
+
+impl Stored {
+    /// Describes a new write of `node`, which has the documents `held`.
+    pub fn new(
+        history: &History,
+        node: usize,
+        dot: Dot,
+        document: Document,
+        lineage: DotSet,
+        held: &[Document],
+    ) -> Stored {
+        let (ledger, fact) = (&history.ledger, &history.dots[&dot]);
+        let (mut is_first_attempt, mut found) = (false, BTreeSet::new());
+        if let Some(request) = fact.op.map(|op| &history.ops[op]) {
+            is_first_attempt =
+                request.retried_us.is_none() && ledger.stored.iter().all(|it| it.op != fact.op);
+            for ack in &history.acknowledgements {
+                if ack.at_us < request.begun_us && ack.holders.contains(&node) {
+                    found
+                        .extend(ledger.sent.get(&ack.op).filter(|edit| held.iter().any(|it| it.has(**edit))));
+                }
+            }
+        }
+        let edit = fact.op.and_then(|op| ledger.sent.get(&op).copied());
+        Stored { dot, edit, key: fact.key, op: fact.op, document, lineage, is_first_attempt, found }
+    }
+
+    /// Returns the other writes of the same edit.
+    fn duplicates<'a>(&'a self, history: &'a History) -> impl Iterator<Item = &'a Stored> {
+        let is_duplicate =
+            |other: &&Stored| self.edit.is_some() && other.edit == self.edit && other.dot != self.dot;
+        history.ledger.stored.iter().filter(is_duplicate)
+    }
+
+    fn is_first_attempt_of(&self, retry: &Stored) -> bool {
+        self.is_first_attempt && self.op == retry.op
+    }
+}
+
+/// Records and checks a new document.
+pub fn on_stored(history: &mut History, stored: Stored) -> Check {
+    note_successor(history, &stored);
+    let index = history.ledger.stored.len();
+    history.ledger.stored.push(stored);
+    let Stored { dot, key, document, lineage, .. } = &history.ledger.stored[index];
+    check_deletes(history, document, lineage, Some(*dot))?;
+    check_overwritten(history, *key, document, lineage)
+}
+
+/// Checks the document that a read made of the writes `known`.
+pub fn on_read(history: &History, key: KeyIndex, shown: &Document, known: &DotSet) -> Check {
+    check_deletes(history, shown, known, None)?;
+    check_overwritten(history, key, shown, known)
+}
+
+/// Records a write that creates a document after a delete, whether or not the tombstone was still there.
+fn note_successor(history: &mut History, stored: &Stored) {
+    let Some(edit) = stored.edit else { return };
+    if stored.document.tally.len() > 1 || history.ledger.edits[&edit].is_blind {
+        return;
+    }
+    let mut deletes = std::mem::take(&mut history.ledger.deletes);
+    for (op, delete) in &mut deletes {
+        let follows = |dot: &Dot| {
+            stored.lineage.contains(*dot) || history.was_collected(stored.key, *dot, Stamp::default())
+        };
+        if history.ops[*op].key == stored.key
+            && delete.dots.iter().any(follows)
+            && stored.duplicates(history).count() == 0
+        {
+            delete.successors.insert(edit);
+        }
+    }
+    history.ledger.deletes = deletes;
+}
+
+/// Checks that a document which follows a delete has a deleted edit only if a concurrent write kept it. `own` is the
+/// write that stores the document.
+fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Option<Dot>) -> Check {
+    for (op, delete) in &history.ledger.deletes {
+        let successor = delete.successors.iter().find(|edit| shown.has(**edit));
+        if successor.is_none() && !delete.dots.iter().any(|dot| known.contains(*dot)) {
+            continue;
+        }
+        for edit in delete.edits.iter().filter(|edit| shown.has(**edit)) {
+            let has_kept_it = |write: &&Stored| {
+                let was_sent = |id: EditId| id == *edit || history.ledger.edits[&id].base.has(*edit);
+                let is_stale_put = successor.is_some_and(|successor| {
+                    // Such a put adds only its own change to the new document, unless its client merged the two.
+                    write.found.contains(successor)
+                        && write
+                            .edit
+                            .is_some_and(|id| id != *edit && !history.ledger.edits[&id].base.has(*successor))
+                });
+                write.document.has(*edit)
+                    && !delete.covered.contains(write.dot)
+                    && (Some(write.dot) != own || write.edit.is_some_and(was_sent))
+                    && !is_stale_put
+            };
+            if !history
+                .ledger
+                .stored
+                .iter()
+                .rev()
+                .filter(has_kept_it)
+                .any(|write| survives(history, write, delete))
+            {
+                return violated("C57", format!("op {op} deleted edit {edit}, which is back in {shown:?}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a write may survive a delete that has not seen it.
+fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
+    match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
+        Some(deleted) => Exemption::EditResent.applies_if(!write.is_first_attempt_of(deleted)),
+        None => write.edit.is_some() || Exemption::ResolutionRacedDelete.applies_if(write.op.is_none()),
+    }
+}
+
+/// Checks that no field shows a value that one of the writes `known` has overwritten.
+fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: &DotSet) -> Check {
+    let ledger = &history.ledger;
+    for write in ledger.stored.iter().filter(|write| write.key == key && known.contains(write.dot)) {
+        let Some(edit) = write.edit.filter(|edit| shown.has(*edit) && write.document.shows(*edit)) else {
+            continue;
+        };
+        let Some(old) = shown.fields.get(&ledger.edits[&edit].field) else { continue };
+        if *old == edit
+            || !write.document.has(*old)
+            || ledger.chosen.contains(old)
+            || ledger.deleted.contains(old)
+        {
+            continue;
+        }
+        // An edit that was stored twice takes effect at either place, unless one is an abandoned first attempt.
+        let has_other_place = write.duplicates(history).any(|other| !is_abandoned(history, other, write))
+            || ledger.stored.iter().filter(|other| other.edit == Some(*old)).count() > 1;
+        if !has_other_place {
+            let name = history.name(write.dot);
+            return violated(
+                "C57",
+                format!("{name} overwrote edit {old} with {edit}, but it is back in {shown:?}"),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.
+fn is_abandoned(history: &History, attempt: &Stored, retry: &Stored) -> bool {
+    let builds_on_it = |write: &Stored| {
+        write.key == attempt.key
+            && write.dot != attempt.dot
+            && write.lineage.contains(attempt.dot)
+            && !write.lineage.contains(retry.dot)
+    };
+    attempt.is_first_attempt_of(retry) && !history.ledger.stored.iter().any(builds_on_it)
+}
+
+/// Checks a key whose versions `live` cannot be joined although all replicas have them.
+pub fn on_unresolved_at_end(history: &History, key: KeyIndex, live: &[Dot]) -> Check {
+    let ledger = &history.ledger;
+    let versions = Vec::from_iter(ledger.stored.iter().filter(|write| live.contains(&write.dot)));
+    for write in ledger.stored.iter().filter(|write| write.key == key) {
+        let Some(edit) = write.edit.map(|edit| &ledger.edits[&edit]) else { continue };
+        // Only a write that some of the versions have and others lack needs to be joined.
+        let holders = versions.iter().filter(|version| version.lineage.contains(write.dot)).count();
+        if holders == 0 || holders == versions.len() {
+            continue;
+        }
+        if Exemption::BaseNotSent.applies_if(edit.is_of_stub)
+            || Exemption::ResolvedTwice.applies_if(edit.resolves_siblings)
+            || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
+        {
+            return Ok(());
+        }
+    }
+    let names = Vec::from_iter(live.iter().map(|dot| history.name(*dot)));
+    violated("C57", format!("key {key} stays unresolved, with the versions {names:?}"))
+}
