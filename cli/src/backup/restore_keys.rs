@@ -97,7 +97,7 @@ fn record(key: Bytes, state: &Bytes, settings: &KeyspaceSettings) -> Result<Opti
     };
     let versions = match state.with_context(|| format!("the state of {} is malformed", key::shown(&key)))? {
         KeyState::Causal(siblings) => {
-            let mut versions = Vec::from_iter(siblings.iter().map(|(_, version)| version));
+            let mut versions = Vec::from_iter(siblings.visible().map(|(_, version)| version));
             versions.sort_by_key(|version| version.stamp);
             let mut distinct = Vec::new();
             for version in versions.into_iter().map(convert) {

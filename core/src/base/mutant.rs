@@ -288,6 +288,24 @@ pub enum Mutant {
     UnpinsOnHeartbeat,
     /// Steps are replayed onto the newest version, so each write can change which edit wins.
     NewestIsTrunk,
+    /// Replay takes the difference between two joins for an edit.
+    StepSpansJoin,
+    /// Replay keeps the attempt that its trunk has, even if that moves the edit before writes that the retry replaced.
+    ReplaysFirstAttempt,
+    /// Versions are joined although a write that has not arrived may be another attempt of one of their edits.
+    JoinsUnreceivedAttempt,
+    /// A version lists no requests, so an abandoned attempt is never hidden.
+    ShowsAbandonedAttempt,
+    /// A version lists only its own request, so an abandoned attempt on top of another is not hidden.
+    ShowsStackedAttempts,
+    /// The writes that follow the start of a network partition are not pinned.
+    AttemptsUnpinned,
+    /// A put replaces versions that its coordinator has not received, and with them their pasts.
+    ReplacesUnreceived,
+    /// The writes of a document that was deleted and collected are taken for writes that have yet to arrive.
+    AwaitsCollectedWrites,
+    /// An editor whose lineage grows too long begins an era that cannot be joined with its siblings.
+    EditorBeginsEra,
     /// A merge at write discards an edit without a log entry.
     MergeNotLogged,
     /// A put is merged although it overlaps with another and asked to be refused then.
@@ -381,6 +399,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
     /// `OperationOnOwnCopy` in `writes/lattice_test`, and
+    /// the unlisted mutants of documents in `writes/partitions_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.

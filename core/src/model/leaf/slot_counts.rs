@@ -30,9 +30,11 @@ impl SlotCounts {
 
     /// Returns the counts of a key in `state`, whose record has a body of `value_bytes`.
     pub fn of(state: &KeyState, value_bytes: usize) -> SlotCounts {
+        let is_value = |it: &Version| it.content != Content::Tombstone || it.expires_at.is_some();
         let holds_value = match state {
+            KeyState::Causal(siblings) => siblings.visible().any(|(_, version)| is_value(version)),
             KeyState::Lattice(fragments) => !fragments.is_empty(),
-            _ => has_version(state, |it| it.content != Content::Tombstone || it.expires_at.is_some()),
+            _ => has_version(state, is_value),
         };
         if !holds_value {
             return SlotCounts::NONE;

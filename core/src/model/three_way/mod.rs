@@ -6,6 +6,7 @@
 
 mod replay;
 mod resends;
+mod steps;
 
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
@@ -29,12 +30,16 @@ pub(crate) fn bases(
     shown: &[PluginSibling],
     mutant: Option<Mutant>,
 ) -> Vec<Base> {
-    if settings.merge_at_write
-        && let Some(replay) = replay::plan(state, shown, mutant)
-    {
-        return vec![replay];
+    if settings.merge_at_write {
+        if resends::may_lack_a_copy(state) && !mutant!(mutant, JoinsUnreceivedAttempt) {
+            return vec![Base::Lost; shown.len().saturating_sub(1)];
+        }
+        if let Some(replay) = replay::plan(state, shown, mutant) {
+            return vec![replay];
+        }
     }
-    let pasts: Vec<Past> = state.iter().map(|(dot, version)| Past::of(*dot, version)).collect();
+    let pasts =
+        Vec::from_iter(state.iter().chain(state.hidden()).map(|(dot, version)| Past::of(*dot, version)));
     let lineage_of = |sibling: &PluginSibling| {
         let versions = state.iter().zip(&pasts).filter(|((dot, _), _)| sibling.dots.contains(dot));
         Lineage::union(versions.map(|(_, past)| past.ancestors()[0].lineage.clone()).collect())
@@ -42,20 +47,27 @@ pub(crate) fn bases(
     let lineages = shown.iter().map(lineage_of).collect();
     let mut places: BTreeMap<Lineage, Vec<Place>> = BTreeMap::new();
     for (version, past) in pasts.iter().enumerate() {
-        for (index, ancestor) in past.ancestors().iter().enumerate().skip(1) {
+        // Of the versions themselves, only a hidden one can be a base.
+        for (index, ancestor) in past.ancestors().iter().enumerate().skip(usize::from(version < state.len()))
+        {
             places.entry(ancestor.lineage.clone()).or_default().push((version, index));
         }
     }
     let resends = Resends::of(&pasts, mutant);
-    Search { pasts, resends, places: &places, calls_left: INNER_CALLS_MAX, mutant }.bases(lineages)
+    let attempts = resends.with_attempts(state, mutant);
+    Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX, mutant }
+        .bases(lineages)
 }
 
 /// The index of a version, and of an ancestor in its past.
 type Place = (usize, usize);
 
 struct Search<'a> {
+    state: &'a Siblings,
     pasts: Vec<Past>,
     resends: Resends,
+    /// `resends`, and the attempts that have no edit ids.
+    attempts: Resends,
     /// Where the value of each lineage is kept.
     places: &'a BTreeMap<Lineage, Vec<Place>>,
     calls_left: usize,
@@ -68,12 +80,33 @@ impl Search<'_> {
         let mut left = lineages.next().unwrap_or_default();
         let mut bases = Vec::new();
         for right in lineages {
-            // Applying a resent edit twice could undo what followed it.
-            let common = left.intersection(&right).filter(|it| !self.resends.would_repeat(it, &left, &right));
-            bases.push(common.and_then(|common| self.base(&common)).unwrap_or(Base::Lost));
+            bases.push(self.base_of(&left, &right).unwrap_or(Base::Lost));
             left = Lineage::union(vec![left, right]);
         }
         bases
+    }
+
+    /// Returns the base of two values, or `None` if it is lost.
+    fn base_of(&mut self, left: &Lineage, right: &Lineage) -> Option<Base> {
+        let common = left.intersection(right)?;
+        // If each side has an attempt of one put, that put is part of what they share.
+        let repeated = Vec::from_iter(self.attempts.repeated_in(&common, left, right));
+        let sides = if repeated.is_empty() { &[][..] } else { &[left, right] };
+        for side in sides {
+            let mut shared = common.clone();
+            for write in resends::requests(self.state) {
+                if repeated.contains(&write.dot) && side.dots.contains(write.dot) {
+                    shared.dots.join(&write.span());
+                }
+            }
+            if !self.attempts.would_repeat(&shared, left, right)
+                && let Some(base) = self.base(&shared)
+            {
+                return Some(base);
+            }
+        }
+        // Applying a resent edit twice could undo what followed it.
+        if self.resends.would_repeat(&common, left, right) { None } else { self.base(&common) }
     }
 
     /// Returns the value with this lineage, or `None` if it is lost.

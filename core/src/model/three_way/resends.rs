@@ -2,12 +2,14 @@
 
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::version::{EditId, Lineage, Past};
+use crate::model::version::{DotSet, EditId, Lineage, Past, Siblings, StoredRequest};
 
-/// For each edit that more than one write has applied, the dots of those writes.
+/// For each edit that more than one write has applied, the dots of those writes, its *copies*.
+#[derive(Clone)]
 pub(super) struct Resends(Vec<Vec<Dot>>);
 
 impl Resends {
+    /// Finds the copies by their edit ids.
     pub(super) fn of(pasts: &[Past], mutant: Option<Mutant>) -> Resends {
         let mut writes: Vec<(EditId, Dot)> = Vec::new();
         for past in pasts.iter().filter(|_| !mutant!(mutant, ReplaysResends)) {
@@ -15,17 +17,98 @@ impl Resends {
             // A pinned value can be older than all edits in the list.
             writes.extend(past.ancestors().iter().filter_map(|kept| Some((kept.edit?.id, kept.dot?))));
         }
-        writes.sort_unstable();
-        writes.dedup();
-        let resent = writes.chunk_by(|one, other| one.0 == other.0).filter(|copies| copies.len() > 1);
-        Resends(resent.map(|copies| copies.iter().map(|(_, dot)| *dot).collect()).collect())
+        Resends(repeated(writes))
     }
 
-    /// Returns whether a merge of these values would apply an edit twice: both sides have it, and their base does not.
-    pub(super) fn would_repeat(&self, base: &Lineage, left: &Lineage, right: &Lineage) -> bool {
-        self.0.iter().any(|copies| {
-            let has_edit = |lineage: &Lineage| copies.iter().any(|dot| lineage.dots.contains(*dot));
-            has_edit(left) && has_edit(right) && !has_edit(base)
-        })
+    /// Adds the copies that only their requests reveal: those from before a delete, and those of a keyspace that
+    /// merges at read.
+    pub(super) fn with_attempts(&self, state: &Siblings, mutant: Option<Mutant>) -> Resends {
+        let mut all = self.0.clone();
+        let writes = requests(state).filter(|_| !mutant!(mutant, ReplaysResends));
+        for attempts in repeated(writes.map(|write| (write.mark.request(), write.dot)).collect()) {
+            match all.iter_mut().find(|copies| copies.iter().any(|dot| attempts.contains(dot))) {
+                Some(copies) => copies.extend(attempts),
+                None => all.push(attempts),
+            }
+        }
+        Resends(all)
     }
+
+    /// Returns the copies of the edits that both sides have, but not their base.
+    pub(super) fn repeated_in(
+        &self,
+        base: &Lineage,
+        left: &Lineage,
+        right: &Lineage,
+    ) -> impl Iterator<Item = Dot> {
+        let is_repeated =
+            |copies: &&Vec<Dot>| has_any(left, copies) && has_any(right, copies) && !has_any(base, copies);
+        self.0.iter().filter(is_repeated).flatten().copied()
+    }
+
+    /// Returns whether a merge of these values would apply an edit twice.
+    pub(super) fn would_repeat(&self, base: &Lineage, left: &Lineage, right: &Lineage) -> bool {
+        self.repeated_in(base, left, right).next().is_some()
+    }
+
+    /// Returns the copies of the edits that these versions have from different writes.
+    pub(super) fn unjoined(&self, versions: &[&Lineage]) -> Vec<Dot> {
+        let mut unjoined = Vec::new();
+        for copies in &self.0 {
+            let holders = versions.iter().filter(|version| has_any(version, copies));
+            if !copies.iter().any(|dot| holders.clone().all(|version| version.dots.contains(*dot))) {
+                unjoined.extend(copies);
+            }
+        }
+        unjoined
+    }
+}
+
+/// Returns the writes whose requests the state's versions list.
+pub(super) fn requests(state: &Siblings) -> impl Iterator<Item = StoredRequest> {
+    state.iter().chain(state.hidden()).flat_map(|(_, version)| version.requests())
+}
+
+/// Returns whether a join must wait for writes that a client has built on, but that have not arrived. That is so if
+/// another version has a retried write, because any of them could be its other attempt.
+pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
+    if state.seen().first_attempts() == 0 {
+        return false;
+    }
+    for (dot, version) in state.values().filter(|(_, version)| version.lists_requests()) {
+        let lineage = Lineage::of_version(*dot, version);
+        let mut awaited = lineage.dots.minus(state.seen());
+        if awaited.is_empty() {
+            continue;
+        }
+        // The context also lacks the dots of retired actors, but their edits are known.
+        let edits = Past::of(*dot, version).edits;
+        let known = Vec::from_iter(edits.iter().map(|edit| edit.dot).filter(|dot| awaited.contains(*dot)));
+        for dot in known {
+            awaited = awaited.minus(&DotSet::single(dot, 0));
+        }
+        let is_in_doubt = |write: StoredRequest| {
+            state.seen().has_retry_of(write.mark)
+                && !lineage.dots.contains(write.dot)
+                && !version.requests().any(|own| own.mark.request() == write.mark.request())
+        };
+        for (dot, other) in state.values() {
+            if !awaited.within(&Lineage::of_version(*dot, other).dots) && other.requests().any(is_in_doubt) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {
+    dots.iter().any(|dot| lineage.dots.contains(*dot))
+}
+
+/// Returns the dots of each id that has several.
+fn repeated<Id: Ord>(mut writes: Vec<(Id, Dot)>) -> Vec<Vec<Dot>> {
+    writes.sort_unstable();
+    writes.dedup();
+    let resent = writes.chunk_by(|one, other| one.0 == other.0).filter(|copies| copies.len() > 1);
+    resent.map(|copies| copies.iter().map(|(_, dot)| *dot).collect()).collect()
 }

@@ -84,7 +84,7 @@ impl Context {
     /// identifies the value that it was given, and is `None` if the keyspace keeps no ancestors.
     pub(crate) fn of_state(state: &KeyState, now: Millis, shown: Option<Shown>) -> Context {
         let parent = match (state, shown) {
-            (KeyState::Causal(siblings), Some(shown)) if !siblings.is_empty() => {
+            (KeyState::Causal(siblings), Some(shown)) if !state.is_empty() => {
                 Some(Box::new(Parent { lineage: Lineage::of_siblings(siblings), shown }))
             }
             _ => None,
@@ -120,13 +120,14 @@ impl Context {
 
     /// Returns whether `state` contains or supersedes everything in this context.
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {
-        match state {
-            KeyState::Lww(register) => self.stamp.unwrap_or_default() <= register.stamp(),
-            KeyState::Causal(_) | KeyState::Lattice(_) | KeyState::Atomic(_) => {
-                // The dots of first attempts stand for nothing that the client saw, and GC may have retired them.
-                self.seen.is_empty() || self.seen.without(&[FIRST_ATTEMPTS]).within(&state.seen())
-            }
-        }
+        let known = match state {
+            KeyState::Lww(register) => return self.stamp.unwrap_or_default() <= register.stamp(),
+            _ if self.seen.is_empty() => return true,
+            KeyState::Causal(siblings) => siblings.seen_or_inherited(),
+            KeyState::Lattice(_) | KeyState::Atomic(_) => state.seen(),
+        };
+        // The dots of first attempts stand for nothing that the client saw, and GC may have retired them.
+        self.seen.without(&[FIRST_ATTEMPTS]).within(&known)
     }
 
     /// Returns whether the key had no value when the client saw it.
@@ -249,11 +250,17 @@ impl TokenSigner {
 
     /// Verifies a page token for this keyspace and returns its storage key.
     pub(crate) fn verify_page_token(&self, keyspace: KeyspaceId, token: &Bytes) -> Result<Bytes, BadToken> {
-        let body = token.slice(..token.len().checked_sub(MAC_BYTES).ok_or(BadToken::Malformed)?);
-        let mut reader = Reader::new(body.clone());
-        let id = reader.varint("place key").map_err(|_| BadToken::Malformed)?;
+        let (id, place) = TokenSigner::split_page_token(token).ok_or(BadToken::Malformed)?;
         self.check_mac(id, keyspace, &[], token)?;
-        Ok(body.slice(body.len() - reader.remaining()..))
+        Ok(place)
+    }
+
+    /// Returns the id of a page token's signing key, and its contents. The token is not verified.
+    pub(crate) fn split_page_token(token: &Bytes) -> Option<(u64, Bytes)> {
+        let body = token.slice(..token.len().checked_sub(MAC_BYTES)?);
+        let mut reader = Reader::new(body.clone());
+        let id = reader.varint("place key").ok()?;
+        Some((id, body.slice(body.len() - reader.remaining()..)))
     }
 }
 

@@ -10,7 +10,7 @@
 //! A put is identified by its value and its base, not by its request id. A device that lost a reply, and sends
 //! the same sync again days later, therefore needs to have stored no id.
 
-use super::Parent;
+use super::{Parent, RequestMark};
 use crate::base::id::{ActorId, Dot, Millis, RequestId};
 use crate::base::wire::{Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -39,6 +39,11 @@ impl EditId {
     /// Identifies a patch. Two equal patches are different edits unless they have the same request id.
     pub(crate) fn of_patch(request_id: RequestId, fingerprint: u64) -> EditId {
         EditId::hash(&request_id.0, fingerprint)
+    }
+
+    /// Identifies a blind put, which has no base.
+    pub(crate) fn of_blind_put(mark: RequestMark) -> EditId {
+        EditId::hash(&mark.request().0, 0)
     }
 
     fn hash(bytes: &[u8], seed: u64) -> EditId {

@@ -3,7 +3,7 @@
 //!
 //! `checkpoint` removes such spans from a state, and tombstone GC decides when collecting is safe.
 
-use super::{Acceptor, Content, DotSet, Fragment, Fragments, KeyState, Register, Version};
+use super::{Acceptor, Content, DotSet, FIRST_ATTEMPTS, Fragment, Fragments, KeyState, Register, Version};
 use crate::base::id::{ActorId, Dot, Millis};
 use bytes::Bytes;
 
@@ -22,7 +22,7 @@ impl KeyState {
             KeyState::Causal(siblings) if siblings.seen().is_empty() => None,
             KeyState::Causal(siblings) => {
                 let mut last = Millis(0);
-                for (_, version) in siblings.iter() {
+                for (_, version) in siblings.visible() {
                     last = last.max(ends(version)?);
                 }
                 Some(last)
@@ -82,10 +82,7 @@ impl KeyState {
             }
             KeyState::Lattice(state) => {
                 let bare = |fragment: &Fragment| Fragment { value: Bytes::new(), ..fragment.clone() };
-                let fragments = state.iter().map(bare).collect();
-                let outline =
-                    Fragments::from_parts(state.epoch, state.removed.clone(), state.stamp, fragments);
-                outline.map_or_else(|| self.clone(), KeyState::Lattice)
+                KeyState::Lattice(state.with(state.removed.clone(), bare))
             }
         }
     }
@@ -116,6 +113,7 @@ impl KeyState {
     /// live version. For a lattice, they are all of them, but only if it is a single joined value.
     pub fn retirable(&self, is_dead: impl Fn(ActorId) -> bool) -> Vec<ActorId> {
         let may_leave = |actor: &ActorId| match self {
+            KeyState::Causal(siblings) if *actor == FIRST_ATTEMPTS => !siblings.has_abandoned_attempt(),
             KeyState::Causal(siblings) => siblings.iter().all(|(dot, _)| dot.actor != *actor),
             KeyState::Lattice(state) => state.len() == 1 && state.unjoined().next().is_none(),
             KeyState::Lww(_) | KeyState::Atomic(_) => false,

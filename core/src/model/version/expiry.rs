@@ -9,7 +9,7 @@
 //!
 //! A lattice has rules of its own, in `fragments::expiry`.
 
-use super::{Acceptor, Content, Fragments, KeyState, Register, Siblings, Version};
+use super::{Acceptor, Content, Fragments, KeyState, Register, Version};
 use crate::base::id::Millis;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -66,7 +66,7 @@ impl KeyState {
     /// Returns whether the state has a visible value at `now`.
     pub fn is_live(&self, now: Millis) -> bool {
         match self {
-            KeyState::Causal(siblings) => siblings.iter().any(|(_, version)| !version.is_gone(now)),
+            KeyState::Causal(siblings) => siblings.visible().any(|(_, version)| !version.is_gone(now)),
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 register.winner.iter().any(|(_, version)| !version.is_gone(now))
             }
@@ -74,13 +74,14 @@ impl KeyState {
         }
     }
 
-    /// Returns the state as readers see it at `now`. Expired siblings are omitted, and an expired `lww` value
-    /// reads as deleted.
+    /// Returns the state as readers see it at `now`. Expired and redundant siblings are omitted, and an expired
+    /// `lww` value reads as deleted.
     pub fn live_at(&self, now: Millis) -> Cow<'_, KeyState> {
         match self {
-            KeyState::Causal(siblings) if siblings.iter().any(|(_, version)| version.is_expired(now)) => {
-                Cow::Owned(KeyState::Causal(siblings.live_at(now)))
-            }
+            KeyState::Causal(siblings) => match siblings.live_at(now) {
+                Some(live) => Cow::Owned(KeyState::Causal(live)),
+                None => Cow::Borrowed(self),
+            },
             KeyState::Lww(Register { winner: Some((dot, version)) }) if version.is_expired(now) => {
                 let version = Version { content: Content::Tombstone, ..version.clone() };
                 Cow::Owned(KeyState::Lww(Register::of(*dot, version)))
@@ -118,7 +119,7 @@ impl KeyState {
     /// Returns when the last value expires, or `None` if there is no value or one never expires.
     pub fn values_expire_at(&self) -> Option<Millis> {
         match self {
-            KeyState::Causal(siblings) => of_resolution(siblings.iter().map(|(_, version)| version)),
+            KeyState::Causal(siblings) => of_resolution(siblings.visible().map(|(_, version)| version)),
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 of_resolution(register.winner.iter().map(|(_, version)| version))
             }
@@ -154,18 +155,11 @@ pub fn of_resolution<'a>(inputs: impl Iterator<Item = &'a Version>) -> Option<Mi
     latest
 }
 
-impl Siblings {
-    fn live_at(&self, now: Millis) -> Siblings {
-        let live = self.iter().filter(|(_, version)| !version.is_expired(now)).cloned().collect();
-        self.with_versions(live)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::id::{ActorId, Dot};
-    use crate::model::version::{DotSet, Stamp, codec};
+    use crate::model::version::{DotSet, Siblings, Stamp, codec};
     use bytes::Bytes;
 
     fn version(value: &'static str, expires_at: Option<u64>) -> Version {

@@ -10,7 +10,7 @@
 //! it. Adding it to a context supersedes nothing more. The gaps in a long context are therefore filled with
 //! dead dots, which bounds its size however long two clients interleave their puts.
 
-use super::{DotSet, Siblings};
+use super::{DotSet, FIRST_ATTEMPTS, Siblings};
 use crate::base::id::Dot;
 
 /// A context stays exact unless filling saves more than this many spans. A filled context can remove a version
@@ -31,6 +31,10 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
         live.join(&DotSet::only(*dot));
     }
     let mut filled = state.seen().minus(&live);
+    if state.iter().any(|(_, version)| version.lists_requests()) {
+        // Such a dot would hide an attempt at a replica that lacks the retry, and the edit would then be lost.
+        filled = filled.without(&[FIRST_ATTEMPTS]);
+    }
     filled.join(client);
     if filled.spans().len() + EXTRA_SPANS_MAX < client.spans().len() { filled } else { client.clone() }
 }

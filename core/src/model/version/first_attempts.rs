@@ -27,6 +27,13 @@ impl RequestMark {
         self
     }
 
+    /// Returns a mark that is equal for all attempts of one request.
+    #[must_use]
+    pub fn request(mut self) -> RequestMark {
+        self.0[15] &= !1;
+        self
+    }
+
     /// Returns the dot that stands for the versions with this mark.
     pub fn dot(&self) -> Dot {
         // The shift leaves room to add one, because a counter is never zero.
@@ -48,6 +55,11 @@ impl DotSet {
     /// Covers the first attempt of the request with this mark.
     pub(crate) fn add_first_attempt(&mut self, mark: RequestMark) {
         self.join(&DotSet::only(mark.dot()));
+    }
+
+    /// Returns whether the set covers any attempt of the request with this mark.
+    pub(crate) fn has_retry_of(&self, mark: RequestMark) -> bool {
+        self.contains(mark.dot()) || self.contains(mark.of_retry().dot())
     }
 
     /// Returns whether the set covers this version as a first attempt. A version with ancestors is never covered,

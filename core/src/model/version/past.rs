@@ -12,7 +12,7 @@
 
 use super::codec::{put_dot, put_stamp, read_dot};
 use super::context::read_stamp;
-use super::{EditId, Edits, Lineage, Stamp, Version, delta};
+use super::{EditId, Edits, Lineage, Requests, Stamp, Version, delta};
 use crate::base::id::{Dot, Millis};
 use crate::base::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -37,6 +37,8 @@ pub struct Ancestry {
     pub lineage: Lineage,
     /// The encoded earlier values. Empty for a delete, and in a state without values.
     pub past: Bytes,
+    /// The requests of the newest writes in the lineage. `None` if the version was written before protocol 9.
+    pub requests: Option<Requests>,
 }
 
 /// The description of a version, or of an earlier value that a version keeps.

@@ -16,6 +16,8 @@ pub struct Siblings {
     versions: Vec<(Dot, Version)>,
     /// The requests of recently replaced versions. They do not affect the digest.
     done: DoneSet,
+    /// In a reader's view of a state, the redundant versions that it leaves out. They are never stored from here.
+    hidden: Vec<(Dot, Version)>,
 }
 
 impl Siblings {
@@ -23,7 +25,7 @@ impl Siblings {
     pub fn from_parts(seen: DotSet, versions: Vec<(Dot, Version)>) -> Option<Siblings> {
         let ascending = versions.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let within = versions.iter().all(|(dot, _)| dot.counter > 0 && seen.contains(*dot));
-        (ascending && within).then(|| Siblings { seen, versions, done: DoneSet::default() })
+        (ascending && within).then(|| Siblings { seen, versions, ..Siblings::default() })
     }
 
     /// Returns the state with these completed requests.
@@ -58,13 +60,14 @@ impl Siblings {
         self.versions.is_empty()
     }
 
-    /// Returns the number of unexpired versions at `now`, counting identical ones once (R1).
+    /// Returns the number of visible, unexpired versions at `now`, counting identical ones once (R1).
     pub fn len_distinct(&self, now: Millis) -> usize {
         if self.versions.len() <= 1 {
             return self.versions.iter().filter(|(_, version)| !version.is_expired(now)).count();
         }
-        let firsts = self.firsts();
-        let live = firsts.iter().zip(&self.versions).filter(|(_, (_, version))| !version.is_expired(now));
+        let (firsts, redundant) = (self.firsts(), self.redundant_dots());
+        let is_shown = |(dot, version): &(Dot, Version)| !version.is_expired(now) && !redundant.contains(dot);
+        let live = firsts.iter().zip(&self.versions).filter(|(_, entry)| is_shown(entry));
         live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()
     }
 
@@ -100,7 +103,11 @@ impl Siblings {
     /// Returns the request with this id, if its version is live or was recently replaced.
     pub fn of_request(&self, id: RequestId) -> Option<Done> {
         let is_of_it = RequestMark::with_id(id);
-        let live = self.versions.iter().find_map(|(dot, version)| {
+        // Of two attempts, the one that readers get comes first.
+        let mut attempts = self.iter().filter(|(_, version)| version.request.as_ref().is_some_and(is_of_it));
+        let first = attempts.next();
+        let visible = attempts.next().into_iter().flat_map(|_| self.visible());
+        let live = visible.chain(first).find_map(|(dot, version)| {
             let request = version.request.filter(is_of_it)?;
             Some(Done { stamp: version.stamp, dot: *dot, request })
         });
@@ -211,9 +218,33 @@ impl Siblings {
 
     /// Returns a state with the same history and different live versions.
     pub(super) fn with_versions(&self, versions: Vec<(Dot, Version)>) -> Siblings {
-        let siblings = Siblings { seen: self.seen.clone(), versions, done: self.done.clone() };
+        let siblings =
+            Siblings { seen: self.seen.clone(), versions, done: self.done.clone(), hidden: Vec::new() };
         siblings.check();
         siblings
+    }
+
+    /// Returns the state without its expired and redundant versions, or `None` if it has none.
+    pub(super) fn live_at(&self, now: Millis) -> Option<Siblings> {
+        let redundant = self.redundant_dots();
+        if redundant.is_empty() && !self.iter().any(|(_, version)| version.is_expired(now)) {
+            return None;
+        }
+        let unexpired = self.iter().filter(|(_, version)| !version.is_expired(now)).cloned();
+        let (hidden, versions) = unexpired.partition(|(dot, _)| redundant.contains(dot));
+        Some(Siblings { hidden, ..self.with_versions(versions) })
+    }
+
+    /// Returns the redundant versions that [`super::KeyState::live_at`] has left out. A merge may need their pasts.
+    pub(crate) fn hidden(&self) -> impl Iterator<Item = &(Dot, Version)> {
+        self.hidden.iter()
+    }
+
+    /// Returns the dots that the state has seen, and those of the writes that its versions descend from. A version
+    /// can descend from a write that has yet to arrive.
+    pub(crate) fn seen_or_inherited(&self) -> DotSet {
+        let lineages = self.iter().filter_map(|(_, version)| Some(&version.ancestry.as_ref()?.lineage.dots));
+        DotSet::union(lineages.chain([&self.seen]))
     }
 
     /// See [`super::KeyState::drop_expired`].

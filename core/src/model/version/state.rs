@@ -120,6 +120,8 @@ impl KeyState {
             KeyState::Atomic(acceptor) if !mutant!(mutant, RestoreKeepsBallots) => {
                 KeyState::Atomic(acceptor.for_backup())
             }
+            // No attempt reaches a restored keyspace, and any cluster can restore a state that remembers none.
+            KeyState::Lattice(fragments) => KeyState::Lattice(fragments.with_attempts(Vec::new())),
             other => other,
         }
     }
@@ -184,11 +186,12 @@ impl KeyState {
         match self {
             KeyState::Causal(siblings) => {
                 // This runs on every write, so avoid sorting.
-                let (mut first, mut second) = (u64::MAX, u64::MAX);
-                for written in siblings.iter().map(|(_, version)| version.stamp.millis) {
+                let (mut count, mut first, mut second) = (0, u64::MAX, u64::MAX);
+                for written in siblings.visible().map(|(_, version)| version.stamp.millis) {
+                    count += 1;
                     (first, second) = (first.min(written), second.min(first.max(written)));
                 }
-                (siblings.len(), (siblings.len() > 1).then_some(Millis(second)))
+                (count, (count > 1).then_some(Millis(second)))
             }
             KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
                 (usize::from(register.winner.is_some()), None)

@@ -20,7 +20,7 @@ pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
     let Some(dot) = dot else { return WriteEffect::Unknown };
     let is_it = |(own, version): &(Dot, Version)| *own == dot && !version.is_expired(now);
     let is_live = match state {
-        KeyState::Causal(siblings) => siblings.iter().any(is_it),
+        KeyState::Causal(siblings) => siblings.visible().any(is_it),
         KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
             register.winner.iter().any(is_it)
         }

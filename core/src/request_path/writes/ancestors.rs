@@ -70,7 +70,7 @@ impl Write {
             lineage.dots.join(&seen);
         }
         let Change::Put { value, base, .. } = &self.change else {
-            return Some(Box::new(Ancestry { lineage, past: Bytes::new() }));
+            return Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests: None }));
         };
 
         // A value that was deleted keeps none of its ancestors.
@@ -152,7 +152,7 @@ impl Write {
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();
-        Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() } }))
+        Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests: None }))
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not

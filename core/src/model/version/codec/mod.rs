@@ -4,11 +4,11 @@
 //!   head  format 1 │ kind │ …                       causal context and metadata, no values
 //!     causal   dots seen │ count │ per sibling: dot, version-head │ requests done?
 //!     lww      0 or 1 │ dot, version-head
-//!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, validation status,
-//!              expires at?, length, value digest
+//!     lattice  epoch │ dots removed │ stamp │ attempts? │ count │ per fragment: claim, hollow dots,
+//!              validation status, expires at?, length, value digest
 //!     atomic   promised ballot │ accepted ballot │ as for lww │ history
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
-//!                 │ expires at? │ lineage? │ length and digest of the past?
+//!                 │ expires at? │ requests in the lineage? │ lineage? │ length and digest of the past?
 //!   requests done  count │ per request of a replaced version: stamp, dot, request
 //!   body  the values one after another, each followed by its version's past
 //! ```
@@ -21,7 +21,7 @@ use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
     Acceptor, Ancestry, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage, Receipt,
-    Register, RequestMark, Siblings, Stamp, ValidationStatus, Version,
+    Register, RequestMark, Requests, Siblings, Stamp, ValidationStatus, Version,
 };
 use crate::base::id::{ActorId, Dot, Millis, PluginHash};
 use crate::base::record::Record;
@@ -30,6 +30,7 @@ use crate::base::wire::{Fields, Malformed, Reader, VARINT_BYTES_MAX, Writer, tak
 use bytes::{BufMut, Bytes, BytesMut};
 
 mod acceptor;
+mod attempts;
 mod lone;
 
 pub(crate) use acceptor::{put_ballot, read_ballot};
@@ -45,6 +46,8 @@ const LATTICE: u8 = 4;
 const ATOMIC: u8 = 5;
 /// A lattice in which a fragment has a deadline. Since protocol 8.
 const EXPIRING_LATTICE: u8 = 6;
+/// A lattice that remembers attempts. Its fragments may have deadlines. Since protocol 9.
+const LATTICE_WITH_ATTEMPTS: u8 = 7;
 
 const TOMBSTONE: u8 = 1;
 const SHARED: u8 = 2;
@@ -56,6 +59,8 @@ const EXPIRES: u8 = 32;
 const LINEAGE: u8 = 64;
 /// Only together with `LINEAGE`.
 const PAST: u8 = 128;
+/// Announces a list of requests before a lineage, which never begins with this byte. Since protocol 9.
+const LISTS_REQUESTS: u8 = 128;
 
 const UNVALIDATED: u8 = 0;
 const VALID: u8 = 1;
@@ -101,17 +106,26 @@ pub fn record(state: &KeyState) -> Record {
             acceptor::put_history(&mut head, &state.history);
         }
         KeyState::Lattice(fragments) => {
-            let has_expiry = fragments.has_expiry();
-            head.put_u8(if has_expiry { EXPIRING_LATTICE } else { LATTICE });
+            let kind = if !fragments.attempts().is_empty() {
+                LATTICE_WITH_ATTEMPTS
+            } else if fragments.has_expiry() {
+                EXPIRING_LATTICE
+            } else {
+                LATTICE
+            };
+            head.put_u8(kind);
             head.varint(fragments.epoch);
             put_dots(&mut head, &fragments.removed);
             put_stamp(&mut head, fragments.stamp);
+            if kind == LATTICE_WITH_ATTEMPTS {
+                attempts::put_attempts(&mut head, fragments.attempts());
+            }
             head.varint(fragments.len() as u64);
             for fragment in fragments.iter() {
                 put_dots(&mut head, &fragment.claim);
                 put_dots(&mut head, &fragment.hollow);
                 put_validation_status(&mut head, &fragment.validation_status);
-                if has_expiry {
+                if kind != LATTICE {
                     head.varint(fragment.expires_at.map_or(0, |at| at.0));
                 }
                 put_value(&mut head, &mut values, &fragment.value);
@@ -268,10 +282,13 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                 history: Box::new(acceptor::read_history(&mut head)?),
             })
         }
-        kind @ (LATTICE | OLD_LATTICE | EXPIRING_LATTICE) => {
+        kind @ (LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS) => {
             let epoch = head.varint("epoch")?;
             let removed = read_dots(&mut head)?;
             let stamp = read_stamp(&mut head)?;
+            let attempts =
+                if kind == LATTICE_WITH_ATTEMPTS { attempts::read_attempts(&mut head)? } else { Vec::new() };
+            let has_deadlines = matches!(kind, EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS);
             let count = head.count(5, "fragments")?;
             let mut fragments = Vec::with_capacity(count);
             for _ in 0..count {
@@ -280,7 +297,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                     OLD_LATTICE => (DotSet::new(), ValidationStatus::valid(0)),
                     _ => (read_dots(&mut head)?, read_validation_status(&mut head)?),
                 };
-                let expires_at_ms = if kind == EXPIRING_LATTICE { head.varint("expiry")? } else { 0 };
+                let expires_at_ms = if has_deadlines { head.varint("expiry")? } else { 0 };
                 let expires_at = (expires_at_ms > 0).then_some(Millis(expires_at_ms));
                 let value = read_value(&mut head, values)?;
                 fragments.push(Fragment { claim, hollow, value, validation_status, expires_at });
@@ -288,9 +305,9 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
             if kind == EXPIRING_LATTICE && fragments.iter().all(|fragment| fragment.expires_at.is_none()) {
                 return Err(Malformed("expiry"));
             }
-            KeyState::Lattice(
-                Fragments::from_parts(epoch, removed, stamp, fragments).ok_or(Malformed("fragment order"))?,
-            )
+            let state =
+                Fragments::from_parts(epoch, removed, stamp, fragments).ok_or(Malformed("fragment order"))?;
+            KeyState::Lattice(state.with_attempts(attempts))
         }
         _ => return Err(Malformed("state: its kind is unknown to this release")),
     };
@@ -304,7 +321,7 @@ pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
         [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
         [FORMAT, LWW, ..] => Ok(Kind::Lww),
         [FORMAT, ATOMIC, ..] => Ok(Kind::Atomic),
-        [FORMAT, LATTICE | OLD_LATTICE | EXPIRING_LATTICE, ..] => Ok(Kind::Lattice),
+        [FORMAT, LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS, ..] => Ok(Kind::Lattice),
         _ => Err(Malformed("state kind")),
     }
 }
@@ -522,6 +539,10 @@ fn put_version(
         head.varint(at.0);
     }
     if let Some(ancestry) = &version.ancestry {
+        if let Some(requests) = &ancestry.requests {
+            head.put_u8(LISTS_REQUESTS);
+            head.bytes(&requests.0);
+        }
         ancestry.lineage.put(head);
     }
     if flags & PAST != 0 {
@@ -605,10 +626,20 @@ fn read_version(
     let request = if flags & REQUESTED != 0 { Some(RequestMark(head.array("request")?)) } else { None };
     let receipt = if flags & RECEIPT != 0 { Some(read_receipt(head)?) } else { None };
     let expires_at = if flags & EXPIRES != 0 { Some(Millis(head.varint("expiry")?)) } else { None };
+    let requests = if flags & LINEAGE != 0 { read_requests(head)? } else { None };
     let lineage = if flags & LINEAGE != 0 { Some(Lineage::read(head)?) } else { None };
     let past = if flags & PAST != 0 { read_value(head, values)? } else { Bytes::new() };
-    let ancestry = lineage.map(|lineage| Box::new(Ancestry { lineage, past }));
+    let ancestry = lineage.map(|lineage| Box::new(Ancestry { lineage, past, requests }));
     Ok((dot, Version { content, stamp, content_type, request, receipt, expires_at, ancestry }))
+}
+
+fn read_requests(head: &mut Reader) -> Result<Option<Requests>, Malformed> {
+    let take_tag =
+        |bytes: &mut &[u8]| Some(*bytes.first()? == LISTS_REQUESTS && bytes.split_off_first().is_some());
+    if !head.read("lineage", take_tag)? {
+        return Ok(None);
+    }
+    Ok(Some(Requests(head.bytes("requests")?)))
 }
 
 pub(crate) fn put_receipt(buffer: &mut BytesMut, receipt: &Receipt) {

@@ -1,0 +1,276 @@
+//! Searches the kept values for the steps of a replay, and puts them in order (R23).
+//!
+//! A step is used only if the lineage of `before` is exactly what `after` shares with the result so far. No write is
+//! therefore skipped or applied twice. Two further rules hold as long as the values that they need are kept:
+//!
+//! - A step spans no join. Two joins can choose different winners, and that difference is nobody's edit.
+//! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
+
+use super::{Place, Resends, resends};
+use crate::base::id::Dot;
+use crate::base::mutant::{Mutant, mutant};
+use crate::model::version::{Ancestor, DotSet, Era, Lineage, Past, Siblings};
+use std::collections::BTreeMap;
+
+/// How many versions are tried as the trunk. Another one helps if only its own steps are no longer kept.
+const TRUNKS_MAX: usize = 3;
+/// How often the versions are gone through. A step may depend on one that comes later in the order, and each edit with
+/// several copies takes up to two passes.
+const PASSES_MAX: usize = 256;
+
+/// The values before and after one or more writes.
+pub(super) struct Step {
+    /// `None` if the step starts from nothing.
+    pub(super) before: Option<Place>,
+    pub(super) after: Place,
+}
+
+/// Returns the value to start from, and the steps that add all other writes. `pasts` are those of the state's values,
+/// in the order in which they are joined, followed by those of its hidden versions.
+pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> Option<(Place, Vec<Step>)> {
+    let kept = Kept::of(state, pasts);
+    let resends = Resends::of(pasts, mutant);
+    let attempts = resends.with_attempts(state, mutant);
+    let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
+    let copies = attempts.unjoined(&versions);
+
+    let basic = Rules { resends: &resends, postponed: &[], may_span_joins: true };
+    let mut preferred = Vec::new();
+    // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
+    if state.iter().any(|(_, version)| version.lists_requests()) {
+        let may_span_joins = mutant!(mutant, StepSpansJoin);
+        if !copies.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
+            let ordered = Rules { resends: &attempts, postponed: &copies, ..basic };
+            preferred.extend([Rules { may_span_joins, ..ordered }, ordered]);
+        }
+        preferred.push(Rules { may_span_joins, ..basic });
+    }
+    for rules in preferred.into_iter().chain([basic]) {
+        for trunk in 0..versions.len().min(TRUNKS_MAX) {
+            let mut replay = Replay::onto(&kept, rules, trunk);
+            if replay.join_all() {
+                return Some((replay.start, replay.steps));
+            }
+        }
+    }
+    None
+}
+
+/// The values that the live versions keep, including their own.
+struct Kept<'a> {
+    pasts: &'a [Past],
+    by_lineage: BTreeMap<&'a Lineage, Vec<Place>>,
+    /// For each version to join, its value and those that it descends from, earliest first.
+    chains: Vec<Vec<Place>>,
+    /// The attempts that a retry has replaced.
+    abandoned: Vec<Dot>,
+    /// The deleted versions that an unmerged put requires. Its step must not wait for them.
+    deleted: DotSet,
+}
+
+impl<'a> Kept<'a> {
+    fn of(state: &Siblings, pasts: &'a [Past]) -> Kept<'a> {
+        let mut by_lineage: BTreeMap<&Lineage, Vec<Place>> = BTreeMap::new();
+        for (version, past) in pasts.iter().enumerate() {
+            for (index, ancestor) in past.ancestors().iter().enumerate() {
+                by_lineage.entry(&ancestor.lineage).or_default().push((version, index));
+            }
+        }
+        let count = state.values().count();
+        let chains = (0..count).map(|version| chain(pasts, version, count)).collect();
+        let abandoned = resends::requests(state).filter(|write| state.seen().contains(write.mark.dot()));
+        let abandoned = abandoned.map(|write| write.dot).collect();
+        Kept { pasts, by_lineage, chains, abandoned, deleted: deleted_merges(state) }
+    }
+
+    fn at(&self, (version, index): Place) -> &'a Ancestor {
+        &self.pasts[version].ancestors()[index]
+    }
+
+    /// Finds the value with this lineage. It prefers the copy from which `version` was made, because copies differ
+    /// if they were merged under different policies.
+    fn find(&self, lineage: &Lineage, version: usize) -> Option<Place> {
+        let places = self.by_lineage.get(lineage)?;
+        places.iter().find(|place| place.0 == version).or(places.first()).copied()
+    }
+}
+
+/// Returns the values that lead to a version, from its own past and from those of the hidden versions.
+fn chain(pasts: &[Past], version: usize, first_hidden: usize) -> Vec<Place> {
+    let lineage = &pasts[version].ancestors()[0].lineage;
+    let mut chain = Vec::new();
+    for source in (first_hidden..pasts.len()).chain([version]) {
+        for (index, ancestor) in pasts[source].ancestors().iter().enumerate() {
+            if ancestor.has_value && (source == version || ancestor.lineage.within(lineage)) {
+                chain.push((source, index));
+            }
+        }
+    }
+    chain.sort_by_cached_key(|(source, index)| pasts[*source].ancestors()[*index].lineage.depth());
+    chain
+}
+
+/// Returns the merged versions that an unmerged put follows, and that are left only in the lineage of a delete.
+fn deleted_merges(state: &Siblings) -> DotSet {
+    let mut deleted = DotSet::new();
+    for (dot, version) in state.values().filter(|(_, version)| version.lists_requests()) {
+        let Some(Era::Submitted { merge, .. }) = Lineage::of_version(*dot, version).era else { continue };
+        let contains_merge =
+            |(dot, version): &(Dot, _)| Lineage::of_version(*dot, version).dots.contains(merge);
+        if state.iter().any(contains_merge) && !state.values().any(contains_merge) {
+            deleted.join(&DotSet::only(merge));
+        }
+    }
+    deleted
+}
+
+#[derive(Clone, Copy)]
+struct Rules<'a> {
+    resends: &'a Resends,
+    /// The copies that are applied only when no other step is possible.
+    postponed: &'a [Dot],
+    may_span_joins: bool,
+}
+
+/// A step that the result is ready for.
+struct Ready {
+    step: Step,
+    /// Whether it consists of a single edit.
+    is_one_edit: bool,
+    /// Whether the result has that edit from another write.
+    is_duplicate: bool,
+    is_postponed: bool,
+}
+
+/// The search for the steps that one trunk lacks.
+struct Replay<'a> {
+    kept: &'a Kept<'a>,
+    rules: Rules<'a>,
+    start: Place,
+    steps: Vec<Step>,
+    /// The writes that the result contains after `steps`.
+    lineage: Lineage,
+}
+
+impl<'a> Replay<'a> {
+    /// Starts from the trunk or, if it has postponed writes, from its last value before them.
+    fn onto(kept: &'a Kept<'a>, rules: Rules<'a>, trunk: usize) -> Replay<'a> {
+        let mut start = (trunk, 0);
+        let era = kept.at(start).lineage.era;
+        let mut earlier = kept.chains[trunk].iter().rev().filter(|place| kept.at(**place).lineage.era == era);
+        while rules.postponed.iter().any(|dot| kept.at(start).lineage.dots.contains(*dot))
+            && let Some(place) = earlier.next()
+        {
+            start = *place;
+        }
+        let mut lineage = kept.at(start).lineage.clone();
+        lineage.dots.join(&kept.deleted);
+        Replay { kept, rules, start, steps: Vec::new(), lineage }
+    }
+
+    /// Adds the steps of all versions. Returns false if one of them is no longer kept.
+    fn join_all(&mut self) -> bool {
+        let mut unjoined = Vec::from_iter(0..self.kept.chains.len());
+        for _ in 0..PASSES_MAX {
+            let before = self.lineage.clone();
+            unjoined.retain(|version| !self.join(*version));
+            if unjoined.is_empty() {
+                return true;
+            }
+            if self.lineage == before {
+                let Some(postponed) = self.best_postponed(&unjoined) else { return false };
+                self.take(postponed);
+            }
+        }
+        false
+    }
+
+    /// Applies as many of a version's writes as possible. Returns whether the result then has them all.
+    fn join(&mut self, version: usize) -> bool {
+        // One step for all of them is the cheapest.
+        for after in [(version, 0)].iter().chain(&self.kept.chains[version]) {
+            if let Some(ready) = self.step_to(version, *after).filter(|ready| !ready.is_postponed) {
+                self.take(ready);
+            }
+            if self.has((version, 0)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Chooses among the next steps of these versions. A copy that cannot be separated from other writes must be the
+    /// one that is applied. Otherwise it is the retry, whose result its client was told.
+    fn best_postponed(&self, versions: &[usize]) -> Option<Ready> {
+        let next_of = |version: &usize| {
+            self.kept.chains[*version].iter().find_map(|after| self.step_to(*version, *after))
+        };
+        versions.iter().filter_map(next_of).max_by_key(|ready| {
+            let after = self.kept.at(ready.step.after);
+            let is_abandoned = after.dot.is_some_and(|dot| self.kept.abandoned.contains(&dot));
+            (!ready.is_one_edit, !is_abandoned, after.stamp)
+        })
+    }
+
+    fn has(&self, place: Place) -> bool {
+        self.kept.at(place).lineage.within(&self.lineage)
+    }
+
+    /// Returns the step that ends at this value of a version's chain, if the result lacks it and the rules allow it.
+    fn step_to(&self, version: usize, after: Place) -> Option<Ready> {
+        if self.has(after) {
+            return None;
+        }
+        let ancestor = self.kept.at(after);
+        let common = ancestor.lineage.intersection(&self.lineage)?;
+        let before = self.kept.find(&common, after.0);
+        if before.is_none() && common != Lineage::default() {
+            return None;
+        }
+        let added = ancestor.lineage.dots.minus(&common.dots);
+        let is_one_edit = is_own_edit(ancestor, &added);
+        let is_duplicate = self.rules.resends.would_repeat(&common, &self.lineage, &ancestor.lineage);
+        let step = Step { before, after };
+        if !is_one_edit
+            && (is_duplicate || (!self.rules.may_span_joins && self.spans_join(version, &step, &added)))
+        {
+            return None;
+        }
+        let is_postponed = !is_duplicate && self.rules.postponed.iter().any(|dot| added.contains(*dot));
+        Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
+    }
+
+    /// Returns whether one of the writes that a step adds is concurrent with the value at which it starts.
+    fn spans_join(&self, version: usize, step: &Step, added: &DotSet) -> bool {
+        let Some(before) = step.before.map(|before| self.kept.at(before)) else { return false };
+        // If `before` was itself the trunk of the join, that join has added only edits to it. This keeps it to one
+        // step if a coordinator receives another's writes, but cannot send its own.
+        if added.actors() == 1 && before.dot.is_some_and(|dot| dot.actor < added.spans()[0].actor) {
+            return false;
+        }
+        let after = &self.kept.at(step.after).lineage;
+        self.kept.chains[version].iter().any(|place| {
+            let inner = &self.kept.at(*place).lineage;
+            inner.era == after.era
+                && inner.within(after)
+                && !self.has(*place)
+                && !before.lineage.within(inner)
+        })
+    }
+
+    fn take(&mut self, Ready { step, is_duplicate, .. }: Ready) {
+        let added = self.kept.at(step.after).lineage.clone();
+        self.lineage = Lineage::union(vec![std::mem::take(&mut self.lineage), added]);
+        match self.steps.last_mut() {
+            _ if is_duplicate => {}
+            Some(last) if Some(last.after) == step.before => last.after = step.after,
+            _ => self.steps.push(step),
+        }
+    }
+}
+
+/// Returns whether `added` is only the edit that `ancestor` itself stored.
+fn is_own_edit(ancestor: &Ancestor, added: &DotSet) -> bool {
+    let (Some(dot), Some(edit)) = (ancestor.dot, ancestor.edit) else { return false };
+    edit.previous < dot.counter && added.within(&DotSet::single(dot, edit.previous))
+}

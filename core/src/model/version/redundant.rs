@@ -1,0 +1,107 @@
+//! Hides the versions that add nothing to their siblings, in keyspaces that keep ancestors (R19).
+//!
+//! A version is *redundant* if each write in its lineage is also in a sibling, or is an attempt of a request that has
+//! been stored again. For example, a node is cut off and stores Ada's put, she retries it elsewhere, and then deletes
+//! the key. The version that returns with the node must not hide her delete.
+//!
+//! A merge of states cannot drop such a version, because whether it is redundant depends on its siblings, and the
+//! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
+//! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
+
+use super::{Lineage, RequestMark, Siblings, Version};
+use crate::base::id::Dot;
+use std::collections::BTreeSet;
+
+impl Siblings {
+    /// Returns the live versions that are not redundant, in dot order. Some may have expired.
+    pub fn visible(&self) -> impl Iterator<Item = &(Dot, Version)> {
+        let redundant = self.redundant_dots();
+        self.iter().filter(move |(dot, _)| !redundant.contains(dot))
+    }
+
+    /// Returns the dots of the redundant versions.
+    pub fn redundant_dots(&self) -> Vec<Dot> {
+        if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
+            return Vec::new();
+        }
+        let mut remaining = Vec::from_iter(self.iter().map(Candidate::of));
+        remaining.sort_by_key(|candidate| candidate.version.stamp);
+        let mut redundant = remove(&mut remaining, |candidate, others| {
+            others.iter().any(|other| {
+                other.lineage.dots.contains(candidate.dot) && candidate.lineage.within(&other.lineage)
+            })
+        });
+        // This rule relies on the retry being visible, so it must come before the next, which may hide a retry.
+        redundant.extend(remove(&mut remaining, |candidate, others| {
+            candidate.adds_only(others, |mark| self.seen().contains(mark.dot()))
+        }));
+        if remaining.len() > 1 && has_repeated_request(&remaining) {
+            redundant.extend(remove(&mut remaining, |candidate, others| {
+                candidate.adds_only(others, |mark| others.iter().any(|other| other.has_request(mark)))
+            }));
+        }
+        redundant
+    }
+
+    /// Returns whether the key's versions must still be joined, and one of them has an attempt that a retry replaced.
+    /// The context must then go on covering that attempt.
+    pub(super) fn has_abandoned_attempt(&self) -> bool {
+        let mut writes = self.iter().flat_map(|(_, version)| version.requests());
+        self.len() > 1 && writes.any(|write| self.seen().contains(write.mark.dot()))
+    }
+}
+
+struct Candidate<'a> {
+    dot: Dot,
+    version: &'a Version,
+    lineage: Lineage,
+}
+
+impl Candidate<'_> {
+    fn of((dot, version): &(Dot, Version)) -> Candidate<'_> {
+        Candidate { dot: *dot, version, lineage: Lineage::of_version(*dot, version) }
+    }
+
+    fn has_request(&self, mark: RequestMark) -> bool {
+        self.version.requests().any(|write| write.mark.request() == mark.request())
+    }
+
+    /// Returns whether the version is a duplicate attempt, and so are all its other writes that `others` lack.
+    fn adds_only(&self, others: &[Candidate], is_duplicate: impl Fn(RequestMark) -> bool) -> bool {
+        if others.is_empty() || !self.version.request.is_some_and(&is_duplicate) {
+            return false;
+        }
+        let mut rest = self.lineage.clone();
+        for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
+            rest.dots = rest.dots.minus(&write.span());
+        }
+        rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
+    }
+}
+
+/// Removes the candidates that are redundant beside the others, and returns their dots. They go one at a time, so that
+/// two versions cannot hide each other.
+fn remove(
+    remaining: &mut Vec<Candidate>,
+    is_redundant: impl Fn(&Candidate, &[Candidate]) -> bool,
+) -> Vec<Dot> {
+    let mut removed = Vec::new();
+    for _ in 0..remaining.len() {
+        let candidate = remaining.remove(0);
+        if is_redundant(&candidate, remaining) {
+            removed.push(candidate.dot);
+        } else {
+            remaining.push(candidate);
+        }
+    }
+    removed
+}
+
+/// Returns whether the request of some version is listed more than once. This saves comparing all pairs of lists.
+fn has_repeated_request(candidates: &[Candidate]) -> bool {
+    let own = BTreeSet::from_iter(
+        candidates.iter().filter_map(|it| Some(it.version.requests().next()?.mark.request())),
+    );
+    let writes = candidates.iter().flat_map(|candidate| candidate.version.requests());
+    writes.filter(|write| own.contains(&write.mark.request())).count() > own.len()
+}

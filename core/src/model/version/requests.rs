@@ -1,0 +1,123 @@
+//! The requests behind the newest writes in a version's lineage. They show which writes are attempts of one request.
+//!
+//! ```text
+//!   per write, newest first:  0, or 1 and its actor if that changes │ counter │ length of its span │ mark, 16 B
+//! ```
+//!
+//! The list is in the record's head, because counts, scans and garbage collection read no more. Unlike the list of
+//! edits, it therefore is short, and a delete has one too.
+
+use super::{DotSet, RequestMark, Version};
+use crate::base::id::{ActorId, Dot};
+use crate::base::wire::{Writer, take_array, take_varint};
+use bytes::{BufMut, Bytes, BytesMut};
+use std::collections::BTreeSet;
+
+/// How many writes a version lists.
+pub(crate) const REQUESTS_MAX: usize = 64;
+
+/// A write, and the attempt that it stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StoredRequest {
+    pub(crate) dot: Dot,
+    /// Where the write's span starts in a lineage.
+    pub(crate) previous: u64,
+    pub(crate) mark: RequestMark,
+}
+
+impl StoredRequest {
+    /// Returns what the write adds to a lineage.
+    pub(crate) fn span(&self) -> DotSet {
+        DotSet::single(self.dot, self.previous)
+    }
+}
+
+/// A list of writes. It stays encoded, because a key with one version never needs it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Requests(pub(super) Bytes);
+
+impl Requests {
+    /// Returns up to `limit` writes, taking the newest of each list in turn.
+    pub(crate) fn join(lists: &[Vec<StoredRequest>], limit: usize) -> Requests {
+        let mut buffer = BytesMut::new();
+        let (mut listed, mut last_actor) = (BTreeSet::new(), None);
+        for index in 0..limit {
+            for StoredRequest { dot, previous, mark } in lists.iter().filter_map(|list| list.get(index)) {
+                if listed.len() == limit || !listed.insert(*dot) {
+                    continue;
+                }
+                let is_other_actor = last_actor.replace(dot.actor) != Some(dot.actor);
+                buffer.put_u8(u8::from(is_other_actor));
+                if is_other_actor {
+                    buffer.put_u64(dot.actor.0);
+                }
+                buffer.varint(dot.counter);
+                buffer.varint(dot.counter - previous);
+                buffer.put_slice(&mark.0);
+            }
+        }
+        Requests(buffer.freeze())
+    }
+
+    /// Returns the writes. It stops at a malformed one.
+    fn iter(&self) -> impl Iterator<Item = StoredRequest> {
+        let (mut rest, mut actor) = (&self.0[..], None);
+        std::iter::from_fn(move || {
+            if take_array(&mut rest)? != [0] {
+                actor = Some(ActorId(u64::from_be_bytes(take_array(&mut rest)?)));
+            }
+            let dot = Dot { actor: actor?, counter: take_varint(&mut rest)? };
+            let length = take_varint(&mut rest).filter(|length| (1..=dot.counter).contains(length))?;
+            Some(StoredRequest {
+                dot,
+                previous: dot.counter - length,
+                mark: RequestMark(take_array(&mut rest)?),
+            })
+        })
+        .take(REQUESTS_MAX)
+    }
+}
+
+impl Version {
+    /// Returns whether the version has a list of requests. It was then written under protocol 9 or later, so all nodes
+    /// read it by the rules of that protocol.
+    pub(crate) fn lists_requests(&self) -> bool {
+        self.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some())
+    }
+
+    /// Returns the newest writes of clients in the version's lineage, beginning with its own.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+        self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).flat_map(Requests::iter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(actor: u64, counter: u64) -> StoredRequest {
+        let dot = Dot { actor: ActorId(actor), counter };
+        StoredRequest { dot, previous: counter / 2, mark: RequestMark([counter as u8; 16]) }
+    }
+
+    #[test]
+    fn join_keeps_the_newest_once() {
+        let [left, right, shared, old, oldest] =
+            [write(1, 9), write(2, 7), write(1, 5), write(1, 3), write(1, 1)];
+        let joined = Requests::join(&[vec![left, shared, old, oldest], vec![right, shared, old]], 4);
+        assert_eq!(Vec::from_iter(joined.iter()), [left, right, shared, old]);
+    }
+
+    #[test]
+    fn damaged_list_keeps_its_start() {
+        let lists = [vec![write(1, 9), write(2, 7)]];
+        let (first, whole) = (Requests::join(&lists, 1).0, Requests::join(&lists, 2).0);
+        let mut damaged = Vec::from_iter((first.len()..whole.len()).map(|length| whole.slice(..length)));
+        for span_length in [0, 6] {
+            damaged.push([&first[..], &[0, 5, span_length], &[0; 16]].concat().into());
+        }
+        for list in damaged {
+            assert_eq!(Vec::from_iter(Requests(list).iter()), [write(1, 9)]);
+        }
+    }
+}
