@@ -9,7 +9,7 @@
 //! The id itself is not stored, because a lookup always supplies it.
 
 use crate::base::id::RequestId;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 const ID_BYTES: usize = 12;
 
@@ -23,6 +23,11 @@ impl RequestMark {
         let mut mark = xxh3_128(&id.0).to_be_bytes();
         mark[ID_BYTES..].copy_from_slice(&(fingerprint as u32).to_be_bytes());
         RequestMark(mark)
+    }
+
+    /// Returns a hash of the whole mark. A lattice key stores this instead, because it remembers many requests.
+    pub fn short(&self) -> u64 {
+        xxh3_64(&self.0)
     }
 
     /// Returns the part that depends only on the request id.

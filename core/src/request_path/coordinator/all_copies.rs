@@ -12,7 +12,6 @@ use crate::protocol::message::{Message, ReadAnswer, Refusal};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::{StepContext, Timer};
-use bytes::Bytes;
 
 /// A request that waits for the replies of all reachable primaries, or for its deadline.
 pub(super) struct Gathering {
@@ -73,8 +72,14 @@ impl Coordinator {
             let reason = "is damaged, or belongs to another kind of keyspace".to_owned();
             return Err(Problem::InvalidArgument { field: "state", reason });
         }
-        if matches!(codec::outline(&record.head), Ok(KeyState::Lattice(state)) if state.has_expiry()) {
-            cluster_view.check_lattice_expiry("state")?;
+        if let Ok(KeyState::Lattice(state)) = codec::outline(&record.head) {
+            if !state.attempts().is_empty() {
+                let reason = "has request marks, which no state in a backup has".to_owned();
+                return Err(Problem::InvalidArgument { field: "state", reason });
+            }
+            if state.has_expiry() {
+                cluster_view.check_lattice_expiry("state")?;
+            }
         }
         required.check(cluster_view.reachable(&required.primaries))?;
         let (primaries, others) =
@@ -207,6 +212,6 @@ fn imported(
     let acks = Acks { replicas, needed: required.needed, ..Acks::default() };
     match is_met {
         true => Outcome::Imported(acks),
-        false => Outcome::Failed(Problem::Uncertain { dot: None, context: Bytes::new(), acks }),
+        false => Outcome::Failed(Problem::unacknowledged(None, acks)),
     }
 }

@@ -53,7 +53,8 @@ impl Reads {
             }
             Goal::Get(Want::State) => {
                 let Some(read) = self.finish(ctx, op) else { return };
-                let View { presence, siblings, resolution } = view::of_state(&read.merged, read.viewed_at);
+                let state = read.merged.for_backup(ctx.active_mutant());
+                let View { presence, siblings, resolution } = view::of_state(&state, read.viewed_at);
                 let (context, acks) = (Bytes::new(), read.quorum.tracker.into_acks());
                 return self.answer(
                     &read.waiters,

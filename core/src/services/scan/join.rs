@@ -113,6 +113,13 @@ impl Copies {
             let whole = record.and_then(|record| codec::state(&record).ok());
             record = whole.map(|whole| codec::record(&whole.for_backup(mutant)));
             digest = state.clone().for_backup(mutant).digest();
+        } else if state.kind() == Kind::Lattice {
+            // Encoding a damaged value again would give it a matching digest.
+            if let Some(Ok(whole)) =
+                record.as_ref().filter(|record| codec::is_sound(record)).map(codec::state)
+            {
+                record = Some(codec::record(&whole.for_backup(mutant)));
+            }
         }
         state.is_live(wall).then_some(KeyExport { key, digest, expires_at: state.values_expire_at(), record })
     }

@@ -15,6 +15,9 @@ use std::sync::Arc;
 
 /// No more keys are confirmed while this many markers exist. They take about 100 MB.
 const GC_MARKERS_MAX: usize = 250_000;
+/// The most attempts of lattice writes that all markers remember, in about 60 MB. Further markers remember none, so
+/// that collection goes on.
+const ATTEMPTS_MAX: usize = 1_000_000;
 
 /// A member's GC markers and the keys that await confirmation, by storage key.
 #[derive(Default)]
@@ -22,6 +25,8 @@ pub(crate) struct GcMarkers {
     gc_markers: BTreeMap<Bytes, MarkerEntry>,
     cohorts: BTreeMap<Arc<[NodeId]>, Cohort>,
     watched: BTreeMap<Bytes, Watch>,
+    /// The sum of the entries' `attempts`.
+    attempts: usize,
     /// The number of incoming states that were rejected because they had been collected.
     pub(super) refused: u64,
     /// Disables filtering, for mutants such as `Mutant::NoGcMarker`.
@@ -36,6 +41,8 @@ struct MarkerEntry {
     scope: Arc<[NodeId]>,
     /// The age of the scope's cohort at which the marker expires.
     expires_at_ms: u64,
+    /// How many attempts the two markers remembered when the entry was made.
+    attempts: usize,
 }
 
 /// The markers of one scope, which age together.
@@ -121,20 +128,34 @@ impl GcMarkers {
 
     /// Inserts a marker, replacing the key's previous one. It expires once all of `scope` have been up for
     /// `lasts_ms`.
-    pub(super) fn insert(&mut self, storage_key: Bytes, gc_marker: GcMarker, scope: Scope, lasts_ms: u64) {
+    pub(super) fn insert(
+        &mut self,
+        storage_key: Bytes,
+        mut gc_marker: GcMarker,
+        scope: Scope,
+        lasts_ms: u64,
+    ) {
         let last_closed = self.forget(&storage_key).filter(|_| !gc_marker.closed).and_then(|older| {
             if older.gc_marker.closed { Some(Box::new(older.gc_marker)) } else { older.last_closed }
         });
+        let older_attempts = last_closed.as_ref().map_or(0, |closed| closed.attempts());
+        if self.attempts + older_attempts + gc_marker.attempts() > ATTEMPTS_MAX {
+            gc_marker.forget_attempts();
+        }
+        let attempts = older_attempts + gc_marker.attempts();
+        self.attempts += attempts;
         let cohort = self.cohorts.entry(scope.into());
         let scope = cohort.key().clone();
         let cohort = cohort.or_default();
         let expires_at_ms = cohort.age_ms.saturating_add(lasts_ms);
         cohort.by_expiry.insert((expires_at_ms, storage_key.clone()));
-        self.gc_markers.insert(storage_key, MarkerEntry { gc_marker, last_closed, scope, expires_at_ms });
+        self.gc_markers
+            .insert(storage_key, MarkerEntry { gc_marker, last_closed, scope, expires_at_ms, attempts });
     }
 
     fn forget(&mut self, storage_key: &Bytes) -> Option<MarkerEntry> {
         let entry = self.gc_markers.remove(storage_key)?;
+        self.attempts -= entry.attempts;
         if let Some(cohort) = self.cohorts.get_mut(&entry.scope) {
             cohort.by_expiry.remove(&(entry.expires_at_ms, storage_key.clone()));
         }
@@ -175,7 +196,7 @@ impl GcMarkers {
             while cohort.by_expiry.first().is_some_and(|(expires_at_ms, _)| *expires_at_ms <= cohort.age_ms)
                 && let Some((_, storage_key)) = cohort.by_expiry.pop_first()
             {
-                self.gc_markers.remove(&storage_key);
+                self.attempts -= self.gc_markers.remove(&storage_key).map_or(0, |entry| entry.attempts);
             }
             !cohort.by_expiry.is_empty()
         });
@@ -185,8 +206,34 @@ impl GcMarkers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::version::{KeyState, Kind, codec};
+    use crate::base::id::{ActorId, Dot};
+    use crate::model::version::fragments::StoredAttempt;
+    use crate::model::version::{Fragments, KeyState, Kind, codec};
     use crate::protocol::message::tombstone_gc::GcAction;
+
+    #[test]
+    fn remembered_attempts_are_bounded() {
+        let attempt = StoredAttempt {
+            dot: Dot { actor: ActorId(1), counter: 1 },
+            previous: 0,
+            request: 7,
+            expires_at: None,
+            is_retry: false,
+            missed_read_quorum: false,
+        };
+        let mut deleted = Fragments::default();
+        deleted.fill(&DotSet::only(attempt.dot));
+        deleted.remember(attempt);
+        let state = KeyState::Lattice(deleted);
+        let gc_marker = GcMarker::new(OpId(1), state.clone(), codec::record(&state), GcAction::Remove, None);
+        let mut gc_markers = GcMarkers { attempts: ATTEMPTS_MAX - 1, ..GcMarkers::default() };
+        for (key, remembered) in [("first", 1), ("first", 1), ("second", 0)] {
+            gc_markers.insert(key.into(), gc_marker.clone(), vec![NodeId(1)], 100);
+            assert_eq!(gc_markers.get(&key.into()).map(GcMarker::attempts), Some(remembered));
+        }
+        gc_markers.age(100, &[]);
+        assert_eq!(gc_markers.attempts, ATTEMPTS_MAX - 1);
+    }
 
     #[test]
     fn dropping_unclosed_markers_keeps_the_closed_one_that_they_replaced() {

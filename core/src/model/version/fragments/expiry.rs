@@ -54,6 +54,16 @@ impl Fragments {
         }
     }
 
+    /// Returns the state without its fragments, which every replica has found expired.
+    pub(crate) fn all_expired(&self) -> Fragments {
+        let mut state = self.removing(&self.seen());
+        // Only the timestamp shows that the attempts have expired, and were not deleted.
+        if let Some(at) = Fragments::expiry_of(self.iter()).filter(|_| !self.attempts.is_empty()) {
+            state.stamp = state.stamp.max(Stamp { millis: at.0, logical: 0 });
+        }
+        state
+    }
+
     /// Returns the state with every deadline later by `by_ms`. What its own timestamp has expired stays expired.
     pub fn with_later_expiry(&self, by_ms: u64) -> Fragments {
         let live = self.live_at(Millis(0));

@@ -9,11 +9,15 @@
 //! discards everything older. A claim may contain *hollow* dots, under which nothing was written: see
 //! `checkpoint`.
 //!
-//! A fragment may have a deadline: see `expiry`.
+//! A fragment may have a deadline: see `expiry`. A delete also removes the other attempts of the requests that it
+//! has seen: see `attempts`.
 //!
 //! This module never calls the plugin. [`Fragments::joined`] takes its result.
 
+mod attempts;
 mod expiry;
+
+pub use attempts::{LATEST_WRITES_MAX, RETRIES_MAX, StoredAttempt};
 
 use super::antichain::within_another;
 use super::expiry::later_expiry;
@@ -86,6 +90,7 @@ pub struct Fragments {
     /// The highest stamp of any put or delete.
     pub stamp: Stamp,
     fragments: Vec<Fragment>,
+    attempts: Vec<StoredAttempt>,
 }
 
 impl Fragments {
@@ -106,7 +111,7 @@ impl Fragments {
         }
         let claims: Vec<&DotSet> = fragments.iter().map(|fragment| &fragment.claim).collect();
         let is_antichain = !within_another(&claims).contains(&true);
-        is_antichain.then_some(Fragments { epoch, removed, stamp, fragments })
+        is_antichain.then_some(Fragments { epoch, removed, stamp, fragments, attempts: Vec::new() })
     }
 
     /// Returns the fragments, sorted by claim.
@@ -202,6 +207,7 @@ impl Fragments {
         }
         self.removed.join(context);
         self.removed.join(&DotSet::single(dot, previous));
+        self.remove_deleted_requests();
         self.normalize();
         self.advance_to(stamp);
     }
@@ -211,6 +217,7 @@ impl Fragments {
         let (mine, theirs) = (self.seen(), other.seen());
         if other.epoch > self.epoch {
             self.fragments.clone_from(&other.fragments);
+            self.attempts.clear();
             self.removed.join(&mine);
             self.epoch = other.epoch;
         } else if other.epoch == self.epoch {
@@ -220,6 +227,9 @@ impl Fragments {
         }
         self.removed.join(&other.removed);
         self.stamp = self.stamp.max(other.stamp);
+        // The attempts of a lower epoch are forgotten. The delete had not seen them, so they must not remove a retry
+        // that came after it.
+        self.join_attempts(if other.epoch == self.epoch { &other.attempts } else { &[] });
         self.normalize();
     }
 
@@ -245,13 +255,15 @@ impl Fragments {
     /// Returns the state without the matching fragments, and does not mark them as removed.
     pub(super) fn without(&self, mut goes: impl FnMut(&Fragment) -> bool) -> Fragments {
         let left = self.fragments.iter().filter(|fragment| !goes(fragment)).cloned().collect();
-        Fragments { removed: self.removed.clone(), fragments: left, ..*self }
+        Fragments { removed: self.removed.clone(), fragments: left, attempts: self.attempts.clone(), ..*self }
     }
 
     /// Returns the state with each fragment mapped by `each` and with a new `removed` set.
     pub(super) fn with(&self, removed: DotSet, each: impl FnMut(&Fragment) -> Fragment) -> Fragments {
-        let mut with = Fragments { removed, fragments: self.fragments.iter().map(each).collect(), ..*self };
+        let fragments = self.fragments.iter().map(each).collect();
+        let mut with = Fragments { removed, fragments, attempts: self.attempts.clone(), ..*self };
         with.normalize();
+        with.forget_retired_attempts();
         with
     }
 
@@ -312,5 +324,7 @@ impl Fragments {
     }
 }
 
+#[cfg(test)]
+mod attempts_test;
 #[cfg(test)]
 mod fragments_test;

@@ -5,7 +5,7 @@
 //! is pure. `gc_markers` stores the markers and expires them.
 
 use crate::base::id::{Dot, OpId};
-use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings};
+use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::tombstone_gc::GcAction;
 use std::sync::Arc;
@@ -80,12 +80,19 @@ impl GcMarker {
         older: Option<&GcMarker>,
     ) -> GcMarker {
         let digest = state.digest();
+        let outline = match &state {
+            // The attempts can be most of a lattice's outline, so only `covers` keeps them.
+            KeyState::Lattice(fragments) if !fragments.attempts().is_empty() => {
+                codec::record(&KeyState::Lattice(fragments.clone().with_attempts(Vec::new())))
+            }
+            _ => outline,
+        };
         let retirement = Retirement::new(&state, &outline, &fate, false);
         let mut spent = if fate == GcAction::Remove { state.seen() } else { DotSet::new() };
         let mut covers = match state {
             // The fragments have expired, and an outline lacks their values, so the marker covers them as deleted.
             KeyState::Lattice(expired) if fate == GcAction::Remove => {
-                KeyState::Lattice(expired.removing(&spent))
+                KeyState::Lattice(expired.all_expired())
             }
             state => state,
         };
@@ -108,6 +115,18 @@ impl GcMarker {
     /// Retires dead actors from a lattice without a checkpoint. Only used by `Mutant::RetireAtOnce`.
     pub(super) fn retires_at_once(&mut self, state: &KeyState) {
         self.retirement = Retirement::new(state, &self.outline, &self.fate, true);
+    }
+
+    /// Returns how many attempts of a lattice's writes the marker remembers.
+    pub(super) fn attempts(&self) -> usize {
+        if let KeyState::Lattice(covers) = &self.covers { covers.attempts().len() } else { 0 }
+    }
+
+    /// Forgets those attempts, to save memory.
+    pub(super) fn forget_attempts(&mut self) {
+        if let KeyState::Lattice(covers) = &mut self.covers {
+            *covers = std::mem::take(covers).with_attempts(Vec::new());
+        }
     }
 
     /// Returns the latest retirement that is in effect.
@@ -343,7 +362,13 @@ fn with_older(covers: KeyState, fate: &GcAction, gc_marker: &GcMarker) -> KeySta
             });
             let dead =
                 if *fate == GcAction::Remove && is_removed { older.seen() } else { older.removed.clone() };
-            KeyState::Lattice(covers.removing(&dead))
+            let mut covers = covers.removing(&dead);
+            if covers.attempts().is_empty() && !older.attempts().is_empty() && covers.epoch == older.epoch {
+                // A `Close` that a peer repeats has no attempts.
+                covers.stamp = covers.stamp.max(older.stamp);
+                covers = covers.with_attempts(older.attempts().to_vec());
+            }
+            KeyState::Lattice(covers)
         }
         (mut covers, older) => {
             // Both states have the same history. A dot with two values is reported where states are stored.

@@ -1,0 +1,118 @@
+//! Remembers which request each recent write of a lattice key belongs to (R19).
+//!
+//! Across a network partition, two attempts of one request can be stored under different dots. A delete that has
+//! seen one of them must remove the other too, or that would bring the value back. See `docs/decisions/lattices.md`.
+//!
+//! The list is not part of a state's digest. Its only effect on a merge is to add dots to `removed`, which is.
+
+use super::Fragments;
+use crate::base::id::{Dot, Millis};
+use crate::model::version::{DotSet, RequestMark};
+
+/// How many of each actor's latest writes a key remembers. An abandoned attempt is among the last that its actor
+/// stored, because a node that is cut off soon stops storing writes.
+pub const LATEST_WRITES_MAX: usize = 64;
+/// How many of each actor's latest retries a key remembers, however many other writes follow them.
+pub const RETRIES_MAX: usize = 1_024;
+
+/// An attempt of a client's write that was stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredAttempt {
+    /// The write's dot.
+    pub dot: Dot,
+    /// The counter after which the dot's span starts.
+    pub previous: u64,
+    /// The [`RequestMark::short`] of the request.
+    pub request: u64,
+    /// The deadline with which the write was stored. Merges and later writes can only postpone it.
+    pub expires_at: Option<Millis>,
+    /// Whether the request may have been sent more than once.
+    pub is_retry: bool,
+    /// Whether the write is an operation that was applied without a read quorum. The reply to a retry repeats that.
+    pub missed_read_quorum: bool,
+}
+
+impl Fragments {
+    /// Returns the remembered attempts, sorted by dot.
+    pub fn attempts(&self) -> &[StoredAttempt] {
+        &self.attempts
+    }
+
+    /// Returns the state with these attempts, which must be sorted by dot, in place of its own.
+    #[must_use]
+    pub(crate) fn with_attempts(self, attempts: Vec<StoredAttempt>) -> Fragments {
+        Fragments { attempts, ..self }
+    }
+
+    /// Returns an attempt of this request that the state contains or has removed.
+    pub fn attempt_of(&self, mark: RequestMark) -> Option<StoredAttempt> {
+        let request = mark.short();
+        self.attempts.iter().find(|attempt| attempt.request == request && self.covers(attempt.dot)).copied()
+    }
+
+    /// Remembers the request of a write that the state covers.
+    pub fn remember(&mut self, attempt: StoredAttempt) {
+        self.join_attempts(&[attempt]);
+        self.normalize();
+    }
+
+    /// Adds attempts, removes those that a delete has made obsolete, and then forgets the oldest beyond the limits.
+    /// The caller must normalize the state.
+    pub(super) fn join_attempts(&mut self, others: &[StoredAttempt]) {
+        self.attempts.extend_from_slice(others);
+        self.attempts.sort_by_key(|attempt| attempt.dot);
+        self.attempts.dedup_by(|later, earlier| {
+            if later.dot == earlier.dot {
+                earlier.is_retry |= later.is_retry;
+            }
+            later.dot == earlier.dot
+        });
+        self.remove_deleted_requests();
+        self.forget_oldest_attempts();
+    }
+
+    /// Adds to `removed` every attempt of a request of which one attempt was deleted. The caller must normalize the
+    /// state.
+    pub(super) fn remove_deleted_requests(&mut self) {
+        let mut deleted = Vec::new();
+        for attempt in &self.attempts {
+            // Expiry removes dots too, but must not shorten the life of an attempt that has a later deadline.
+            let may_have_expired = attempt.expires_at.is_some_and(|at| at.0 <= self.stamp.millis);
+            if self.removed.contains(attempt.dot) && !may_have_expired {
+                deleted.push(attempt.request);
+            }
+        }
+        deleted.sort_unstable();
+        for attempt in &self.attempts {
+            if deleted.binary_search(&attempt.request).is_ok() && !self.removed.contains(attempt.dot) {
+                self.removed.join(&DotSet::single(attempt.dot, attempt.previous));
+            }
+        }
+    }
+
+    fn forget_oldest_attempts(&mut self) {
+        if self.attempts.len() <= LATEST_WRITES_MAX {
+            return;
+        }
+        let mut kept = Vec::with_capacity(self.attempts.len());
+        for of_actor in self.attempts.chunk_by(|one, other| one.dot.actor == other.dot.actor).rev() {
+            let mut retries = 0;
+            for (later_writes, attempt) in of_actor.iter().rev().enumerate() {
+                retries += usize::from(attempt.is_retry);
+                if later_writes < LATEST_WRITES_MAX || (attempt.is_retry && retries <= RETRIES_MAX) {
+                    kept.push(*attempt);
+                }
+            }
+        }
+        kept.reverse();
+        self.attempts = kept;
+    }
+
+    /// Forgets the attempts whose dots have been retired.
+    pub(super) fn forget_retired_attempts(&mut self) {
+        if !self.attempts.is_empty() {
+            let seen = self.seen();
+            self.attempts.retain(|attempt| seen.contains(attempt.dot));
+        }
+    }
+}
