@@ -317,6 +317,31 @@ impl Cluster {
         self.run();
     }
 
+    /// Shuts a node down cleanly.
+    pub(crate) fn stop(&mut self, node: usize) {
+        let Some(WriteOp::Put { key, record }) = self.nodes[node].clean_marker() else {
+            panic!("the node is busy")
+        };
+        self.disks[node].insert(key, record);
+        self.crash(node, true);
+    }
+
+    /// Stops all nodes, copies their disks, and starts them again.
+    pub(crate) fn copy_disks(&mut self) -> Vec<BTreeMap<Bytes, Record>> {
+        (0..self.nodes.len()).for_each(|node| self.stop(node));
+        let copies = self.disks.clone();
+        self.restore_disks(&copies);
+        copies
+    }
+
+    /// Kills all nodes, and starts them from these copies without telling them so.
+    pub(crate) fn restore_disks(&mut self, copies: &[BTreeMap<Bytes, Record>]) {
+        (0..self.nodes.len()).for_each(|node| self.crash(node, true));
+        self.disks = copies.to_vec();
+        (0..self.nodes.len()).for_each(|node| self.boot(node));
+        self.run_for(1_000);
+    }
+
     /// Like [`Cluster::boot`], but the catalog cannot be read from the disk.
     pub(crate) fn boot_without_catalog(&mut self, node: usize) {
         self.crash(node, true);

@@ -7,7 +7,7 @@ use merganser_storage::{fs::os::OsFs, inspect};
 use tokio_stream::StreamExt;
 
 #[tokio::test]
-async fn a_clean_stop_keeps_data_catalog_and_actor() {
+async fn a_clean_stop_keeps_data_and_catalog() {
     let mut cluster = single("siblings").await;
     cluster.kv(0).await.put(put(b"a", "1")).await.unwrap();
     let before = cluster.status(0).await;
@@ -15,14 +15,12 @@ async fn a_clean_stop_keeps_data_catalog_and_actor() {
     cluster.stop_node(0);
     cluster.start_node(0);
     assert!(cluster.nodes[0].as_ref().unwrap().serves().await);
-    let after = cluster.status(0).await;
-    assert_eq!(before.incarnation, after.incarnation);
     let get = GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
     let reply = cluster.kv(0).await.get(get).await.unwrap().into_inner();
     assert_eq!(reply.siblings.len(), 1);
-    // After a clean shutdown, the actor's counter continues where it stopped.
+    // No other member can tell that the directory is not a restored copy, so the node takes a new actor.
     let second = cluster.kv(0).await.put(put(b"b", "2")).await.unwrap().into_inner();
-    assert!(second.dot.unwrap().counter > reply.siblings[0].dots[0].counter);
+    assert_ne!(second.dot.unwrap().actor, reply.siblings[0].dots[0].actor);
 }
 
 #[tokio::test]

@@ -15,12 +15,16 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// The most sources that an entry names.
 const SOURCES_MAX: usize = 8;
 
-/// A place in the logs of one disk. The boot count keeps places from repeating after a crash.
+/// Each boot counts its entries from a random number between this and its double. Release 0.1.3 counted from 0.
+const RANDOM_SEQUENCE_MIN: u64 = 1 << 55;
+
+/// A place in the logs of one disk. The boot count keeps places ascending after a crash. That count repeats when a copy
+/// of the disk is restored, but places do not, because each boot begins at a random sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// How many times the node had booted.
     pub boots: u64,
-    /// Counts the entries of all keyspaces within that boot, from 1.
+    /// Counts the entries of all keyspaces within that boot.
     pub sequence: u64,
 }
 
@@ -29,6 +33,18 @@ impl Position {
     pub const START: Position = Position { boots: 0, sequence: 0 };
     /// The place after all entries.
     pub const END: Position = Position { boots: u64::MAX, sequence: u64::MAX };
+
+    /// Returns the sequence number before the first entry of the boot with this random id.
+    pub(crate) fn first_sequence(boot_id: u64) -> u64 {
+        RANDOM_SEQUENCE_MIN + boot_id % RANDOM_SEQUENCE_MIN
+    }
+
+    /// Returns whether two places have the same boot count although only one of them is from release 0.1.3. One of
+    /// the two boots was then undone by a restore.
+    pub(crate) fn contradicts(self, other: Position) -> bool {
+        self.boots == other.boots
+            && (self.sequence < RANDOM_SEQUENCE_MIN) != (other.sequence < RANDOM_SEQUENCE_MIN)
+    }
 
     pub(crate) fn put(self, b: &mut BytesMut) {
         b.varint(self.boots);
@@ -72,6 +88,17 @@ impl LogEntry {
     /// Returns a gap that resets every consumer.
     pub(crate) fn gap() -> LogEntry {
         LogEntry { key: Bytes::new(), slot: Slot(0), time: Millis(0), sources: Vec::new() }
+    }
+
+    /// Returns an entry that only occupies a position. It is a gap that every consumer has passed, so release 0.1.3
+    /// skips it too.
+    pub(crate) fn placeholder(disk: DiskId) -> LogEntry {
+        LogEntry::gap().copied_from(disk, Position::START)
+    }
+
+    /// Returns whether the entry is a [placeholder](LogEntry::placeholder).
+    pub(crate) fn is_placeholder(&self) -> bool {
+        matches!(self.sources[..], [(_, Position::START)])
     }
 
     /// Returns whether the entry is a gap.

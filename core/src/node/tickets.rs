@@ -140,7 +140,7 @@ impl Node {
 
     /// Routes the result of a storage write.
     pub(super) fn on_write_done(&mut self, now: Millis, ticket: Ticket, is_ok: bool, effects: &mut Effects) {
-        self.change_logs.batch_finished(ticket);
+        self.change_logs.batch_finished(ticket, is_ok);
         match self.node_services.numbers.take_component(ticket) {
             Some(Component::AntiEntropy) => {
                 self.anti_entropy.stored(&self.node_services.config, ticket, is_ok)

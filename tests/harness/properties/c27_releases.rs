@@ -5,7 +5,9 @@
 //! older release refuses to start on a disk with such data, which C12 detects.
 
 use super::{Check, violated};
+use merganser_core::cluster::membership::Gossip;
 use merganser_core::model::catalog::{Catalog, Protocol};
+use merganser_core::protocol::message::change_log::LogMessage;
 use merganser_core::protocol::message::{ConsensusMessage, Message};
 use merganser_core::services::anti_entropy::Exchange;
 use merganser_core::services::scan::Pages;
@@ -18,6 +20,8 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 /// Returns the oldest protocol that has this message.
 fn introduced_by(message: &Message) -> Protocol {
     match message {
+        Message::Gossip(Gossip::Witnessed { .. }) => Protocol::V9,
+        Message::Log(_, LogMessage::Read(_, request)) if request.last_seen.is_some() => Protocol::V9,
         Message::Atomic(..) | Message::Log(..) | Message::Read { is_durable: true, .. } => Protocol::V8,
         Message::Relay { .. } | Message::Tree(_, Exchange::Branch { .. }) => Protocol::V7,
         Message::Import { .. } | Message::Pages(_, Pages::Request { only_conflicts: true, .. }) => {

@@ -42,7 +42,7 @@ pub fn on_reply(consumer: usize, reset: Option<ResetCause>, causes: &Causes) -> 
         Some(ResetCause::Recovered) => causes.is_recovered,
         Some(ResetCause::Trimmed) => causes.may_trim,
         Some(ResetCause::Lost) => causes.may_trim || causes.may_lose_logs,
-        Some(ResetCause::OtherEpoch) => false,
+        Some(ResetCause::OtherEpoch | ResetCause::Unverifiable) => false,
     };
     match is_right {
         true => Ok(()),

@@ -108,10 +108,11 @@ impl Membership {
         }
         match gossip {
             Gossip::InUse(_) => {}
+            Gossip::Witnessed { boot_id, actor } => self.on_witnessed(boot_id, actor),
             Gossip::Digest { joining, running_ms, stamped_ms, catalog, beats } => {
                 let asked = self.on_peer_time(from, running_ms, stamped_ms, &beats);
                 let message = self.answer_to(ctx, from, asked, joining, &beats);
-                self.verify_sender(from, &beats);
+                self.verify_sender(ctx, from, &beats);
                 self.on_intact_report(from, !joining);
                 self.on_own_heartbeat(ctx, from, &beats);
                 if self.is_leaving() {
@@ -154,7 +155,7 @@ impl Membership {
     pub(crate) fn finish_answer(&mut self, ctx: &mut StepContext, rest: RestOfAnswer) {
         let RestOfAnswer { from, asked, catalog, knows_you, keeps_you, beats, want } = rest;
         self.on_heartbeats(ctx, &beats);
-        self.verify_sender(from, &beats);
+        self.verify_sender(ctx, from, &beats);
         // A member that has stored an earlier boot of this node has not verified this one.
         let named = beats.iter().filter(|beat| beat.node == self.own.node).map(|beat| beat.boot_id);
         if named.chain(asked.map(|asked| asked.boot_id)).all(|boot_id| boot_id == self.boot_id()) {
@@ -268,12 +269,13 @@ impl Membership {
     }
 
     /// Verifies the sender: its data messages count only if its boot is the one that this node knows.
-    fn verify_sender(&mut self, from: NodeId, beats: &[Beat]) {
+    fn verify_sender(&mut self, ctx: &mut StepContext, from: NodeId, beats: &[Beat]) {
         let Some(own) = beats.iter().find(|beat| beat.node == from) else { return };
         if let Some(peer) = self.peers.get_mut(&from) {
             let is_known = peer.entry.as_ref().is_some_and(|entry| entry.boot_info.boot_id == own.boot_id);
             peer.verified_boot_id = is_known.then_some(own.boot_id);
         }
+        self.witness(ctx, own);
     }
 
     /// Records heartbeats. Those of unknown boots are ignored.

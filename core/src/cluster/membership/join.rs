@@ -45,6 +45,8 @@ pub(super) struct JoinState {
     recognised: BTreeSet<NodeId>,
     /// Whether a member has durably stored this boot.
     is_boot_stored: bool,
+    /// Whether a member's process has been running since this node's previous boot (see `witness`).
+    pub(super) has_witness: bool,
     catalog: CatalogCheck,
     /// The members' reports about this node's disk.
     pub(super) disk_reports: DiskReports,
@@ -89,6 +91,7 @@ impl JoinState {
             answered: BTreeSet::new(),
             recognised: BTreeSet::new(),
             is_boot_stored: false,
+            has_witness: false,
             catalog: CatalogCheck::Unchecked,
             disk_reports: DiskReports::default(),
             outdated: None,
@@ -149,10 +152,12 @@ impl Membership {
 
     /// Returns whether all members have confirmed that they know of no other boot from a copy of this disk,
     /// which might have used the same actor. All are needed, because only one may have stored such a boot.
+    /// One of them must be a witness, because otherwise all may have been restored from copies too.
     pub(super) fn is_vouched_for(&self) -> bool {
-        let mut peers = self.peers.keys();
-        self.peers.is_empty()
-            || (self.join_state.is_boot_stored && peers.all(|peer| self.join_state.recognised.contains(peer)))
+        let state = &self.join_state;
+        state.has_witness
+            && state.is_boot_stored
+            && self.peers.keys().all(|peer| state.recognised.contains(peer))
     }
 
     /// Returns whether the wait for members that have not answered since the boot is over.

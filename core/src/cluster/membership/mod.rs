@@ -29,6 +29,7 @@ mod records;
 mod rivals;
 mod stamps;
 mod view;
+mod witness;
 
 pub use crate::model::boot_info::{BootInfo, Entry};
 pub use crate::model::presence::{MemberState, RejoinReason, Rival, StandDown};
@@ -187,6 +188,8 @@ struct Peer {
     began_empty: bool,
     /// The boot id on the current link, once this node has verified it (R16).
     verified_boot_id: Option<u64>,
+    /// The member's last boot that this process itself has verified on a link.
+    witnessed: Option<witness::WitnessedBoot>,
     /// The boot id at the other end of the current link, verified or not.
     linked_boot_id: Option<u64>,
     /// The boot id that passed the handshake, and whose link comes up next.

@@ -208,7 +208,7 @@ impl Membership {
             Gossip::News { news, .. } => {
                 news.iter().find(|entry| entry.node == from).map(|entry| entry.boot_info.boot_id)
             }
-            Gossip::InUse(_) => None,
+            Gossip::InUse(_) | Gossip::Witnessed { .. } => None,
         };
         let Some(Err(message)) = boot_id.map(|boot_id| self.check_name_is_free(from, boot_id)) else {
             return false;

@@ -58,7 +58,10 @@ pub enum ResetCause {
     /// A log begins after the cursor.
     #[error("unread changes were removed from a log, because of their age, the log's size or damage")]
     Trimmed,
-    /// A log has a gap, or ends before the cursor.
+    /// The cluster does not have the key with which the cursor was signed.
+    #[error("the cursor comes from another cluster, or the context key that signed it is gone")]
+    Unverifiable,
+    /// A log has a gap, or was rolled back.
     #[error("disks were lost, restored or replaced, and keys or unread changes may have gone with them")]
     Lost,
 }

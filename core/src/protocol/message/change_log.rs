@@ -31,6 +31,9 @@ pub struct LogRequest {
     pub slots: Vec<(Slot, Slot)>,
     /// The most entries to look at, whether they are wanted or not.
     pub entries_max: u32,
+    /// The [`LogPage::last_entry`] of a consumer's previous page, or [`Position::START`] if it has none. If the log
+    /// never had that entry, the page is a gap. Since protocol 9.
+    pub last_seen: Option<Position>,
 }
 
 /// A page of a change log.
@@ -46,6 +49,8 @@ pub struct LogPage {
     pub trimmed: Position,
     /// Whether the disk is being rebuilt, so that the log lacks entries.
     pub is_rebuilding: bool,
+    /// The position of the log's newest durable entry, if the request had a `last_seen`.
+    pub last_entry: Option<Position>,
 }
 
 impl LogMessage {
@@ -54,11 +59,23 @@ impl LogMessage {
         b.put_u64(op.0);
         match self {
             LogMessage::Read(_, request) => {
-                b.put_u8(1);
+                match request.last_seen {
+                    None => b.put_u8(1),
+                    Some(position) => {
+                        b.put_u8(4);
+                        position.put(b);
+                    }
+                }
                 request.put(b);
             }
             LogMessage::Page(_, Some(page)) => {
-                b.put_u8(2);
+                match page.last_entry {
+                    None => b.put_u8(2),
+                    Some(position) => {
+                        b.put_u8(5);
+                        position.put(b);
+                    }
+                }
                 page.put(b);
             }
             LogMessage::Page(_, None) => b.put_u8(3),
@@ -68,9 +85,11 @@ impl LogMessage {
     pub(super) fn read(r: &mut Reader) -> Result<LogMessage, Malformed> {
         let op = OpId(r.u64("op")?);
         match r.u8("log message")? {
-            1 => Ok(LogMessage::Read(op, LogRequest::read(r)?)),
-            2 => Ok(LogMessage::Page(op, Some(LogPage::read(r)?))),
+            1 => Ok(LogMessage::Read(op, LogRequest::read(None, r)?)),
+            2 => Ok(LogMessage::Page(op, Some(LogPage::read(None, r)?))),
             3 => Ok(LogMessage::Page(op, None)),
+            4 => Ok(LogMessage::Read(op, LogRequest::read(Some(Position::read(r)?), r)?)),
+            5 => Ok(LogMessage::Page(op, Some(LogPage::read(Some(Position::read(r)?), r)?))),
             _ => Err(Malformed("log message")),
         }
     }
@@ -107,7 +126,7 @@ impl LogRequest {
         b.varint(u64::from(self.entries_max));
     }
 
-    fn read(r: &mut Reader) -> Result<LogRequest, Malformed> {
+    fn read(last_seen: Option<Position>, r: &mut Reader) -> Result<LogRequest, Malformed> {
         let slot = |r: &mut Reader| r.array("slot").map(|bytes| Slot(u16::from_be_bytes(bytes)));
         Ok(LogRequest {
             keyspace: read_keyspace(r)?,
@@ -116,6 +135,7 @@ impl LogRequest {
             after: Position::read(r)?,
             slots: (0..r.count(4, "slots")?).map(|_| Ok((slot(r)?, slot(r)?))).collect::<Result<_, _>>()?,
             entries_max: r.varint_u32("entries")?,
+            last_seen,
         })
     }
 }
@@ -131,7 +151,7 @@ impl LogPage {
         b.put_u8(u8::from(self.is_rebuilding));
     }
 
-    fn read(r: &mut Reader) -> Result<LogPage, Malformed> {
+    fn read(last_entry: Option<Position>, r: &mut Reader) -> Result<LogPage, Malformed> {
         let entry = |r: &mut Reader| Ok((Position::read(r)?, LogEntry::read(r)?));
         Ok(LogPage {
             entries: (0..r.count(7, "entries")?).map(|_| entry(r)).collect::<Result<_, _>>()?,
@@ -139,6 +159,7 @@ impl LogPage {
             end: Position::read(r)?,
             trimmed: Position::read(r)?,
             is_rebuilding: r.flag("rebuilding")?,
+            last_entry,
         })
     }
 }

@@ -11,7 +11,7 @@
 //! member's own entry changes in a way that others wait for. All messages may be lost, duplicated or
 //! reordered, and lengths are checked before anything is allocated.
 
-use crate::base::id::{Millis, NodeId};
+use crate::base::id::{ActorId, Millis, NodeId};
 use crate::base::uptime::Uptime;
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::boot_info::{self, Entry};
@@ -78,6 +78,13 @@ pub enum Gossip {
     },
     /// Tells the receiver that another live process uses its name.
     InUse(Rival),
+    /// Tells a restarted member that the sender's process was linked to its previous boot. Since protocol 9.
+    Witnessed {
+        /// The receiver's current boot id.
+        boot_id: u64,
+        /// The actor of the previous boot.
+        actor: ActorId,
+    },
     /// Entries, whether requested or not.
     News {
         /// The entries. Each was created by the member that it describes, and may have been relayed.
@@ -129,6 +136,11 @@ impl Gossip {
                 b.put_u8(4);
                 rival.put(b);
             }
+            Gossip::Witnessed { boot_id, actor } => {
+                b.put_u8(5);
+                b.put_u64(*boot_id);
+                b.put_u64(actor.0);
+            }
         }
     }
 
@@ -166,6 +178,7 @@ impl Gossip {
             }
             3 => Gossip::News { news: read_news(r)? },
             4 => Gossip::InUse(Rival::read(r)?),
+            5 => Gossip::Witnessed { boot_id: r.u64("boot id")?, actor: ActorId(r.u64("actor")?) },
             _ => return Err(Malformed("gossip kind")),
         })
     }
@@ -233,6 +246,7 @@ mod tests {
             },
             Gossip::News { news: vec![entry(1, 2, 3, 4)] },
             Gossip::News { news: vec![shortest(); 9] },
+            Gossip::Witnessed { boot_id: 3, actor: ActorId(4) },
             Gossip::InUse(Rival {
                 boot_id: 9,
                 address: "10.0.0.1:7501".into(),
@@ -271,8 +285,7 @@ mod tests {
         b.put_slice(&vec![0; 20 * (boot_info::MEMBERS_MAX + 1)]);
         assert_eq!(Gossip::read(&mut Reader::new(b.freeze())), Err(Malformed("members")));
         let mut many = entry(1, 2, 3, 4);
-        many.boot_info.former_actors =
-            vec![crate::base::id::ActorId(1); crate::model::boot::FORMER_ACTORS_MAX + 1];
+        many.boot_info.former_actors = vec![ActorId(1); crate::model::boot::FORMER_ACTORS_MAX + 1];
         let gossip = Gossip::News { news: vec![many] };
         assert_eq!(Gossip::read(&mut Reader::new(bytes(&gossip))), Err(Malformed("former actors")));
     }

@@ -227,6 +227,7 @@ impl ChangeLogs {
                 after: source.progress.map_or(Position::START, |(_, after)| after),
                 slots: source.share.slots.clone(),
                 entries_max: ENTRIES_MAX,
+                last_seen: None,
             };
             let op = ctx.op();
             job.step = Step::Asked { op, until: ctx.now.after(ctx.config.timeout_ms) };

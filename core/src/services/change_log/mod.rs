@@ -10,6 +10,7 @@
 //! are copied instead. Nothing is stored about consumers; `coordinator::feed` serves them.
 
 mod copy;
+mod rollback;
 mod serve;
 mod sources;
 mod state;
@@ -37,8 +38,8 @@ pub(crate) struct ChangeLogs {
     logs: BTreeMap<KeyspaceId, Log>,
     /// The position of the latest entry of any log.
     latest: Position,
-    /// The batches in flight that have entries, oldest first, each with the position before its first entry.
-    unfinished: VecDeque<(Ticket, Position)>,
+    /// The batches in flight that have entries, oldest first.
+    unfinished: VecDeque<Batch>,
     loading: Loading,
     /// This node's uptime at the last period.
     period_ms: u64,
@@ -48,6 +49,16 @@ pub(crate) struct ChangeLogs {
     tasks: Tasks<Task>,
 }
 
+/// A storage write with entries of one log.
+struct Batch {
+    ticket: Ticket,
+    keyspace: KeyspaceId,
+    /// The position before its first entry.
+    before: Position,
+    /// The position of its last entry.
+    last: Position,
+}
+
 /// The log of one keyspace.
 #[derive(Default)]
 struct Log {
@@ -55,6 +66,8 @@ struct Log {
     retention_ms: Option<u64>,
     /// No entry follows this position.
     last: Position,
+    /// The newest entry that this process has written successfully.
+    last_durable: Option<Position>,
     /// The size of the entries that are in no block of `state` yet.
     new_bytes: u64,
     state: LogState,
@@ -101,6 +114,10 @@ enum Task {
         request: LogRequest,
         end: Position,
     },
+    /// Looks for the entry that a request names as its `last_seen`.
+    FindLastSeen((NodeId, OpId), LogRequest),
+    /// Writes a placeholder, for which a request waits.
+    Placeholder((NodeId, OpId), LogRequest),
     /// Writes the copies of the page with this id.
     Copies(OpId),
 }
@@ -148,6 +165,7 @@ impl ChangeLogs {
     fn follow_boots(&mut self, ctx: &StepContext, membership: &Membership) {
         self.latest.boots =
             if !mutant!(ctx, LogPositionRestarts) { membership.identity().durable().boots } else { 1 };
+        self.latest.sequence = self.latest.sequence.max(Position::first_sequence(membership.boot_id()));
     }
 
     fn log(&mut self, keyspace: KeyspaceId) -> &mut Log {
@@ -175,10 +193,15 @@ impl ChangeLogs {
     }
 
     fn append(&mut self, ticket: Ticket, keyspace: KeyspaceId, entry: &LogEntry) -> WriteOp {
-        if self.unfinished.back().is_none_or(|(last, _)| *last != ticket) {
-            self.unfinished.push_back((ticket, self.latest));
-        }
+        let before = self.latest;
         self.latest.sequence += 1;
+        match self.unfinished.back_mut() {
+            Some(batch) if batch.ticket == ticket => {
+                debug_assert_eq!(batch.keyspace, keyspace, "a batch has entries of one log");
+                batch.last = self.latest;
+            }
+            _ => self.unfinished.push_back(Batch { ticket, keyspace, before, last: self.latest }),
+        }
         let (position, mut head) = (self.latest, BytesMut::with_capacity(entry.key.len() + 16));
         entry.put(&mut head);
         let (key, log) = (storage_key::log_entry(keyspace, position), self.log(keyspace));
@@ -188,9 +211,11 @@ impl ChangeLogs {
     }
 
     /// Notes that a batch has completed or failed. Call this for every batch.
-    pub(crate) fn batch_finished(&mut self, ticket: Ticket) {
-        if let Ok(at) = self.unfinished.binary_search_by_key(&ticket, |(ticket, _)| *ticket) {
-            self.unfinished.remove(at);
+    pub(crate) fn batch_finished(&mut self, ticket: Ticket, is_ok: bool) {
+        let Ok(at) = self.unfinished.binary_search_by_key(&ticket, |batch| batch.ticket) else { return };
+        let Some(batch) = self.unfinished.remove(at) else { return };
+        if is_ok && let Some(log) = self.logs.get_mut(&batch.keyspace) {
+            log.last_durable = log.last_durable.max(Some(batch.last));
         }
     }
 
@@ -198,7 +223,7 @@ impl ChangeLogs {
     /// that is yet to appear.
     fn end(&self, ctx: &StepContext) -> Position {
         let unfinished = self.unfinished.front().filter(|_| !mutant!(ctx, LogReadPastUnfinished));
-        unfinished.map_or(self.latest, |(_, before)| *before)
+        unfinished.map_or(self.latest, |batch| batch.before)
     }
 
     /// Resets all consumers of a keyspace, because keys or entries may have been lost.
@@ -246,7 +271,13 @@ impl ChangeLogs {
             Some(Task::Page { to, op, request, end }) => {
                 self.page_read(ctx, view, (to, op), &request, end, result)
             }
-            Some(Task::Save { .. } | Task::Remove(..) | Task::Gap(_) | Task::Copies(_)) | None => {}
+            Some(Task::FindLastSeen(requester, request)) => {
+                self.last_seen_read(ctx, view, requester, request, result)
+            }
+            Some(
+                Task::Save { .. } | Task::Remove(..) | Task::Gap(_) | Task::Placeholder(..) | Task::Copies(_),
+            )
+            | None => {}
         }
     }
 
@@ -270,7 +301,10 @@ impl ChangeLogs {
                 }
             }
             Some(Task::Copies(op)) => self.copies_written(ctx, view, op, is_ok),
-            Some(Task::Load | Task::Page { .. }) | None => {}
+            Some(Task::Placeholder(requester, request)) => {
+                self.placeholder_written(ctx, view, requester, request, is_ok)
+            }
+            Some(Task::Load | Task::Page { .. } | Task::FindLastSeen(..)) | None => {}
         }
     }
 

@@ -15,7 +15,7 @@ use crate::runtime::step::{PageSize, StepContext};
 /// The most entries that one page looks at.
 pub(super) const ENTRIES_MAX: u32 = 4_096;
 /// The maximum size of one page.
-const PAGE_BYTES: usize = 512 << 10;
+pub(super) const PAGE_BYTES: usize = 512 << 10;
 /// The maximum number of pages that are read at a time.
 const SERVING_MAX: usize = 1_024;
 
@@ -43,6 +43,14 @@ impl ChangeLogs {
             return reply(ctx, (to, op), None);
         }
         let (end, log) = (self.end(ctx), &self.logs[&request.keyspace]);
+        if let Some(last_seen) = request.last_seen {
+            if !self.is_known(view, request.keyspace, last_seen) {
+                return self.find_last_seen(ctx, (to, op), request, last_seen);
+            }
+            if log.last_durable.is_none() {
+                return self.write_placeholder(ctx, (to, op), request);
+            }
+        }
         let after = request.after.max(log.state.trimmed);
         if after >= log.last.min(end) {
             return reply(ctx, (to, op), self.page(view, &request, Vec::new(), end, end));
@@ -72,7 +80,7 @@ impl ChangeLogs {
             let Some((_, position)) = storage_key::parse_log_entry(&key) else { continue };
             // An entry that does not decode may have named any key.
             let entry = LogEntry::read(&mut Reader::new(record.head)).unwrap_or_else(|_| LogEntry::gap());
-            if request.wants(&entry) {
+            if request.wants(&entry) && !entry.is_placeholder() {
                 entries.push((position, entry));
             }
             last = position;
@@ -82,7 +90,7 @@ impl ChangeLogs {
     }
 
     /// Completes a page. The trim position is taken last, because entries may have been removed during the read.
-    fn page(
+    pub(super) fn page(
         &self,
         view: LogView,
         request: &LogRequest,
@@ -90,12 +98,21 @@ impl ChangeLogs {
         upto: Position,
         end: Position,
     ) -> Option<LogPage> {
-        let trimmed = self.logs.get(&request.keyspace)?.state.trimmed;
+        let log = self.logs.get(&request.keyspace)?;
+        let trimmed = log.state.trimmed;
+        let last_entry = if request.last_seen.is_some() { log.last_durable } else { None };
         let (upto, end) = (upto.max(trimmed), end.max(trimmed));
-        Some(LogPage { entries, upto, end, trimmed, is_rebuilding: view.membership.is_rebuilding() })
+        Some(LogPage {
+            entries,
+            upto,
+            end,
+            trimmed,
+            is_rebuilding: view.membership.is_rebuilding(),
+            last_entry,
+        })
     }
 }
 
-fn reply(ctx: &mut StepContext, (to, op): (NodeId, OpId), page: Option<LogPage>) {
+pub(super) fn reply(ctx: &mut StepContext, (to, op): (NodeId, OpId), page: Option<LogPage>) {
     ctx.send(to, Message::Log(ctx.plan, LogMessage::Page(op, page)));
 }

@@ -166,3 +166,50 @@ fn an_actor_that_a_context_names_stays_on_the_list() {
         cluster.nodes[0].membership.identity().durable().former_actors.iter().copied().collect();
     assert!(named(&cluster, 1).iter().filter(|actor| listed.contains(actor)).count() >= 19);
 }
+
+#[test]
+fn a_rolling_restart_keeps_all_actors() {
+    let mut cluster = cluster(Policy::Siblings);
+    for node in [0, 1, 2, 0] {
+        cluster.run_for(1_000);
+        let before = actor(&cluster, node);
+        cluster.stop(node);
+        cluster.boot(node);
+        assert_eq!(cluster.wrote(node, Level::All, "v", Basis::Blind).dot.actor, before);
+    }
+}
+
+#[test]
+fn a_context_that_a_restore_has_undone_replaces_no_new_write() {
+    for (nodes, restarts) in [(1, 0), (3, 0), (3, 1)] {
+        let mut cluster = Cluster::new(nodes);
+        cluster.keyspace("k", Policy::Siblings);
+        let kept = cluster.wrote(0, Level::All, "kept", Basis::Blind).context;
+        let copies = cluster.copy_disks();
+        let lost = cluster.wrote(0, Level::All, "lost", Basis::Context(kept.clone()));
+        cluster.restore_disks(&copies);
+        // The others have seen the restored boot, which must not make its actor valid again.
+        for _ in 0..restarts {
+            cluster.stop(0);
+            cluster.boot(0);
+        }
+        let new = cluster.wrote(0, Level::All, "new", Basis::Context(kept));
+        assert_ne!(new.dot, lost.dot);
+        cluster.wrote(0, Level::All, "stale", Basis::Context(lost.context));
+        assert_eq!(values(&cluster.get(0, Level::All)), ["new", "stale"]);
+    }
+}
+
+#[test]
+fn no_dot_repeats_after_restores() {
+    for policy in [Policy::Siblings, Policy::Lww, Policy::Atomic] {
+        let mut cluster = cluster(policy);
+        let (copies, mut dots) = (cluster.copy_disks(), BTreeSet::new());
+        for _ in 0..3 {
+            for node in 0..3 {
+                assert!(dots.insert(cluster.wrote(node, Level::Keyspace, "v", Basis::Blind).dot));
+            }
+            cluster.restore_disks(&copies);
+        }
+    }
+}

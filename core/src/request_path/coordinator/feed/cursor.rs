@@ -7,9 +7,11 @@ use crate::model::catalog::KeyspaceEntry;
 use crate::model::change_log::{LogEntry, Position, put_positions, read_positions};
 use crate::model::request::{Problem, ResetCause, Segment};
 use crate::model::version::{BadToken, TokenSigner};
+use crate::protocol::message::change_log::LogPage;
 use crate::protocol::message::forward::{put_optional, read_optional};
 use crate::request_path::cluster_view::ClusterView;
 use bytes::{BufMut, Bytes, BytesMut};
+use std::collections::BTreeMap;
 
 const FORMAT: u8 = 1;
 /// Cursors are signed for an id that no keyspace has. No other token can then pass for one, and a cursor from before a
@@ -18,6 +20,7 @@ const SIGNED_FOR: KeyspaceId = KeyspaceId(0);
 /// A cursor keeps the positions of this many vanished disks, in addition to one for each member. They let it skip
 /// the copies of their entries.
 const VANISHED_DISKS_EXTRA: usize = 32;
+const CHECKSUM_BYTES: usize = 4;
 
 /// What a consumer has been sent.
 #[derive(Clone)]
@@ -31,6 +34,8 @@ pub(super) struct Cursor {
     pub(super) slots: (Slot, Slot),
     /// How far each disk's log has been delivered. The disk that was read longest ago comes first.
     positions: Vec<(DiskId, Position)>,
+    /// The newest entry of each of those logs when it was last polled. A log that lacks it has been rolled back.
+    last_seen: BTreeMap<DiskId, Position>,
     /// The storage key at which the listing continues, or `None` once it is complete.
     pub(super) listing: Option<Bytes>,
     /// Whether the listing has the next turn. It alternates with the changes, so that neither starves.
@@ -49,20 +54,22 @@ impl Cursor {
             datacenter: cluster_view.membership.datacenter().to_string(),
             slots: segment.slots(),
             positions: Vec::new(),
+            last_seen: BTreeMap::new(),
             listing: None,
             lists_next: false,
             more: false,
         }
     }
 
-    /// Verifies a client's cursor, and narrows it to the segment of `fresh`, the new cursor for its request.
-    pub(super) fn open(signer: &TokenSigner, token: &Bytes, fresh: &Cursor) -> Result<Cursor, Problem> {
+    /// Verifies a client's cursor, and narrows it to the segment of `fresh`, the new cursor for its request. Returns
+    /// `None` for an intact cursor whose signing key this cluster lacks, since cursors outlive keys and clusters.
+    pub(super) fn open(
+        cluster_view: &ClusterView,
+        token: &Bytes,
+        fresh: &Cursor,
+    ) -> Result<Option<Cursor>, Problem> {
         let invalid = |field, reason: &str| Problem::InvalidArgument { field, reason: reason.to_owned() };
-        let read = match signer.verify_page_token(SIGNED_FOR, token) {
-            Ok(bytes) => Cursor::read(&mut Reader::new(bytes)).ok(),
-            Err(BadToken::UnknownKey) => return Err(Problem::UnknownSeal),
-            Err(_) => None,
-        };
+        let read = TokenSigner::split_page_token(token).and_then(|(_, bytes)| Cursor::decode(&bytes).ok());
         let Some(cursor) = read.filter(|cursor| cursor.keyspace == fresh.keyspace) else {
             let reason = "was altered, or does not belong to this keyspace's change feed; pass the cursor of the \
                 previous reply, or none to list the keyspace again";
@@ -73,7 +80,12 @@ impl Cursor {
                 "must lie within the segment of the cursor; to follow other keys, start without a cursor";
             return Err(invalid("segment", reason));
         }
-        Ok(Cursor { slots: fresh.slots, ..cursor })
+        match cluster_view.metadata_service.token_signer().verify_page_token(SIGNED_FOR, token) {
+            Ok(_) => Ok(Some(Cursor { slots: fresh.slots, ..cursor })),
+            // Another node may have the key, and can spare the consumer a listing.
+            Err(BadToken::UnknownKey) if may_lack_metadata(cluster_view) => Err(Problem::UnknownSeal),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Returns why this cursor cannot be continued, given the new cursor for its request.
@@ -94,7 +106,16 @@ impl Cursor {
         self.positions.iter().find(|(it, _)| *it == disk).map_or(Position::START, |(_, position)| *position)
     }
 
-    pub(super) fn advance(&mut self, disk: DiskId, position: Position) {
+    /// Returns the newest entry that a disk's log is known to have had.
+    pub(super) fn last_seen(&self, disk: DiskId) -> Position {
+        self.last_seen.get(&disk).copied().unwrap_or(Position::START)
+    }
+
+    /// Records a page of a disk's log, which has been delivered up to `position`.
+    pub(super) fn advance(&mut self, disk: DiskId, page: &LogPage, position: Position) {
+        if let Some(entry) = page.last_entry {
+            self.last_seen.insert(disk, entry);
+        }
         self.positions.retain(|(it, _)| *it != disk);
         self.positions.push((disk, position));
     }
@@ -118,24 +139,59 @@ impl Cursor {
         put_positions(&mut b, &self.positions[forgotten..]);
         put_optional(&mut b, self.listing.as_ref());
         b.put_slice(&[u8::from(self.lists_next), u8::from(self.more)]);
+        // Release 0.1.3 ignores the rest. The entries are usually close to the positions, so the XOR keeps them short.
+        for (disk, position) in &self.positions[forgotten..] {
+            let entry = self.last_seen(*disk);
+            b.varint(entry.boots);
+            b.varint(entry.sequence ^ position.sequence);
+        }
+        let checksum = checksum(&b);
+        b.put_slice(&checksum);
         signer.sign_page_token(SIGNED_FOR, &b)
     }
 
-    fn read(r: &mut Reader) -> Result<Cursor, Malformed> {
+    fn decode(bytes: &Bytes) -> Result<Cursor, Malformed> {
+        let r = &mut Reader::new(bytes.clone());
         if r.u8("cursor format")? != FORMAT {
             return Err(Malformed("cursor format"));
         }
         let slot = |r: &mut Reader| r.array("slot").map(|bytes| Slot(u16::from_be_bytes(bytes)));
-        Ok(Cursor {
+        let mut cursor = Cursor {
             keyspace: r.string("keyspace")?,
             epoch: r.varint("feed epoch")?,
             generation: r.varint("generation")?,
             datacenter: r.string("datacenter")?,
             slots: (slot(r)?, slot(r)?),
             positions: read_positions(r)?,
+            last_seen: BTreeMap::new(),
             listing: read_optional(r)?,
             lists_next: r.flag("turn")?,
             more: r.flag("more")?,
-        })
+        };
+        // Cursors of release 0.1.3 end here.
+        if r.remaining() == 0 {
+            return Ok(cursor);
+        }
+        for (disk, position) in &cursor.positions {
+            let (boots, sequence) = (r.varint("entry")?, r.varint("entry")? ^ position.sequence);
+            cursor.last_seen.insert(*disk, Position { boots, sequence });
+        }
+        let expected = checksum(&bytes[..bytes.len() - r.remaining()]);
+        if r.array::<CHECKSUM_BYTES>("checksum")? != expected {
+            return Err(Malformed("checksum"));
+        }
+        Ok(cursor)
     }
+}
+
+/// Returns a checksum, which tells a damaged cursor from one that another key has signed.
+fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let hash = blake3::hash(bytes);
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
+/// Returns whether a member that is up has other metadata than this node.
+fn may_lack_metadata(cluster_view: &ClusterView) -> bool {
+    let (membership, own) = (cluster_view.membership, cluster_view.metadata_service.metadata().head.digest);
+    membership.linked().any(|node| cluster_view.is_up(node) && membership.catalog_of(node) != Some(own))
 }

@@ -232,21 +232,76 @@ fn altered_and_foreign_cursors_are_refused() {
         "{outcome:?}"
     );
     let cursor = consumer.changes.cursor.clone();
-    for at in 0..cursor.len() {
+    // Between the id of the signing key and the signature.
+    for at in 1..cursor.len() - 16 {
         let mut altered = cursor.to_vec();
         altered[at] ^= 1;
-        for cursor in [altered.into(), cursor.slice(..at.max(1))] {
+        for cursor in [altered.into(), cursor.slice(..at)] {
             consumer.changes.cursor = cursor;
             let result = consumer.next(&mut cluster, 0);
-            assert!(
-                matches!(
-                    result,
-                    Err(Problem::InvalidArgument { field: "cursor", .. } | Problem::UnknownSeal)
-                ),
-                "{result:?}"
-            );
+            assert!(matches!(result, Err(Problem::InvalidArgument { field: "cursor", .. })), "{result:?}");
         }
     }
+}
+
+#[test]
+fn a_cursor_whose_key_is_gone_is_reset() {
+    let renew = |cluster: &mut Cluster| {
+        cluster.admin_request(0, AdminRequest::RenewContextKey { forget_former: true });
+        cluster.run_for(1_000);
+    };
+    let mut cluster = lww(3);
+    write(&mut cluster, 0, 0..5);
+    let (copies, reset) = (cluster.copy_disks(), (vec![ResetCause::Unverifiable], 5));
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    renew(&mut cluster);
+    assert_eq!(consumer.follow(&mut cluster, 1), reset, "a forgotten key");
+    cluster.restore_disks(&copies);
+    assert_eq!(consumer.clone().follow(&mut cluster, 1), reset, "a key that is newer than all");
+    renew(&mut cluster);
+    assert_eq!(consumer.follow(&mut cluster, 1), reset, "another key with its id");
+}
+
+#[test]
+fn a_restore_resets_only_cursors_from_the_undone_time() {
+    for (nodes, is_snapshot) in [(1, false), (1, true), (3, false), (3, true)] {
+        let mut cluster = lww(nodes);
+        let mut lagging = Consumer::after_listing(&mut cluster);
+        write(&mut cluster, 0, 0..20);
+        let mut earlier = Consumer::after_listing(&mut cluster);
+        let copies = if is_snapshot { cluster.disks.clone() } else { cluster.copy_disks() };
+        cluster.key = "0".into();
+        cluster.wrote(0, Level::All, "lost", Basis::Blind);
+        let mut current = earlier.clone();
+        assert_eq!(current.follow(&mut cluster, 0), (vec![], 1));
+        // This one gets the new value through an entry that the copies have.
+        assert!(lagging.next(&mut cluster, 0).unwrap().more);
+        assert_eq!(lagging.values[&cluster.key], ["lost"]);
+
+        cluster.restore_disks(&copies);
+        write(&mut cluster, 0, 20..30);
+        // After another boot, the logs end beyond every cursor.
+        cluster.copy_disks();
+        assert_eq!(earlier.follow(&mut cluster, 0), (vec![], 10));
+        for mut consumer in [current, lagging] {
+            assert_eq!(consumer.follow(&mut cluster, 0).0, [ResetCause::Lost]);
+            assert_eq!(consumer.values, earlier.values);
+        }
+    }
+}
+
+#[test]
+fn a_restore_resets_a_cursor_that_saw_no_change() {
+    let mut cluster = lww(1);
+    let copies = cluster.copy_disks();
+    cluster.copy_disks();
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.restore_disks(&copies);
+    // These entries lie before the cursor, and the end of the log after it.
+    write(&mut cluster, 0, 0..5);
+    cluster.copy_disks();
+    cluster.copy_disks();
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![ResetCause::Lost], 5));
 }
 
 #[test]
@@ -271,8 +326,8 @@ fn a_truncation_resets_consumers() {
     let mut consumer = Consumer::after_listing(&mut cluster);
     cluster.admin_request(0, AdminRequest::TruncateKeyspace { name: "k".into(), force: false });
     cluster.run_for(5_000);
-    assert_eq!(consumer.follow(&mut cluster, 1), (vec![ResetCause::OtherEpoch], 0));
     assert_eq!(entries(&cluster, 0).len(), 0);
+    assert_eq!(consumer.follow(&mut cluster, 1), (vec![ResetCause::OtherEpoch], 0));
 }
 
 #[test]

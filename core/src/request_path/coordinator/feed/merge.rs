@@ -44,8 +44,10 @@ pub(super) fn skip_delivered(cursor: &Cursor, logs: &mut [Polled]) -> Result<(),
             return Err(ResetCause::Trimmed);
         }
         page.entries.retain(|(_, entry)| !cursor.has_passed(entry));
-        // A log ends before the cursor if its disk was rolled back.
-        if page.end < position || page.entries.iter().any(|(_, entry)| entry.is_gap()) {
+        // A log that was rolled back answers with a gap. With a cursor or a node of release 0.1.3, only positions tell.
+        let next = page.entries.first().map_or(page.end, |(position, _)| *position);
+        let is_rolled_back = page.end < position || position.contradicts(next);
+        if is_rolled_back || page.entries.iter().any(|(_, entry)| entry.is_gap()) {
             return Err(ResetCause::Lost);
         }
     }
@@ -94,9 +96,9 @@ impl Merged {
             if let Some((_, next)) = page.entries.get(passed) {
                 waiting.push(next.time);
                 let before = passed.checked_sub(1).map(|last| page.entries[last].0);
-                cursor.advance(*disk, before.unwrap_or(cursor.position(*disk)));
+                cursor.advance(*disk, page, before.unwrap_or(cursor.position(*disk)));
             } else {
-                cursor.advance(*disk, page.upto);
+                cursor.advance(*disk, page, page.upto);
             }
             more |= passed < page.entries.len() || page.upto < page.end;
         }

@@ -18,7 +18,7 @@ mod reading;
 use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{DiskId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::change_log::Position;
 use crate::model::request::{Changes, ChangesReply, Outcome, Problem, ResetCause};
 use crate::protocol::message::Message;
@@ -177,10 +177,14 @@ impl Coordinator {
         let (mut cursor, mut reset) =
             (Cursor::new(cluster_view, &entry, changes.segment), Some(ResetCause::NoCursor));
         if !changes.cursor.is_empty() {
-            let sent = Cursor::open(cluster_view.metadata_service.token_signer(), &changes.cursor, &cursor)?;
-            reset = sent.outdated_by(&cursor);
-            if reset.is_none() {
-                cursor = sent;
+            match Cursor::open(cluster_view, &changes.cursor, &cursor)? {
+                None => reset = Some(ResetCause::Unverifiable),
+                Some(sent) => {
+                    reset = sent.outdated_by(&cursor);
+                    if reset.is_none() {
+                        cursor = sent;
+                    }
+                }
             }
         }
         if self.feeds.requests.len() >= REQUESTS_MAX {
@@ -225,7 +229,9 @@ impl Coordinator {
             let cursor = &request.cursor;
             let after = if request.reset.is_some() { Position::END } else { cursor.position(disk) };
             let (keyspace, epoch, slots) = (request.entry.id, cursor.epoch, vec![cursor.slots]);
-            let read = LogRequest { keyspace, epoch, disk, after, slots, entries_max };
+            let is_able = node == ctx.config.node || cluster_view.speaks(node, Protocol::V9);
+            let last_seen = (is_able && ctx.config.protocol >= Protocol::V9).then(|| cursor.last_seen(disk));
+            let read = LogRequest { keyspace, epoch, disk, after, slots, entries_max, last_seen };
             ctx.send(node, Message::Log(ctx.plan, LogMessage::Read(op, read)));
         }
         request.due = ctx.now.after(request.timeout_ms / 2);
@@ -264,7 +270,7 @@ impl Coordinator {
         }
         if request.reset.is_some() {
             // The logs have every change from here on, and the listing sees all before.
-            logs.iter().for_each(|log| request.cursor.advance(log.disk, log.page.end));
+            logs.iter().for_each(|log| request.cursor.advance(log.disk, &log.page, log.page.end));
             request.cursor.listing = Some(Default::default());
             return self.list(ctx, cluster_view, op, request);
         }

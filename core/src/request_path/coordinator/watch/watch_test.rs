@@ -252,3 +252,18 @@ fn replies_announce_a_backlog() {
         }
     }
 }
+
+#[test]
+fn a_restore_of_all_disks_resets_watchers() {
+    let mut cluster = cluster(3, Policy::Lww);
+    let copies = cluster.copy_disks();
+    put(&mut cluster, "a", "lost");
+    let cursor = next(&mut cluster, &Bytes::new()).cursor;
+    cluster.restore_disks(&copies);
+    put(&mut cluster, "b", "new");
+    // The restored node has a subscription again when the watcher returns.
+    next(&mut cluster, &Bytes::new());
+    let reply = next(&mut cluster, &cursor);
+    assert!(reply.reset);
+    assert_eq!(shown(&reply), ["b=new"]);
+}
