@@ -44,9 +44,9 @@ impl Node {
                         component.begin_durable(ctx, cluster_view, admitted, goal, loggers)
                     })
                 }
-                Action::Write { admitted, request } => {
+                Action::Write { admitted, request, flow } => {
                     self.enter_writes(now, effects, |component, ctx, cluster_view| {
-                        component.begin(ctx, cluster_view, admitted, request)
+                        component.begin(ctx, cluster_view, admitted, request, flow)
                     })
                 }
                 Action::Propose { admitted, request, has_other_proposer } => {
@@ -72,8 +72,11 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, read, answer)
                     })
                 }
-                Action::MergeLogged(write, id) => self
-                    .enter_writes(now, effects, |component, ctx, _| component.merge_logged(ctx, write, id)),
+                Action::MergeLogged(write, id) => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.on_logged(ctx, cluster_view, write, id)
+                    })
+                }
                 Action::WriteBackPostponed => self.request_conflict_sweep(now, effects),
                 Action::PollPage(page) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {

@@ -19,7 +19,7 @@ use crate::request_path::atomic::Proposer;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::replica::{Action, Completion, Neighbours, Replica};
 use crate::request_path::writes::{DotIssuer, Writes};
-use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
+use crate::runtime::draft::{Applied, Applying, Draft, OperationStep};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::{AntiEntropy, TreeWrite};
 use crate::services::change_log::ChangeLogs;
@@ -177,8 +177,8 @@ impl Neighbours for ReplicaNeighbours<'_> {
         !mutant!(self.config, ContextIgnored) && self.writes.replaces_all(op, siblings)
     }
 
-    fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt {
-        self.enter_writes(|component, issuer| component.attempt(ctx, issuer, draft, op))
+    fn start_operation(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> OperationStep {
+        self.enter_writes(|component, issuer| component.start_operation(ctx, issuer, draft, op))
     }
 
     fn on_operation_result(
@@ -188,7 +188,7 @@ impl Neighbours for ReplicaNeighbours<'_> {
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Attempt {
+    ) -> OperationStep {
         self.enter_writes(|component, issuer| {
             component.on_operation_result(ctx, issuer, draft, applying, epoch, answer)
         })

@@ -23,11 +23,8 @@ impl Node {
                 Timer::Plugin(op) => self.enter_replica(now, effects, |component, ctx, components| {
                     component.plugin_timed_out(ctx, components, op)
                 }),
-                Timer::Merge(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
-                    component.merge_timed_out(ctx, cluster_view, op)
-                }),
-                Timer::Validate(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
-                    component.validation_timed_out(ctx, cluster_view, op)
+                Timer::WriteStep(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.step_timed_out(ctx, cluster_view, op)
                 }),
                 Timer::Operands => self.enter_replica(now, effects, |component, ctx, components| {
                     component.process_due_operands(ctx, components)

@@ -6,6 +6,8 @@
 
 pub(crate) mod admitted;
 pub(crate) mod atomic;
+mod attempt;
+mod class;
 pub(crate) mod cluster_view;
 pub(crate) mod coordinator;
 pub(crate) mod origin;

@@ -18,6 +18,8 @@ pub(crate) enum Origin {
     Peer { node: NodeId, op: OpId, is_behind: bool, cost: Option<u32> },
     /// This node's own write-back (R3).
     Owner,
+    /// A read for one of this node's writes.
+    Write,
     /// This node's tombstone GC, when it retires dead actors (R14).
     Collection,
     /// A scan page that needs a full get for one key.
@@ -40,6 +42,7 @@ impl Origin {
             }
             Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
             Origin::Owner
+            | Origin::Write
             | Origin::Collection
             | Origin::Scan { .. }
             | Origin::Watch { .. }
@@ -97,6 +100,7 @@ impl Origin {
                 None
             }
             Origin::Owner
+            | Origin::Write
             | Origin::Collection
             | Origin::Scan { .. }
             | Origin::Watch { .. }

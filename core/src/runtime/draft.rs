@@ -256,7 +256,7 @@ pub(crate) struct Applying {
 pub(crate) enum Applied {
     /// The write was applied or rejected.
     Done,
-    /// The write was applied and deleted operands, so a join that failed may now succeed.
+    /// A delete was applied, so a join of operands that failed may now succeed.
     Shrunk,
     /// The write waits for a durable actor.
     NoDot,
@@ -265,7 +265,7 @@ pub(crate) enum Applied {
 }
 
 /// What an operation needs next, when the plugin is free or has answered.
-pub(crate) enum Attempt {
+pub(crate) enum OperationStep {
     /// The operation needs no further plugin call, or was rejected.
     Over,
     /// The operation waits for a durable actor.

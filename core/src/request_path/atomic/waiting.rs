@@ -5,6 +5,7 @@ use crate::model::request::{Acks, Basis, Operation, Problem, Request, Want, Writ
 use crate::model::target::Target;
 use crate::model::version::{Acceptor, Ballot, Content, RequestMark};
 use crate::request_path::admitted::Admitted;
+use crate::request_path::attempt::Attempt;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::StepContext;
@@ -147,15 +148,16 @@ impl Write {
         let timeout_ms = request.timeout_ms.unwrap_or(ctx.config.timeout_ms).min(ctx.config.timeout_ms_max);
         let under_way_ms = timeout_ms.saturating_sub(admitted.deadline.since(ctx.now));
         let sent_ms = membership.wall_time(ctx.now).0.saturating_sub(under_way_ms);
+        let attempt = Attempt::new(request, *request_id, fingerprint);
         Ok(Write {
             content,
             content_type,
             ttl_ms,
             condition,
-            mark: RequestMark::new(*request_id, fingerprint),
+            mark: attempt.mark(),
             until_ms: membership.running_ms_at(ctx.now, admitted.deadline),
-            may_be_retry: request.may_be_retry || request.retry_of_ms_ago.is_some(),
-            first_attempt: request.retry_of_ms_ago.map(|ago_ms| Millis(sent_ms.saturating_sub(ago_ms))),
+            may_be_retry: attempt.may_be_retry,
+            first_attempt: attempt.first_sent_at(Millis(sent_ms)),
             first_ballot: None,
         })
     }

@@ -2,7 +2,7 @@
 //! the proposer and tombstone GC hand to it.
 
 use super::Coordinator;
-use super::forward::Routing;
+use super::ranking::Routing;
 use crate::base::id::Millis;
 use crate::model::catalog::Settings;
 use crate::model::quorum::{Count, Need, Scope};

@@ -20,6 +20,7 @@ mod conflicts_test;
 mod feed;
 mod forward;
 mod items;
+mod ranking;
 #[cfg(test)]
 mod restore_test;
 mod scan;
@@ -40,14 +41,16 @@ use crate::model::request::{
     WriteId,
 };
 use crate::model::target::Target;
-use crate::model::version::{Context, Kind};
+use crate::model::version::Context;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
+use crate::request_path::class::{Class, FlowKind};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::load;
 use crate::runtime::step::{Actions, StepContext};
 use crate::services::scan::ScanRequest;
-use forward::{Forwarding, Routing, SlowNodes};
+use forward::Forwarding;
+use ranking::{Routing, SlowNodes, best_coordinator};
 use std::collections::BTreeMap;
 
 /// The retry delay for a request that cannot be served just now.
@@ -60,7 +63,7 @@ pub(crate) enum Action {
     /// Read a key for the change feed, including these of its primaries.
     ReadDurable { admitted: Admitted, goal: Goal, loggers: Vec<NodeId> },
     /// Write a key.
-    Write { admitted: Admitted, request: Request },
+    Write { admitted: Admitted, request: Request, flow: FlowKind },
     /// Read or write an atomic key. A get that `has_other_proposer` comes back if it needs a round.
     Propose { admitted: Admitted, request: Request, has_other_proposer: bool },
     /// Find the keys of a page, for [`Coordinator::page_found`].
@@ -224,18 +227,16 @@ impl Coordinator {
             Operation::Import { record } => return self.import(ctx, cluster_view, admitted, record),
             _ => {}
         }
-        let is_write = request.operation.is_write();
-        let avoided = self.slow_nodes.avoided_by(ctx, &admitted, &request.operation);
-        if let Some(mut candidates) = forward::candidates(cluster_view, &admitted, is_write)? {
-            forward::put_last(&mut candidates, &admitted, &avoided);
-            return self.forward(ctx, cluster_view, &admitted, request, &candidates, None);
-        }
-        match forward::first_primary(ctx, cluster_view, &admitted, &request, routing, &avoided) {
-            Some(first) if is_write || routing == Routing::ToProposer => {
-                let fallback = Some(Box::new(request.clone()));
-                self.forward(ctx, cluster_view, &admitted, request, &[first], fallback)
+        let class = Class::of(cluster_view, &admitted.target.entry, &request.operation);
+        match best_coordinator(ctx, cluster_view, &mut self.slow_nodes, &admitted, &request, class, routing)?
+        {
+            Some(peer)
+                if !peer.is_optional || request.operation.is_write() || routing == Routing::ToProposer =>
+            {
+                self.forward(ctx, &admitted, request, class, peer);
+                Ok(())
             }
-            first => self.admit(ctx, cluster_view, admitted, request, first.is_some()),
+            peer => self.admit(ctx, cluster_view, admitted, request, class, peer.is_some()),
         }
     }
 
@@ -246,6 +247,7 @@ impl Coordinator {
         cluster_view: &ClusterView,
         admitted: Admitted,
         mut request: Request,
+        class: Class,
         has_other_proposer: bool,
     ) -> Result<(), Problem> {
         let target = &admitted.target;
@@ -264,14 +266,14 @@ impl Coordinator {
                 .note(ctx.now, target, request.operation.is_write())
                 .inspect_err(|_| ctx.counters.too_hot += 1)?;
         }
-        if target.entry.settings.policy == Policy::Atomic {
+        let Some(flow) = class.flow else {
             if let Operation::FeedRead { .. } = request.operation {
                 // A get returns only what is chosen, and decides every write that a replica has accepted.
                 request.operation = scan::read_of_item(None);
             }
             self.actions.push(Action::Propose { admitted, request, has_other_proposer });
             return Ok(());
-        }
+        };
         let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
@@ -280,9 +282,7 @@ impl Coordinator {
                 self.actions.push(Action::ReadDurable { admitted, goal, loggers });
                 return Ok(());
             }
-            Operation::GetOutcome(WriteId::Request(_))
-                if target.entry.settings.policy.kind() == Kind::Lattice =>
-            {
+            Operation::GetOutcome(WriteId::Request(_)) if flow == FlowKind::Lattice => {
                 let reason = "in a lattice keyspace, look up a write by its dot, or resend the write, which \
                     is idempotent"
                     .to_owned();
@@ -290,7 +290,7 @@ impl Coordinator {
             }
             Operation::GetOutcome(write) => (Goal::Outcome(write), Vec::new()),
             _ => {
-                self.actions.push(Action::Write { admitted, request });
+                self.actions.push(Action::Write { admitted, request, flow });
                 return Ok(());
             }
         };
@@ -300,7 +300,7 @@ impl Coordinator {
             at_least.seen.join(&context.required());
             at_least.stamp = at_least.stamp.max(context.stamp);
         }
-        if matches!(goal, Goal::Query { .. }) && target.entry.settings.policy.kind() != Kind::Lattice {
+        if matches!(goal, Goal::Query { .. }) && flow != FlowKind::Lattice {
             let reason = "queries need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "path", reason });
         }

@@ -223,7 +223,10 @@ impl Reads {
         at_least: Context,
         is_hot: bool,
     ) {
-        debug_assert!(!is_hot || admitted.origin != Origin::Owner, "only clients share a read");
+        debug_assert!(
+            !is_hot || !matches!(admitted.origin, Origin::Owner | Origin::Write),
+            "only clients share a read"
+        );
         let mut read = Read::new(ctx, cluster_view, admitted, goal);
         read.at_least = at_least;
         self.start_or_coalesce(ctx, read, is_hot);

@@ -11,7 +11,7 @@ use crate::base::mutant::mutant;
 use crate::model::plugin::PluginAnswer;
 use crate::model::version::{DotSet, FragmentValue, KeyState, ValidationStatus};
 use crate::protocol::event::{Effect, Notice};
-use crate::runtime::draft::{Attempt, Draft};
+use crate::runtime::draft::{Draft, OperationStep};
 use crate::runtime::plugin_calls::{plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -52,9 +52,11 @@ impl Replica {
                 }
                 Purpose::Apply(applying) => {
                     match components.on_operation_result(ctx, &mut active.draft, &applying, epoch, answer) {
-                        Attempt::Over => {}
-                        Attempt::Call(next, call) => self.call(ctx, &mut active, Purpose::Apply(next), *call),
-                        Attempt::Again | Attempt::JoinFirst | Attempt::NoDot => {
+                        OperationStep::Over => {}
+                        OperationStep::Call(next, call) => {
+                            self.call(ctx, &mut active, Purpose::Apply(next), *call)
+                        }
+                        OperationStep::Again | OperationStep::JoinFirst | OperationStep::NoDot => {
                             active.operations.push_front(applying.op)
                         }
                     }

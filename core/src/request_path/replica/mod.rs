@@ -24,6 +24,7 @@ mod head_test;
 mod held_back;
 mod jobs;
 mod join;
+mod mutants;
 mod neighbours;
 mod operands;
 #[cfg(test)]
@@ -146,7 +147,7 @@ impl Replica {
         }
         let mut register = ActiveKey::of_register(target, destination);
         let applied = components.apply(ctx, &mut register.draft, op, None);
-        debug_assert!(matches!(applied, Applied::Done), "R15: an `lww` write never waits");
+        debug_assert!(matches!(applied, Applied::Done | Applied::Shrunk), "R15: an `lww` write never waits");
         self.store(ctx, components, &mut register);
     }
 

@@ -17,7 +17,7 @@ use crate::protocol::event::{Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::protocol::message::atomic::Phase;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
+use crate::runtime::draft::{Applied, Applying, Draft, OperationStep};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::TreeWrite;
 use crate::services::handoff::Kept;
@@ -48,7 +48,7 @@ pub(crate) trait Neighbours {
     fn replaces_all(&self, op: OpId, siblings: &Siblings) -> bool;
 
     /// Tries to start an operation on a draft while the plugin is free.
-    fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt;
+    fn start_operation(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> OperationStep;
 
     /// Applies the plugin's result for an operation, which was computed under policy `epoch`.
     fn on_operation_result(
@@ -58,7 +58,7 @@ pub(crate) trait Neighbours {
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Attempt;
+    ) -> OperationStep;
 
     /// Sends a draft's unsent writes to the other replicas. Returns the replication's id, and the primaries
     /// that need a marker.

@@ -21,7 +21,7 @@ use crate::model::target::Target;
 use crate::model::version::{DotSet, EffectiveStatus, Fragments, KeyState, Kind};
 use crate::protocol::event::Effect;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Attempt, Destination};
+use crate::runtime::draft::{Destination, OperationStep};
 use crate::runtime::plugin_calls::key_info;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -51,14 +51,14 @@ impl Replica {
         let wall = components.membership().wall_time(ctx.now);
         let mut is_awaited = false;
         while let Some(op) = active.operations.pop_front() {
-            match components.attempt(ctx, &mut active.draft, op) {
-                Attempt::Over => {}
-                Attempt::NoDot => {
+            match components.start_operation(ctx, &mut active.draft, op) {
+                OperationStep::Over => {}
+                OperationStep::NoDot => {
                     active.operations.push_front(op);
                     components.membership().hold(active.name.clone());
                     break;
                 }
-                Attempt::JoinFirst | Attempt::Again => {
+                OperationStep::JoinFirst | OperationStep::Again => {
                     match self.backoffs.recent_failure(ctx.now, &active.name) {
                         Some(problem) => components.refuse(ctx, op, problem),
                         None => {
@@ -68,7 +68,7 @@ impl Replica {
                         }
                     }
                 }
-                Attempt::Call(applying, call) => {
+                OperationStep::Call(applying, call) => {
                     return self.call(ctx, active, Purpose::Apply(applying), *call);
                 }
             }

@@ -3,7 +3,7 @@
 //! Siblings, lattices and `lww` keys all use this path, as local copies or as hints. Each batch also contains
 //! the key's Merkle leaf update, its markers and its entry in the change log.
 
-use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs};
+use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs, mutants};
 use crate::base::id::{Millis, NodeId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::leaf::Share;
@@ -13,7 +13,7 @@ use crate::protocol::event::{Durability, Effect, Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::{Destination, Draft, Phase};
-use crate::runtime::step::{Component, StepContext};
+use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::TreeWrite;
 use crate::services::handoff::Kept;
 use bytes::Bytes;
@@ -213,11 +213,7 @@ impl Replica {
             self.active.remove(&name).expect("a key stays active while its batches are in flight");
         assert!(active.batches > 0, "an active key counts each of its batches");
         active.batches -= 1;
-        if mutant!(ctx, LogInLaterBatch) {
-            let ticket = ctx.ticket(Component::Replica);
-            let ops = Vec::from_iter(components.log_change(ctx, ticket, &active.draft.target, None));
-            ctx.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
-        }
+        mutants::log_late(ctx, components, &active.draft.target);
         match is_ok {
             true => components.complete(ctx, completions, Ok(())),
             false => self.batch_failed(ctx, components, &mut active, completions),

@@ -115,7 +115,7 @@ impl Write {
         };
         let mut edits = Edits::default();
         if self.target.entry.settings.merge_at_write {
-            let id = self.merge.as_ref().and_then(|merge| merge.edit);
+            let id = self.edit;
             let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
             edits = Edits::join(inherited_edits(&pasts, &seen, &read), new, limit);
@@ -124,7 +124,7 @@ impl Write {
             let settled_at = is_last.then(|| self.settled_at(ctx, membership));
             let pin = Pin { at: wall, by: issued.dot };
             // Another coordinator may have applied the first attempt, and replay must then leave this one out.
-            own.pin = self.retry_of_ms_ago().map(|_| pin);
+            own.pin = self.is_retry().then_some(pin);
             pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
         }
 

@@ -6,7 +6,7 @@ use crate::model::request::{ApplyOptions, Basis, Problem};
 use crate::model::target::Target;
 use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::Issued;
+use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -28,8 +28,6 @@ pub(super) enum Change {
     Op { body: Bytes, ttl_ms: Option<u64>, extend_ttl: bool, query: Option<Bytes> },
     /// Stores the value unchanged, under a dot that stands for `did`, the writes of these dead actors.
     Checkpoint { actors: Vec<ActorId>, did: DotSet },
-    /// A retry of a write that already has this dot.
-    Retry(Issued),
 }
 
 impl Change {
@@ -45,7 +43,7 @@ impl Change {
             Change::Op { body, query, .. } => {
                 xxh3_64_with_seed(body, 4) ^ query.as_ref().map_or(0, |path| xxh3_64_with_seed(path, 5))
             }
-            Change::Checkpoint { .. } | Change::Retry(_) => 0,
+            Change::Checkpoint { .. } => 0,
         }
     }
 
@@ -57,15 +55,15 @@ impl Change {
     }
 
     /// Returns the version that a put or delete stores, and moves the value into it.
-    pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Option<Version> {
+    pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Version {
         let (content, content_type, receipt, expires_at) = match self {
             Change::Put { value, content_type, receipt, expires_at, .. } => {
                 (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
             }
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
-            Change::Op { .. } | Change::Checkpoint { .. } | Change::Retry(_) => return None,
+            Change::Op { .. } | Change::Checkpoint { .. } => unreachable!("a lattice has no versions"),
         };
-        Some(Version { content, stamp, content_type, request, receipt, expires_at, ancestry: None })
+        Version { content, stamp, content_type, request, receipt, expires_at, ancestry: None }
     }
 }
 
@@ -162,4 +160,11 @@ pub(super) fn of_operation(
         return Err(Problem::InvalidArgument { field: "extend_ttl", reason });
     }
     Ok(Change::Op { body, ttl_ms: time_to_live(cluster_view, target, ttl_ms)?, extend_ttl, query })
+}
+
+/// Fails if this node's clock is skewed.
+pub(super) fn check_clock(ctx: &mut StepContext, cluster_view: &ClusterView) -> Result<(), Problem> {
+    let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now) else { return Ok(()) };
+    ctx.counters.clock_refused += 1;
+    Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms })
 }

@@ -2,8 +2,8 @@
 //!
 //! `membership` owns the actor and its counter, and tracks when the actor is durable.
 
-use super::{AppliedWrite, Awaits, Write, write_back};
-use crate::base::id::{Dot, OpId};
+use super::{Write, write_back};
+use crate::base::id::Dot;
 use crate::base::mutant::mutant;
 use crate::base::ring::Ring;
 use crate::cluster::membership::Membership;
@@ -61,28 +61,12 @@ impl DotIssuer<'_> {
         Some(Issued { dot, previous, stamp })
     }
 
-    /// Issues a dot for an `lww` write, with a timestamp above everything that its client saw (R15).
-    pub(super) fn issue_for_register(
-        &mut self,
-        ctx: &mut StepContext,
-        write: &Write,
-    ) -> Result<Issued, Problem> {
-        let wall = self.membership.wall_time(ctx.now);
-        let seen = write.context.as_ref().and_then(|context| context.stamp).unwrap_or_default();
-        let after = if !mutant!(ctx, ClockAlone) { seen } else { Stamp::default() };
-        let buried = self.gc_markers.collected_stamp(&write.target);
-        let ago_ms = write.retry_of_ms_ago().filter(|_| !mutant!(ctx, RetryElsewhereTakesEffect));
-        // A retry is timestamped as of its first attempt, so that later writes still win over it.
-        let first_attempt = ago_ms
-            .map(|ago_ms| Stamp { millis: wall.0.saturating_sub(ago_ms), logical: 0 }.max(after.next()));
-        if first_attempt.is_some_and(|stamp| stamp <= buried) {
-            // The first attempt may have taken effect and been deleted since.
-            return Err(write.first_attempt_unknown());
+    /// Lets the membership learn from a client's context, which may name dots that the draft does not know.
+    pub(super) fn observe(&mut self, ctx: &mut StepContext, draft: &Draft, seen: &DotSet, known: &DotSet) {
+        match draft.destination {
+            Destination::Object => self.membership.observe(ctx, seen, known),
+            Destination::Hints(_) => self.membership.observe_all(ctx, seen),
         }
-        let dot = self.membership.issue_register_dot(ctx);
-        // The timestamp must also exceed that of a collected delete, which is no longer stored.
-        let stamp = self.membership.issue_stamp(wall, after.max(buried));
-        Ok(Issued { dot, previous: 0, stamp: first_attempt.map_or(stamp, |first| stamp.min(first)) })
     }
 }
 
@@ -130,17 +114,14 @@ impl Write {
         };
         if is_entitled { Ok(()) } else { Err(Problem::Stale { missing: Vec::new() }) }
     }
+}
 
-    /// Records that the write is in the draft's state, and will be replicated with it.
-    pub(super) fn attach_to(&mut self, draft: &mut Draft, op: OpId, applied_write: AppliedWrite) {
-        assert!(!self.has_dot(), "a write has one dot");
-        debug_assert!(
-            draft
-                .state()
-                .is_some_and(|state| state.covers(applied_write.issued.dot, applied_write.issued.stamp)),
-            "the state that replicas acknowledge covers the write's dot"
-        );
-        draft.unsent.push(op);
-        self.awaits = Awaits::Replicas { applied_write, replication: None };
+/// Returns what a client has seen after its write: its earlier context plus the write, but not what else the
+/// coordinator holds.
+pub(super) fn seen_after(ctx: &StepContext, mut seen: DotSet, known: &DotSet, issued: Issued) -> DotSet {
+    if mutant!(ctx, ContextClaimsUnseen) {
+        seen.join(known);
     }
+    seen.join(&issued.claim());
+    seen
 }

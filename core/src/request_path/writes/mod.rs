@@ -1,10 +1,11 @@
 //! The writes that this node coordinates: puts, deletes, operations, write-backs and lattice checkpoints.
 //!
 //! ```text
-//!   `begin` ─▶ (validate) ─▶ (`pre_read`) ─▶ `Action::Store` ┄▶ the replica lends the key's draft
-//!                                                                      │
-//!   reply (`outcome`) ◀─ W durable ◀─ `replication` ◀─ a dot (`apply`) ◀┘
+//!   Preparing ── a dot ─▶ Replicating ── W durable ─▶ (Counting) ─▶ reply
 //! ```
+//!
+//! Until a write has a dot, the module of its policy in `flows` decides each step, and `driver` performs it. The rest
+//! is the same in all policies.
 //!
 //! Every write gets exactly one outcome. Until it has a dot, it can be rejected with nothing stored. After
 //! that, the outcome is either W durable copies or
@@ -14,23 +15,17 @@
 mod ancestors;
 #[cfg(test)]
 mod ancestors_test;
-mod answer;
-mod apply;
-mod begin;
 mod change;
 mod condition;
+mod driver;
 #[cfg(test)]
 mod expiry_test;
+mod flows;
 mod issue;
 #[cfg(test)]
 mod lattice_test;
-mod merge;
-mod operation;
-mod operation_reads;
-mod outcome;
+mod mutants;
 mod pins;
-mod pre_read;
-mod race;
 mod relay;
 mod replication;
 #[cfg(test)]
@@ -40,27 +35,25 @@ mod write_back;
 
 pub(crate) use issue::DotIssuer;
 
-use crate::base::id::{Millis, NodeId, OpId, RequestId};
+use crate::base::id::{Dot, Millis, NodeId, OpId};
 use crate::base::ring::Primaries;
 use crate::cluster::conflict::LogEntry;
 use crate::model::quorum::Need;
 use crate::model::recent::Recent;
-use crate::model::request::{Acks, Level, QueryAnswer, Request};
+use crate::model::request::{Acks, Level, Problem, QueryAnswer, Request, WriteMerge};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, KeyState, Parent, RequestMark, Siblings};
+use crate::model::version::{Context, DotSet, EditId, KeyState, Parent, RequestMark, Siblings};
 use crate::request_path::admitted::Admitted;
+use crate::request_path::attempt::{Attempt, Found};
 use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Issued};
-use crate::runtime::step::{Actions, Component, Numbered, Tasks};
+use crate::runtime::step::{Actions, Numbered, Tasks};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
-use issue::LastDots;
-use merge::{Merge, MergeQueues};
-use operation_reads::OperationReads;
-use race::LocalRegisters;
+use driver::{Running, SharedReads, Task};
+use flows::Shared;
 use replication::Replication;
-use shown_values::ShownValues;
 use write_back::WriteBacks;
 
 /// The retry delay for a write that is shed.
@@ -77,7 +70,7 @@ pub(crate) enum Action {
     Store { write: OpId, target: Target, destination: Destination, needs_state: bool },
     /// Store markers of the local copy for these primaries, because no fallback replica has a hint for them.
     Mark(Target, Vec<NodeId>),
-    /// Write an entry to a keyspace's conflict log, then call [`Writes::merge_logged`].
+    /// Write an entry to a keyspace's conflict log, then call [`Writes::on_logged`].
     Log { write: OpId, keyspace: String, level: Level, entry: Box<LogEntry> },
 }
 
@@ -89,36 +82,21 @@ pub(crate) struct Displaced {
     pub(crate) deadline: Millis,
 }
 
-/// The write that a pending plugin call belongs to.
-enum Task {
-    Validate(OpId),
-    Merge(OpId),
-    /// The query of a retried operation, on a state with this time of expiry.
-    Answer(OpId, Option<Millis>),
-}
-
-impl crate::runtime::step::Task for Task {
-    const COMPONENT: Component = Component::Writes;
-}
-
 /// The state of all writes that this node coordinates.
 #[derive(Default)]
 pub(crate) struct Writes {
     // Boxed, because these are large and the map moves its values on insertion and removal.
-    writes: Numbered<OpId, Box<Write>>,
+    writes: Numbered<OpId, Box<Running>>,
     replications: Numbered<OpId, Box<Replication>>,
     recent: Recent,
-    last_dots: LastDots,
-    local_registers: LocalRegisters,
-    merge_queues: MergeQueues,
-    operation_reads: OperationReads,
+    shared_reads: SharedReads,
     tasks: Tasks<Task>,
-    pub(crate) shown_values: ShownValues,
+    pub(crate) shared: Shared,
     pub(crate) write_backs: WriteBacks,
     pub(crate) actions: Actions<Action>,
 }
 
-/// A write in progress.
+/// What the writes of all policies have.
 struct Write {
     /// The original request, and the retries that arrived while it was in progress.
     origins: Vec<Origin>,
@@ -130,9 +108,10 @@ struct Write {
     needed: u32,
     /// Whether fallback replicas count toward the quorum.
     sloppy: bool,
-    request_id: Option<RequestId>,
-    /// Distinguishes a retry from a different request with the same id.
-    fingerprint: u64,
+    /// `None` for an internal write.
+    attempt: Option<Attempt>,
+    /// The dot of an earlier attempt, once one is found. The write then only collects acknowledgements again.
+    earlier: Option<Issued>,
     /// The client's request, kept in case it must be routed again. `None` for an internal write.
     request: Option<Request>,
     /// What the client had seen, or `None` for a blind write.
@@ -140,35 +119,26 @@ struct Write {
     /// The condition of a conditional write.
     condition: Option<Condition>,
     change: Change,
-    /// Set for a put that may have to be merged before it is stored.
-    merge: Option<Box<Merge>>,
+    /// The id by which a document recognizes the write when it is sent again.
+    edit: Option<EditId>,
     /// In a keyspace that merges at write, the versions from which this node computed the value. Its state may lack
     /// them by the time that the value is stored: a newer version has arrived, or a write to its disk has failed.
     inputs: Option<Box<Siblings>>,
     deadline: Millis,
     /// The deadline in node uptime. No dot is issued after it.
     until_ms: u64,
+    details: ReplyDetails,
+}
+
+/// The parts of a reply that only some writes have.
+#[derive(Default)]
+struct ReplyDetails {
     /// Why the value could not be validated, if it was not.
     unvalidated: Option<String>,
     /// The answer to an operation's query.
     answer: Option<Box<QueryAnswer>>,
-    awaits: Awaits,
-}
-
-/// What a write is waiting for.
-enum Awaits {
-    /// The validation of its value, until this time.
-    Validation(Millis),
-    /// A pre-read of its key, or the key's draft.
-    Key,
-    /// The plugin, which applies an operation or answers its query.
-    Plugin,
-    /// A stage of its merge, until this time.
-    Merge(Millis),
-    /// Its quorum. The write has a dot, and `replication` is set once the state has been sent.
-    Replicas { applied_write: AppliedWrite, replication: Option<OpId> },
-    /// The read that counts the siblings of a conditional write after it has met its quorum (see `race`).
-    SiblingCount { applied_write: AppliedWrite, acks: Acks },
+    /// How a put was merged.
+    merge: Option<Box<WriteMerge>>,
 }
 
 /// What is known of a write once it has a dot.
@@ -178,22 +148,53 @@ struct AppliedWrite {
     seen: DotSet,
     /// What the client's next write descends from, if the keyspace keeps ancestors.
     parent: Option<Box<Parent>>,
+    /// Set if the write's version differs from what the client sent. Its next put requires this write.
+    requires: Option<Dot>,
     siblings: u32,
 }
 
+impl AppliedWrite {
+    fn new(issued: Issued, seen: DotSet, siblings: usize) -> AppliedWrite {
+        AppliedWrite { issued, seen, parent: None, requires: None, siblings: siblings as u32 }
+    }
+}
+
 impl Write {
-    fn has_dot(&self) -> bool {
-        matches!(self.awaits, Awaits::Replicas { .. } | Awaits::SiblingCount { .. })
+    /// Returns whether the client says that it has sent the write before.
+    fn is_retry(&self) -> bool {
+        self.attempt.is_some_and(|attempt| attempt.is_retry())
     }
 
-    /// For a retry, returns how long ago the first attempt was sent.
-    fn retry_of_ms_ago(&self) -> Option<u64> {
-        self.request.as_ref()?.retry_of_ms_ago
+    fn is_patch(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.operation.is_patch())
     }
 
     /// Returns the request mark to store with the version.
     fn mark(&self) -> Option<RequestMark> {
-        self.request_id.map(|id| RequestMark::new(id, self.fingerprint))
+        self.attempt.map(|attempt| attempt.mark())
+    }
+
+    fn find_in(&self, state: &KeyState) -> Found {
+        self.attempt.map_or(Found::New, |attempt| attempt.find(state))
+    }
+
+    /// Returns the dot of the earlier attempt that was found, if any. Fails if the write must not go on.
+    fn earlier_dot(&self, found: Found) -> Result<Option<Issued>, Problem> {
+        match found {
+            Found::New => Ok(None),
+            Found::Applied(issued) => Ok(Some(issued)),
+            Found::Reused(_) => Err(Problem::RequestIdReused),
+            Found::Unknown => Err(self.first_attempt_unknown()),
+        }
+    }
+
+    /// Returns the error for a retry when it is unknown whether the first attempt took effect.
+    fn first_attempt_unknown(&self) -> Problem {
+        Problem::forgotten(self.no_acks())
+    }
+
+    fn no_acks(&self) -> Acks {
+        Acks { needed: self.needed, ..Acks::default() }
     }
 
     /// Returns the dots that the client had seen.
@@ -216,14 +217,9 @@ impl Writes {
         self.writes.len()
     }
 
-    /// Removes a finished write.
-    fn remove(&mut self, op: OpId) -> Option<Box<Write>> {
-        self.writes.remove(&op).inspect(|write| self.local_registers.release(write))
-    }
-
     /// Returns the storage keys that are being written, or whose state may still be sent.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let replicated = self.replications.values().map(|replication| &replication.target.storage_key);
-        self.writes.values().map(|write| &write.target.storage_key).chain(replicated)
+        self.writes.values().map(|running| &running.write.target.storage_key).chain(replicated)
     }
 }

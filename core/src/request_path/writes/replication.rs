@@ -10,20 +10,20 @@
 //! `quorum` decides which acknowledgements count and which fallback replica is next. Primaries in other
 //! datacenters are reached through `relay`.
 
+use super::driver::{Running, State};
 use super::relay::Relays;
-use super::{Action, Awaits, Change, Displaced, Writes};
+use super::{Action, Displaced, Writes, mutants};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::WriteRole;
 use crate::model::quorum::write::{Answer, WriteQuorum};
-use crate::model::quorum::{Need, QuorumTracker, Requirement, Verdict};
+use crate::model::quorum::{QuorumTracker, Requirement, Verdict};
 use crate::model::request::Acks;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState, Siblings, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::Message;
 use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Draft};
 use crate::runtime::step::{StepContext, Timer};
 use std::borrow::Cow;
@@ -74,10 +74,13 @@ impl Writes {
         }
         let mut seen = DotSet::new();
         for op in &draft.unsent {
-            let write = self.writes.get(op)?;
-            let Awaits::Replicas { applied_write, .. } = &write.awaits else { return None };
+            let Running { write, state: State::Replicating { applied_write, .. } } =
+                &**self.writes.get(op)?
+            else {
+                return None;
+            };
             let has_context = !write.seen().is_empty() || applied_write.seen.first_attempts() > 0;
-            if has_context || matches!(write.change, Change::Retry(_)) {
+            if has_context || write.earlier.is_some() {
                 return None;
             }
             seen.join(&applied_write.issued.claim());
@@ -103,12 +106,16 @@ impl Writes {
         let (mut left_ms, mut trackers, mut awaits_remote) =
             (u64::MAX, Vec::with_capacity(writes.len()), false);
         for id in writes {
-            let Some(write) = self.writes.get_mut(id) else { continue };
-            let Awaits::Replicas { replication, .. } = &mut write.awaits else {
+            let Some(Running { write, state }) = self.writes.get_mut(id).map(Box::as_mut) else { continue };
+            let State::Replicating { replication, .. } = state else {
                 unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let (first, second) = requirements(ctx, cluster_view, target, write.need);
+            let first = cluster_view.requirement(target, write.need);
+            let first = mutants::requirement(ctx, cluster_view, write, first);
+            let second = cluster_view
+                .second_requirement(target, write.need)
+                .filter(|_| !mutant!(ctx, JoinWritesOldSetOnly));
             let is_remote = |it: &Requirement| it.primaries.iter().any(|node| cluster_view.is_remote(*node));
             awaits_remote |= is_remote(&first) || second.iter().any(is_remote);
             let mut tracker = QuorumTracker::of(first, second, write.sloppy);
@@ -206,17 +213,7 @@ impl Writes {
     /// routing otherwise. Each state in flight is sent again with the same dots, which clients do not notice.
     /// One that was only passed on is left to its coordinator.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) -> Vec<Displaced> {
-        let (own, mut displaced) = (ctx.config.node, Vec::new());
-        for (op, write) in self.writes.iter_mut() {
-            let former =
-                std::mem::replace(&mut write.primaries, cluster_view.primaries(&write.target).clone());
-            let stays_primary = former.contains(&own) && write.primaries.contains(&own);
-            let stays_fallback = former == write.primaries && !cluster_view.holds(own, &write.target);
-            let is_own = matches!(write.origins.first(), Some(Origin::Owner | Origin::Collection));
-            displaced
-                .extend((!write.has_dot() && (is_own || !(stays_primary || stays_fallback))).then_some(*op));
-        }
-        let displaced = displaced.into_iter().flat_map(|op| self.hand_back(ctx, cluster_view, op)).collect();
+        let displaced = self.displace(ctx, cluster_view);
         for (former, replication) in self.replications.take_all() {
             replication.clear_timers(ctx, former);
             let Replication { target, record, quorum, is_passed_on, .. } = *replication;
@@ -240,10 +237,8 @@ impl Writes {
     ) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         replication.relays.iter_mut().for_each(|relays| relays.acknowledged(cluster_view, node));
-        if mutant!(ctx, RelayAckIsAll) && cluster_view.is_remote(node) {
-            let beside =
-                replication.quorum.unheld().into_iter().filter(|it| !cluster_view.ring.are_remote(*it, node));
-            beside.for_each(|other| self.count_durable(ctx, cluster_view, op, other));
+        for other in mutants::acknowledged_with(ctx, cluster_view, &replication.quorum, node) {
+            self.count_durable(ctx, cluster_view, op, other);
         }
         self.count_durable(ctx, cluster_view, op, node);
         self.forget_if_over(ctx, op);
@@ -309,23 +304,6 @@ impl Writes {
         replication.clear_timers(ctx, op);
         self.replications.remove(&op);
     }
-}
-
-/// Returns what a write needs of its key's primaries, and of a second set while the key is moving.
-fn requirements(
-    ctx: &StepContext,
-    cluster_view: &ClusterView,
-    target: &Target,
-    need: Need,
-) -> (Requirement, Option<Requirement>) {
-    let mut first = cluster_view.requirement(target, need);
-    if mutant!(ctx, QuorumOfOwnView) {
-        let seen = cluster_view.count_reachable(&first.primaries).max(1) as usize;
-        first = Requirement::of_any(need.count.among(&first.primaries[..seen]), first.primaries);
-    } else if mutant!(ctx, RemoteCountsAsLocal) {
-        first = Requirement::of_any(first.needed, cluster_view.primaries(target).clone());
-    }
-    (first, cluster_view.second_requirement(target, need).filter(|_| !mutant!(ctx, JoinWritesOldSetOnly)))
 }
 
 /// The nodes to which a state of a key is replicated.

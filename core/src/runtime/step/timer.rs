@@ -11,10 +11,8 @@ pub(crate) enum Timer {
     /// An active key's plugin call timed out. This fires first, so that a request that waits for the call
     /// gets the reason.
     Plugin(OpId),
-    /// The validation of a put timed out.
-    Validate(OpId),
-    /// A stage of a merge at write times out.
-    Merge(OpId),
+    /// A step of a write timed out, such as its validation.
+    WriteStep(OpId),
     /// A write timed out.
     Write(OpId),
     /// A read timed out.

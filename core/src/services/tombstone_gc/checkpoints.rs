@@ -11,7 +11,7 @@
 //!
 //! Only the GC coordinator remembers which actors a checkpoint replaces. After a restart or a change of
 //! coordinator the key is checkpointed again, which costs a write and loses nothing. A failed checkpoint is
-//! retried with exponential backoff. `writes/operation` performs the write, and
+//! retried with exponential backoff. `writes/flows/lattice` performs the write, and
 //! `docs/decisions/lattice-retirement.md` explains why it is needed.
 
 use super::{Action, GcView, TombstoneGc, to_retire};

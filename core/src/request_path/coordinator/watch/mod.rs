@@ -19,15 +19,17 @@ mod subscriptions;
 #[cfg(test)]
 mod watch_test;
 
-use super::{Coordinator, RETRY_AFTER_MS, forward};
+use super::ranking::{SlowNodes, own_role, ranked_primaries};
+use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::request::{Level, Operation, Outcome, Problem, Request, Watch, WatchReply};
 use crate::model::storage_key;
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
+use crate::request_path::class::Class;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
@@ -155,18 +157,21 @@ fn overloaded() -> Problem {
 /// so that a load balancer does not cause a listing with each request.
 fn serving_node(
     cluster_view: &ClusterView,
+    slow_nodes: &SlowNodes,
     admitted: &Admitted,
     cursor: Option<&Cursor>,
-    protocol: Protocol,
+    operation: &Operation,
 ) -> Result<Option<NodeId>, Problem> {
-    let candidates = forward::candidates(cluster_view, admitted, false)?;
+    let (is_able, _) = own_role(cluster_view, admitted, false)?;
+    let class = Class::of(cluster_view, &admitted.target.entry, operation);
+    let candidates = (!is_able).then(|| ranked_primaries(cluster_view, slow_nodes, admitted, class, false));
     let own = cluster_view.config.node;
     let can_serve = |node: &NodeId| {
         matches!(admitted.origin, Origin::Client { .. })
             && *node != own
             && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
-            && cluster_view.speaks(*node, protocol)
+            && cluster_view.speaks(*node, operation.protocol())
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
     {
@@ -195,7 +200,8 @@ impl Coordinator {
             admitted.target.entry.id,
             &watch.cursor,
         );
-        let other = serving_node(cluster_view, &admitted, cursor.as_ref(), request.operation.protocol())?;
+        let other =
+            serving_node(cluster_view, &self.slow_nodes, &admitted, cursor.as_ref(), &request.operation)?;
         let (op, wait_ms) = (ctx.op(), u64::from(watch.wait_ms));
         let mut poll = Box::new(Poll {
             watched: Watched::new(&admitted.target.storage_key, &watch.sort),

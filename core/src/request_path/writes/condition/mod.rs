@@ -13,16 +13,21 @@
 //!
 //! With R + W > N, the check sees every write that was acknowledged before the request. Of two concurrent
 //! writes at one coordinator, one is rejected, and a datacenter normally has one coordinator for a key (see
-//! `coordinator::forward`). At different coordinators both may succeed, because replicas do not agree beforehand.
-//! They then become siblings, which a reply reports (see `race`). In an `lww`
-//! keyspace the later one wins.
+//! `coordinator::ranking`). At different coordinators both may succeed, because replicas do not agree beforehand.
+//!
+//! In an `lww` keyspace the later one then wins. Elsewhere they become siblings, so once W replicas hold a conditional
+//! write, its coordinator reads R replicas again. With R + W > N, the later of two such reads sees the other write, and
+//! at least one of the two replies counts more than one sibling.
 
-use super::Write;
+use super::driver::Read;
+use super::{AppliedWrite, Write};
 use crate::base::id::Millis;
 use crate::base::mutant::mutant;
+use crate::model::quorum::Count;
 use crate::model::request::{Basis, Problem};
-use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Version};
+use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Siblings};
 use crate::request_path::admitted::PreReadResult;
+use crate::request_path::attempt::Found;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 
@@ -71,9 +76,22 @@ impl Condition {
 }
 
 impl Write {
-    /// Returns whether this version was stored by the write's first attempt.
-    pub(super) fn has_stored(&self, version: &Version) -> bool {
-        version.request.is_some() && version.request == self.mark()
+    /// Returns the read that the write's condition needs, if it has one.
+    pub(super) fn read_for_condition(
+        &self,
+        ctx: &StepContext,
+        cluster_view: &ClusterView,
+    ) -> Result<Option<Read>, Problem> {
+        if self.condition.is_none() {
+            return Ok(None);
+        }
+        // The read times out just before the write would, so that the client gets the specific reason.
+        let mut read = Read::of_quorum(self, Millis(self.deadline.0.saturating_sub(1)).max(ctx.now));
+        if mutant!(ctx, ConditionOfOwnCopy) {
+            read.need.count = Count::Exactly(1);
+        }
+        read.check_possible(cluster_view, self)?;
+        Ok(Some(read))
     }
 
     /// Checks the condition against the result of the pre-read. Fails if fewer than R replicas replied.
@@ -86,7 +104,7 @@ impl Write {
         pre_read.quorum.clone()?;
         let found = &pre_read.state;
         // A retry of a write that took effect has already met its condition.
-        if self.is_known_in(found) {
+        if !matches!(self.find_in(found), Found::New) {
             return Ok(());
         }
         let has_read = self.context.is_some();
@@ -132,15 +150,15 @@ impl Write {
             context: cluster_view.context_token_for_state(&self.target, state, wall),
         })
     }
+}
 
-    /// Returns whether a state records the write's first attempt.
-    fn is_known_in(&self, found: &KeyState) -> bool {
-        match found {
-            KeyState::Causal(siblings) => self.request_id.is_some_and(|id| siblings.of_request(id).is_some()),
-            KeyState::Lww(register) => {
-                register.winner.as_ref().is_some_and(|(_, version)| self.has_stored(version))
-            }
-            KeyState::Lattice(_) | KeyState::Atomic(_) => false,
-        }
+impl AppliedWrite {
+    /// Counts the versions that a read after the write has found beside it.
+    pub(super) fn count_siblings(&mut self, found: &Siblings, now: Millis) {
+        // Versions with equal bytes count separately: two clients that take a lock often write the same value.
+        let concurrent = found.iter().filter(|(dot, version)| {
+            *dot != self.issued.dot && !self.seen.contains(*dot) && !version.is_expired(now)
+        });
+        self.siblings = self.siblings.max(1 + concurrent.count() as u32);
     }
 }

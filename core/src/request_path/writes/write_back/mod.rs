@@ -14,7 +14,7 @@
 
 mod sweep;
 
-use super::begin::at_majority;
+use super::driver::at_majority;
 use super::{Change, Write, Writes};
 use crate::base::id::{Dot, Millis, NodeId};
 use crate::base::mutant::mutant;
@@ -28,6 +28,7 @@ use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Admitted, PreReadResult};
+use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer, Timers};
@@ -294,7 +295,8 @@ impl Writes {
             ..Context::of_state(&pre_read.state, pre_read.viewed_at, shown)
         };
         let inputs = entry.settings.merge_at_write.then(|| Box::new(siblings.clone()));
-        self.begin_internal(ctx, cluster_view, Origin::Owner, pre_read.target, (context, inputs), change);
+        let admitted = at_majority(ctx, cluster_view, Origin::Owner, pre_read.target);
+        self.begin_internal(ctx, cluster_view, admitted, FlowKind::Plain, (context, inputs), change);
     }
 }
 

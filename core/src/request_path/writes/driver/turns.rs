@@ -2,15 +2,16 @@
 //!
 //! The queues hold only admitted requests, so admission control bounds them.
 
-use super::{Stage, Writes};
+use super::{Pending, Step, Writes};
 use crate::base::id::OpId;
+use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The puts that are being merged or wait for that, by storage key.
 #[derive(Default)]
-pub(in crate::request_path::writes) struct MergeQueues(BTreeMap<Bytes, Queue>);
+pub(crate) struct Turns(BTreeMap<Bytes, Queue>);
 
 #[derive(Default)]
 struct Queue {
@@ -20,13 +21,13 @@ struct Queue {
     finished: u64,
 }
 
-impl MergeQueues {
-    pub(super) fn is_idle(&self, storage_key: &Bytes) -> bool {
+impl Turns {
+    pub(crate) fn is_idle(&self, storage_key: &Bytes) -> bool {
         !self.0.contains_key(storage_key)
     }
 
     /// Adds a put to its key's queue, unless it is first already. Returns whether it has its turn.
-    pub(super) fn enter(&mut self, storage_key: &Bytes, op: OpId) -> bool {
+    pub(crate) fn enter(&mut self, storage_key: &Bytes, op: OpId) -> bool {
         let puts = &mut self.0.entry(storage_key.clone()).or_default().puts;
         if puts.front() != Some(&op) {
             puts.push_back(op);
@@ -38,14 +39,14 @@ impl MergeQueues {
         self.0.get(storage_key).map_or(0, |queue| queue.finished)
     }
 
-    pub(super) fn count_finished(&mut self, storage_key: &Bytes) {
+    pub(crate) fn count_finished(&mut self, storage_key: &Bytes) {
         if let Some(queue) = self.0.get_mut(storage_key) {
             queue.finished += 1;
         }
     }
 
     /// Removes a put. If it had its turn, returns the next one.
-    fn leave(&mut self, storage_key: &Bytes, op: OpId) -> Option<OpId> {
+    pub(super) fn leave(&mut self, storage_key: &Bytes, op: OpId) -> Option<OpId> {
         let puts = &mut self.0.get_mut(storage_key)?.puts;
         let position = puts.iter().position(|queued| *queued == op)?;
         puts.remove(position);
@@ -58,22 +59,24 @@ impl MergeQueues {
 }
 
 impl Writes {
-    /// Takes a put out of its key's queue, if it is in one, and starts the next.
-    pub(in crate::request_path::writes) fn leave_merge_queue(&mut self, ctx: &mut StepContext, op: OpId) {
-        let Some(write) = self.writes.get(&op) else { return };
-        let Some(merge) = &write.merge else { return };
-        let has_called = merge.work.as_ref().is_some_and(|work| work.has_called);
-        let Some(next) = self.merge_queues.leave(&write.target.storage_key, op) else { return };
-        let Some(waiting) = self.writes.get_mut(&next) else { return };
-        if !waiting.merge.as_ref().is_some_and(|merge| matches!(merge.stage, Stage::Queued { .. })) {
+    /// Starts the put that is next in its key's queue, after one that `has_called` the plugin or not.
+    pub(super) fn pass_turn(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        next: OpId,
+        has_called: bool,
+    ) {
+        let Some((_, waiting)) = self.writes.get_mut(&next).and_then(|it| it.preparing()) else { return };
+        if !matches!(waiting.pending, Pending::Turn { .. }) {
             // It has timed out, and leaves the queue once it is stored.
             return;
         }
         if has_called {
-            self.resume(ctx, next, Stage::Start);
+            self.perform(ctx, cluster_view, next, Step::Load);
         } else {
             // Actions run recursively, so a long queue of puts that need no plugin would overflow the stack.
-            waiting.wait_for(ctx, next, Stage::Start, 0);
+            waiting.wait_for(ctx, next, Pending::Key, Some(ctx.now));
         }
     }
 }

@@ -1,29 +1,22 @@
-//! Starts a write: recognizes retries, and has the keyspace's plugin validate the value.
-//!
-//! A put whose value the plugin does not validate in time is stored as *unvalidated*, unless its keyspace is
-//! configured to reject it (R7).
+//! Starts a write, unless this node is already running an earlier attempt of it.
 
-use super::change::{check_base, context_of, of_operation, time_to_live};
-use super::{Awaits, Change, Condition, Merge, RETRY_AFTER_MS, Task, Write, Writes};
-use crate::base::id::{ActorId, OpId, Ticket};
+use super::{Flow, Input, Pending, Preparing, Running, State, Write, Writes};
+use crate::base::id::ActorId;
 use crate::base::mutant::mutant;
-use crate::model::catalog::OnUnvalidated;
-use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::quorum::{Count, Scope};
 use crate::model::recent::{RecentWrite, recent_id};
 use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::target::Target;
 use crate::model::version::{Context, DotSet, Siblings};
-use crate::protocol::event::Effect;
 use crate::request_path::admitted::Admitted;
+use crate::request_path::attempt::Attempt;
+use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
+use crate::request_path::writes::change::{check_base, check_clock, context_of, of_operation, time_to_live};
+use crate::request_path::writes::{Change, Condition, RETRY_AFTER_MS, ReplyDetails};
 use crate::runtime::draft::Issued;
-use crate::runtime::plugin_calls::{key_info, plugin_failed, reason};
 use crate::runtime::step::{StepContext, Timer};
-
-/// The longest that a put waits for validation.
-const VALIDATION_MS_MAX: u64 = 1_000;
 
 impl Write {
     fn new(
@@ -46,33 +39,24 @@ impl Write {
             need,
             needed: required.needed,
             sloppy,
-            request_id: None,
-            fingerprint: change.fingerprint(),
+            attempt: None,
+            earlier: None,
             request: None,
             context,
             condition: None,
             change,
-            merge: None,
+            edit: None,
             inputs: None,
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
-            unvalidated: None,
-            answer: None,
-            awaits: Awaits::Key,
+            details: ReplyDetails::default(),
         }
     }
 }
 
-/// Fails if this node's clock is skewed.
-pub(super) fn check_clock(ctx: &mut StepContext, cluster_view: &ClusterView) -> Result<(), Problem> {
-    let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now) else { return Ok(()) };
-    ctx.counters.clock_refused += 1;
-    Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms })
-}
-
 /// Builds an internal request for a key that needs a majority of the primaries. A write-back counts only its
 /// own datacenter, so that each side of a network partition keeps resolving conflicts.
-pub(super) fn at_majority(
+pub(crate) fn at_majority(
     ctx: &StepContext,
     cluster_view: &ClusterView,
     origin: Origin,
@@ -92,9 +76,10 @@ impl Writes {
         cluster_view: &ClusterView,
         admitted: Admitted,
         request: Request,
+        kind: FlowKind,
     ) {
         let origin = admitted.origin;
-        if let Err(problem) = self.try_begin(ctx, cluster_view, admitted, request) {
+        if let Err(problem) = self.try_begin(ctx, cluster_view, admitted, request, kind) {
             origin.refuse(ctx, cluster_view, problem);
         }
     }
@@ -105,6 +90,7 @@ impl Writes {
         cluster_view: &ClusterView,
         admitted: Admitted,
         request: Request,
+        kind: FlowKind,
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
             Operation::Put { value, content_type, basis, request_id, ttl_ms, base, .. } => {
@@ -131,30 +117,30 @@ impl Writes {
             context_of(cluster_view, &admitted.target, &basis, &change, request.operation.is_patch())?;
         check_base(context.as_ref(), &change)?;
         ctx.counters.writes += 1;
+        let attempt = Attempt::new(&request, request_id, change.fingerprint());
         let mut write = Write {
-            request_id: Some(request_id),
+            attempt: Some(attempt),
             request: Some(request),
             condition: Condition::of(&basis, context.as_ref()),
             ..Write::new(ctx, cluster_view, admitted, context, change)
         };
-        write.merge = Merge::of(ctx, cluster_view, &write);
         let earlier = self.recent.get(recent_id(request_id, &write.target.storage_key));
         match earlier.filter(|_| !mutant!(ctx, RetryGetsNewDot)) {
-            Some(earlier) if earlier.fingerprint() != write.fingerprint => {
+            Some(earlier) if earlier.fingerprint() != attempt.fingerprint => {
                 return Err(Problem::RequestIdReused);
             }
             Some(RecentWrite::Writing { op, .. }) => {
                 if let Some(first) = self.writes.get_mut(&op) {
-                    first.origins.append(&mut write.origins);
+                    first.write.origins.append(&mut write.origins);
                     return Ok(());
                 }
             }
             Some(RecentWrite::Issued { dot, previous, stamp, .. }) => {
-                write.change = Change::Retry(Issued { dot, previous, stamp });
+                write.earlier = Some(Issued { dot, previous, stamp });
             }
             None => self.may_begin(ctx, cluster_view, &write)?,
         }
-        self.register(ctx, cluster_view, write);
+        self.register(ctx, cluster_view, write, kind);
         Ok(())
     }
 
@@ -189,140 +175,55 @@ impl Writes {
         actors: Vec<ActorId>,
         did: DotSet,
     ) {
+        let admitted = at_majority(ctx, cluster_view, Origin::Collection, target);
+        let change = Change::Checkpoint { actors, did };
         self.begin_internal(
             ctx,
             cluster_view,
-            Origin::Collection,
-            target,
+            admitted,
+            FlowKind::Lattice,
             (Context::default(), None),
-            Change::Checkpoint { actors, did },
+            change,
         );
     }
 
     /// Starts a write-back (R3) or checkpoint (R14), which is an ordinary write at a majority.
-    pub(super) fn begin_internal(
+    pub(in crate::request_path::writes) fn begin_internal(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
-        origin: Origin,
-        target: Target,
+        admitted: Admitted,
+        kind: FlowKind,
         (context, inputs): (Context, Option<Box<Siblings>>),
         change: Change,
     ) {
-        if !cluster_view.primaries(&target).contains(&ctx.config.node) {
-            // The membership changed during the plugin call.
-            return;
+        // The membership may have changed during the plugin call.
+        if cluster_view.primaries(&admitted.target).contains(&ctx.config.node) {
+            let write = Write::new(ctx, cluster_view, admitted, Some(context), change);
+            self.register(ctx, cluster_view, Write { inputs, ..write }, kind);
         }
-        let write = Write::new(
-            ctx,
-            cluster_view,
-            at_majority(ctx, cluster_view, origin, target),
-            Some(context),
-            change,
-        );
-        self.register(ctx, cluster_view, Write { inputs, ..write });
     }
 
-    /// Registers a write, and has the plugin validate a client's value if the keyspace has one.
-    fn register(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut write: Write) {
+    /// Registers a write, and starts its flow.
+    fn register(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, write: Write, kind: FlowKind) {
         let op = ctx.op();
-        if let Some(request_id) = write.request_id {
-            let recent = RecentWrite::Writing { op, fingerprint: write.fingerprint };
+        if let Some(attempt) = write.attempt {
+            let recent = RecentWrite::Writing { op, fingerprint: attempt.fingerprint };
             self.recent.set(
-                recent_id(request_id, &write.target.storage_key),
+                recent_id(attempt.id, &write.target.storage_key),
                 recent,
                 cluster_view.membership.running_ms(),
             );
         }
         ctx.set_timer(write.deadline, Timer::Write(op));
-        self.local_registers.track(&write);
-        if let Change::Put { value, receipt: None, .. } = &write.change
-            && let Some(plugin) = write.target.entry.settings.policy.plugin()
-            && !write.is_patch()
-        {
-            let until = ctx.now.after((write.deadline.since(ctx.now) / 3).clamp(1, VALIDATION_MS_MAX));
-            ctx.set_timer(until, Timer::Validate(op));
-            write.awaits = Awaits::Validation(until);
-            let call = PluginCall::Validate { key: key_info(&write.target), value: value.clone() };
-            let ticket = self.tasks.ticket(ctx, Task::Validate(op));
-            ctx.effects.push(Effect::Plugin { ticket, plugin: plugin.hash, call });
-            self.writes.insert(op, Box::new(write));
-        } else {
-            self.writes.insert(op, Box::new(write));
-            self.pre_read_or_store(ctx, cluster_view, op);
-        }
-    }
-
-    /// Handles the result of a write's plugin call.
-    pub(crate) fn plugin_done(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        ticket: Ticket,
-        answer: PluginAnswer,
-    ) {
-        match self.tasks.remove(ticket) {
-            Some(Task::Validate(op)) => self.validated(ctx, cluster_view, op, answer),
-            Some(Task::Merge(op)) => self.merge_answered(ctx, cluster_view, (op, ticket), answer),
-            Some(Task::Answer(op, expires_at)) => {
-                self.retry_answered(ctx, cluster_view, (op, expires_at), answer)
-            }
-            None => {}
-        }
-    }
-
-    /// Handles the timeout of a validation.
-    pub(crate) fn validation_timed_out(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        op: OpId,
-    ) {
-        self.validated(ctx, cluster_view, op, PluginAnswer::Failed("no answer in time".into()));
-    }
-
-    fn validated(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        op: OpId,
-        answer: PluginAnswer,
-    ) {
-        let Some(write) = self.writes.get_mut(&op) else { return };
-        let Awaits::Validation(until) = write.awaits else { return };
-        write.awaits = Awaits::Key;
-        ctx.clear_timer(until, Timer::Validate(op));
-        match write.accept_validation(ctx, answer) {
-            Ok(()) => self.pre_read_or_store(ctx, cluster_view, op),
-            Err(problem) => self.refuse(ctx, cluster_view, op, problem),
-        }
-    }
-}
-
-impl Write {
-    /// Records the result of validating the value. Fails if the put must be refused.
-    pub(super) fn accept_validation(
-        &mut self,
-        ctx: &mut StepContext,
-        answer: PluginAnswer,
-    ) -> Result<(), Problem> {
-        match answer {
-            PluginAnswer::Valid => {}
-            PluginAnswer::Rejected { kind, message } => {
-                return Err(Problem::InvalidValue { kind, reason: message });
-            }
-            // A plugin failure does not reject the write (R7), unless the keyspace is configured that way.
-            other => {
-                let reason = reason(other);
-                plugin_failed(ctx, &self.target.entry, format!("validate: {reason}"));
-                if self.target.entry.settings.on_unvalidated == OnUnvalidated::Refuse {
-                    let reason = format!("the value could not be validated: {reason}");
-                    return Err(Problem::plugin_failed(reason));
-                }
-                ctx.counters.unvalidated += 1;
-                self.unvalidated = Some(reason);
-            }
-        }
-        Ok(())
+        self.shared.local_registers.track(&write);
+        let preparing = Preparing {
+            flow: Flow::new(kind, &write),
+            pending: Pending::Key,
+            until: None,
+            has_called: false,
+        };
+        self.writes.insert(op, Box::new(Running { write, state: State::Preparing(preparing) }));
+        self.advance(ctx, cluster_view, op, Input::Start);
     }
 }

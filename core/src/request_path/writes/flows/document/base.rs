@@ -41,7 +41,7 @@ impl Write {
 
     /// Returns whether the base is missing, and the client should be asked for it.
     pub(super) fn must_ask_for_base(&self) -> bool {
-        let can_send = self.merge.as_ref().is_some_and(|merge| merge.options.can_send_base);
+        let can_send = self.merge_options().can_send_base;
         let has_one = matches!(self.parent(), Some(Parent { shown: Shown::Value(_), .. }));
         self.base() == Base::Lost && (self.is_patch() || (can_send && has_one))
     }

@@ -11,8 +11,7 @@
 //! claim (R14). For a replicated type, the plugin first folds in the data that it kept per dead actor. A
 //! failed checkpoint stores nothing, and the GC coordinator retries it.
 
-use super::apply::check_operand_limit;
-use super::{AppliedWrite, Awaits, Change, DotIssuer, Write, Writes};
+use super::{AppliedWrite, Change, Commit, CommitContext, Lattice, Write, check_operand_limit};
 use crate::base::id::{Millis, OpId};
 use crate::cluster::metadata::MetadataService;
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation, World};
@@ -22,7 +21,8 @@ use crate::model::version::expiry::later_expiry;
 use crate::model::version::{
     DotSet, EffectiveStatus, Fragment, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus,
 };
-use crate::runtime::draft::{Applying, Attempt, Draft, Issued};
+use crate::request_path::writes::DotIssuer;
+use crate::runtime::draft::{Applying, Draft, Issued, OperationStep};
 use crate::runtime::plugin_calls::{cause, key_info, plugin_failed, reason, within_limit};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -31,33 +31,19 @@ use bytes::Bytes;
 /// is too large, because it must leave room for replicas that have diverged.
 const FITS_QUERY: Bytes = Bytes::from_static(b"?fits");
 
-impl Writes {
-    /// Tries to start an operation or checkpoint, now that the plugin is free.
-    pub(crate) fn attempt(
+impl Lattice {
+    /// Issues the write's dot, and returns its plugin call.
+    pub(crate) fn start_call(
         &mut self,
-        ctx: &mut StepContext,
-        issuer: &mut DotIssuer,
-        draft: &mut Draft,
+        cx: &mut CommitContext,
         op: OpId,
-    ) -> Attempt {
-        self.prepare_call(ctx, issuer, draft, op).unwrap_or_else(|problem| {
-            self.refuse(ctx, &issuer.cluster_view(), op, problem);
-            Attempt::Over
-        })
-    }
-
-    fn prepare_call(
-        &mut self,
-        ctx: &mut StepContext,
-        issuer: &mut DotIssuer,
-        draft: &mut Draft,
-        op: OpId,
-    ) -> Result<Attempt, Problem> {
-        let Some(write) = self.writes.get_mut(&op) else { return Ok(Attempt::Over) };
-        debug_assert!(matches!(write.awaits, Awaits::Plugin), "only a write that needs the plugin calls it");
+    ) -> Result<Commit<OperationStep>, Problem> {
+        let CommitContext { ctx, issuer, shared, write, draft } = cx;
         write.may_take_effect(ctx, &issuer.cluster_view())?;
         let wall = issuer.membership.wall_time(ctx.now);
-        let Some(live) = draft.live_fragments(wall, ctx) else { return Ok(Attempt::Over) };
+        let Some(live) = draft.live_fragments(wall, ctx) else {
+            return Ok(Commit::Needs(OperationStep::Over));
+        };
         let (known, epoch) = (live.seen(), draft.target.entry.epoch);
         match &write.change {
             Change::Op { body, .. } => check_operand_limit(&issuer.cluster_view(), draft, &live, body.len())?,
@@ -71,16 +57,16 @@ impl Writes {
             Change::Put { .. } => {
                 if live.iter().any(|it| it.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated)
                 {
-                    return Ok(Attempt::JoinFirst);
+                    return Ok(Commit::Needs(OperationStep::JoinFirst));
                 }
             }
-            Change::Delete { .. } | Change::Retry(_) => return Ok(Attempt::Over),
+            Change::Delete { .. } => return Ok(Commit::Needs(OperationStep::Over)),
         }
         if live.valid().count() > 1 {
-            return Ok(Attempt::JoinFirst);
+            return Ok(Commit::Needs(OperationStep::JoinFirst));
         }
-        let Some(issued) = issuer.issue(ctx, &mut self.last_dots, draft, &known) else {
-            return Ok(Attempt::NoDot);
+        let Some(issued) = issuer.issue(ctx, &mut shared.last_dots, draft, &known) else {
+            return Ok(Commit::Needs(OperationStep::NoDot));
         };
         // The write's timestamp may be ahead of the clock, and will be the state's.
         let time = live.time(wall).max(Millis(issued.stamp.millis));
@@ -101,7 +87,7 @@ impl Writes {
                 let is_built_in = is_built_in(issuer.metadata_service, &draft.target);
                 PluginCall::Apply { key, state, operation: write.operation(body, issued, shown, is_built_in) }
             }
-            (Change::Put { value, .. }, _) if write.unvalidated.is_some() => {
+            (Change::Put { value, .. }, _) if write.details.unvalidated.is_some() => {
                 PluginCall::Validate { key, value: value.clone() }
             }
             (Change::Put { value, .. }, Some(state)) => {
@@ -116,55 +102,34 @@ impl Writes {
             // checkpointed unchanged.
             (change, state) => {
                 let value = if let Change::Put { value, .. } = change { Some(value.clone()) } else { state };
-                if let Some(value) = value {
-                    write.put_result(issuer, draft, &applying, applying.result_of(value, epoch));
-                }
-                return Ok(Attempt::Over);
+                let Some(value) = value else { return Ok(Commit::Needs(OperationStep::Over)) };
+                return Ok(Commit::Done(write.put_result(
+                    issuer,
+                    draft,
+                    &applying,
+                    applying.result_of(value, epoch),
+                )));
             }
         };
-        Ok(Attempt::Call(Box::new(applying), Box::new(call)))
+        Ok(Commit::Needs(OperationStep::Call(Box::new(applying), Box::new(call))))
     }
 
     /// Applies the plugin's answer, which was computed under policy `epoch`.
-    pub(crate) fn on_operation_result(
+    pub(crate) fn end_call(
         &mut self,
-        ctx: &mut StepContext,
-        issuer: &mut DotIssuer,
-        draft: &mut Draft,
+        cx: &mut CommitContext,
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
-    ) -> Attempt {
-        self.apply_result(ctx, issuer, draft, applying, epoch, answer).unwrap_or_else(|problem| {
-            fill(draft, &applying.issued);
-            self.refuse(ctx, &issuer.cluster_view(), applying.op, problem);
-            Attempt::Over
-        })
-    }
-
-    fn apply_result(
-        &mut self,
-        ctx: &mut StepContext,
-        issuer: &mut DotIssuer,
-        draft: &mut Draft,
-        applying: &Applying,
-        epoch: u64,
-        answer: PluginAnswer,
-    ) -> Result<Attempt, Problem> {
-        if matches!(answer, PluginAnswer::Valid) {
-            let write = self.writes.get_mut(&applying.op).ok_or(Problem::Late)?;
-            if write.unvalidated.take().is_some() {
-                fill(draft, &applying.issued);
-                return Ok(Attempt::Again);
-            }
+    ) -> Result<Commit<OperationStep>, Problem> {
+        let CommitContext { ctx, issuer, write, draft, .. } = cx;
+        if matches!(answer, PluginAnswer::Valid) && write.details.unvalidated.take().is_some() {
+            return Ok(Commit::Needs(OperationStep::Again));
         }
         let (result, query_answer) = match &applying.result {
             Some(result) => (result.clone(), Some(answer)),
             None => (applying.result_of(value_of(ctx, &draft.target, answer)?, epoch), None),
         };
-        // If the write timed out meanwhile, its client was told that nothing was stored.
-        let write = self.writes.get_mut(&applying.op).ok_or(Problem::Late)?;
-        debug_assert!(matches!(write.awaits, Awaits::Plugin), "the plugin answers a write that waits for it");
         write.may_take_effect(ctx, &issuer.cluster_view())?;
         let is_put = matches!(write.change, Change::Put { .. });
         let query_answer = match query_answer {
@@ -173,25 +138,23 @@ impl Writes {
             None => None,
         };
         let Some(live) = draft.live_fragments(issuer.membership.wall_time(ctx.now), ctx) else {
-            return Ok(Attempt::Again);
+            return Ok(Commit::Needs(OperationStep::Again));
         };
         if write.change.is_outdated(&live, applying, &result, epoch) {
             if let Change::Checkpoint { .. } = write.change {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
-            fill(draft, &applying.issued);
-            return Ok(Attempt::Again);
+            return Ok(Commit::Needs(OperationStep::Again));
         }
-        write.answer = query_answer;
+        write.details.answer = query_answer;
         let is_limited = ctx.config.is_limited_by_content(&draft.target.entry.settings.policy);
         let may_not_fit = is_put && is_limited && applying.result.is_none();
         if let Some(path) = write.unanswered_query().or(may_not_fit.then_some(FITS_QUERY)) {
             let call = PluginCall::Query { key: key_info(&draft.target), state: result.value.clone(), path };
             let applying = Applying { result: Some(result), ..applying.clone() };
-            return Ok(Attempt::Call(Box::new(applying), Box::new(call)));
+            return Ok(Commit::Needs(OperationStep::Call(Box::new(applying), Box::new(call))));
         }
-        write.put_result(issuer, draft, applying, result);
-        Ok(Attempt::Over)
+        Ok(Commit::Done(write.put_result(issuer, draft, applying, result)))
     }
 }
 
@@ -212,7 +175,7 @@ impl Change {
         let (own, extends) = match *self {
             Change::Op { ttl_ms, extend_ttl, .. } => (ttl_ms.map(|ttl_ms| time.after(ttl_ms)), extend_ttl),
             Change::Put { expires_at, .. } => (expires_at.map(|at| at.after(time.since(wall))), true),
-            Change::Checkpoint { .. } | Change::Delete { .. } | Change::Retry(_) => (None, false),
+            Change::Checkpoint { .. } | Change::Delete { .. } => (None, false),
         };
         match base {
             None => own,
@@ -244,7 +207,7 @@ impl Write {
     ) -> PluginOperation {
         let Issued { dot, previous, stamp } = issued;
         // A replicated type stores ids to recognise retries, and an assigned id has none.
-        let retried_by = self.request_id.filter(|id| !id.is_assigned());
+        let retried_by = self.attempt.map(|attempt| attempt.id).filter(|id| !id.is_assigned());
         let op_id = retried_by.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
         // A value can hold dots that no context names: those of an imported state, and of retired
         // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
@@ -266,8 +229,10 @@ impl Write {
         draft: &mut Draft,
         applying: &Applying,
         value: FragmentValue,
-    ) {
-        let Some(KeyState::Lattice(fragments)) = draft.state_mut() else { return };
+    ) -> AppliedWrite {
+        let Some(KeyState::Lattice(fragments)) = draft.state_mut() else {
+            unreachable!("a keyspace has one kind")
+        };
         let issued @ Issued { dot, previous, stamp } = applying.issued;
         // The client of a put has not seen the value that it was merged into.
         let mut seen = if let Change::Put { .. } = self.change { self.seen() } else { fragments.seen() };
@@ -279,9 +244,9 @@ impl Write {
             }
             (_, base) => fragments.applied(base, dot, previous, stamp, value),
         }
-        let siblings = fragments.len() as u32;
+        let siblings = fragments.len();
         draft.changed(None);
-        self.attach_to(draft, applying.op, AppliedWrite { issued, seen, siblings, parent: None });
+        AppliedWrite::new(issued, seen, siblings)
     }
 }
 
@@ -321,7 +286,11 @@ fn is_built_in(metadata_service: &MetadataService, target: &Target) -> bool {
 }
 
 /// Returns the state after an operation, or the error for the client.
-fn value_of(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Result<Bytes, Problem> {
+pub(crate) fn value_of(
+    ctx: &mut StepContext,
+    target: &Target,
+    answer: PluginAnswer,
+) -> Result<Bytes, Problem> {
     match within_limit(answer) {
         PluginAnswer::Value(value) => Ok(value),
         PluginAnswer::Rejected { kind, message } => Err(Problem::InvalidValue { kind, reason: message }),
@@ -346,7 +315,7 @@ fn check_fit(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Re
 
 /// Marks the dot of an abandoned operation as removed if later dots were issued. Otherwise it would remain a
 /// gap in every context.
-fn fill(draft: &mut Draft, issued: &Issued) {
+pub(crate) fn release_dot(draft: &mut Draft, issued: &Issued) {
     if let Some(KeyState::Lattice(fragments)) = draft.state_mut()
         && fragments.seen().last(issued.dot.actor) > issued.dot.counter
     {

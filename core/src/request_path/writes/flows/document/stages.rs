@@ -22,7 +22,6 @@ pub(super) struct Work {
     is_behind: bool,
     /// Whether the client has seen all live versions.
     pub(super) has_seen_all: bool,
-    pub(super) has_called: bool,
     /// The inputs of the next or current join or merge.
     conflict: Option<Conflict>,
     /// The value that a reader of `state` gets, once its versions are joined.
@@ -62,7 +61,6 @@ impl Work {
             wall,
             is_behind,
             has_seen_all: versions.iter().flat_map(|version| &version.dots).all(|dot| seen.contains(*dot)),
-            has_called: false,
             current: versions.into_iter().find(|version| version.content.is_some()),
             conflict,
             unlogged: Vec::new(),
@@ -136,7 +134,7 @@ impl Merger<'_> {
 
     /// Finds the client's new value, now that the current one is known.
     fn edit(&mut self) -> Result<Next, Problem> {
-        let patch = self.write.merge.as_ref().and_then(|merge| merge.options.patch);
+        let patch = self.write.merge_options().patch;
         if patch.is_some() && self.write.parent().is_none() {
             // A fallback replica may know nothing of the document, and would create a second one.
             let is_primary = self.write.primaries.contains(&self.cluster_view.config.node);
@@ -247,9 +245,7 @@ impl Merger<'_> {
         let answer = Answer::Value { value: merged, content_type: content_type.clone() };
         self.log_if_lossy(answer, Some(report.clone()));
         self.descend_from_current();
-        if let Some(merge) = &mut self.write.merge {
-            merge.result = Some(WriteMerge { report, ..WriteMerge::default() });
-        }
+        self.write.details.merge = Some(Box::new(WriteMerge { report, ..WriteMerge::default() }));
         Ok(Next::Log)
     }
 
@@ -267,7 +263,7 @@ impl Merger<'_> {
     }
 
     fn check_overlap(&self, overlaps: bool) -> Result<(), Problem> {
-        let refuses = self.write.merge.as_ref().is_some_and(|merge| merge.options.refuse_overlap);
+        let refuses = self.write.merge_options().refuse_overlap;
         if overlaps && refuses && !mutant!(self.cluster_view.config, OverlapAccepted) {
             return Err(self.work.changed(self.cluster_view, self.write));
         }

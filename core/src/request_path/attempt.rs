@@ -1,0 +1,103 @@
+//! One attempt of a client's write, and how it finds an earlier attempt of the same write (R19).
+
+use crate::base::id::{Dot, Millis, RequestId};
+use crate::model::request::Request;
+use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_MAX, Stamp};
+use crate::runtime::draft::Issued;
+
+/// What identifies a client's write, and what its client knows of earlier attempts.
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt {
+    pub(crate) id: RequestId,
+    /// Distinguishes a retry from a different request with the same id.
+    pub(crate) fingerprint: u64,
+    /// Whether the client may have sent the write before, at a known time or not.
+    pub(crate) may_be_retry: bool,
+    retry_of_ms_ago: Option<u64>,
+}
+
+/// What a key's state says of a write.
+#[derive(Clone, Copy)]
+pub(crate) enum Found {
+    /// It has no record of the write.
+    New,
+    /// The version with this dot contains the write.
+    Applied(Issued),
+    /// A different write with the same id got this dot.
+    Reused(Issued),
+    /// It may have forgotten the first attempt.
+    Unknown,
+}
+
+impl Attempt {
+    pub(crate) fn new(request: &Request, id: RequestId, fingerprint: u64) -> Attempt {
+        let retry_of_ms_ago = request.retry_of_ms_ago;
+        Attempt {
+            id,
+            fingerprint,
+            may_be_retry: request.may_be_retry || retry_of_ms_ago.is_some(),
+            retry_of_ms_ago,
+        }
+    }
+
+    /// Returns the mark that is stored with the write.
+    pub(crate) fn mark(&self) -> RequestMark {
+        RequestMark::new(self.id, self.fingerprint)
+    }
+
+    /// Returns whether the client says that it has sent the write before.
+    pub(crate) fn is_retry(&self) -> bool {
+        self.retry_of_ms_ago.is_some()
+    }
+
+    /// For a retry that was sent at the wall-clock time `sent_at`, returns the time of the first attempt.
+    pub(crate) fn first_sent_at(&self, sent_at: Millis) -> Option<Millis> {
+        Some(Millis(sent_at.0.saturating_sub(self.retry_of_ms_ago?)))
+    }
+
+    /// Looks for the write's mark in a state.
+    pub(crate) fn find(&self, state: &KeyState) -> Found {
+        match state {
+            KeyState::Causal(siblings) => {
+                let Some(Done { stamp, dot, request }) = siblings.of_request(self.id) else {
+                    return Found::New;
+                };
+                if request == self.mark() || request == self.mark().of_retry() {
+                    Found::Applied(of_sibling(dot, stamp))
+                } else {
+                    Found::Reused(of_sibling(dot, stamp))
+                }
+            }
+            KeyState::Lww(register) => match &register.winner {
+                Some((dot, version)) if version.request == Some(self.mark()) => {
+                    Found::Applied(Issued { dot: *dot, previous: 0, stamp: version.stamp })
+                }
+                _ => Found::New,
+            },
+            // A replicated type keeps its ids in its value, and a proposer searches the history of an atomic key.
+            KeyState::Lattice(_) | KeyState::Atomic(_) => Found::New,
+        }
+    }
+
+    /// Looks for the write's edit in the live versions of a document, which remember it far longer than its mark.
+    pub(crate) fn find_edit(&self, edit: EditId, pasts: &[Past], wall: Millis) -> Found {
+        for past in pasts.iter().filter(|past| past.edits.contains(edit)) {
+            let version = &past.ancestors()[0];
+            if let Some(dot) = version.dot {
+                return Found::Applied(of_sibling(dot, version.stamp));
+            }
+        }
+        let Some(first_sent_at) = self.first_sent_at(wall) else { return Found::New };
+        let earliest = Millis(first_sent_at.0.saturating_sub(SKEW_MS_MAX));
+        if pasts.iter().any(|past| past.edits.may_have_evicted(earliest)) {
+            Found::Unknown
+        } else {
+            Found::New
+        }
+    }
+}
+
+/// Siblings are looked up by their dot, so the span need not be the exact one.
+fn of_sibling(dot: Dot, stamp: Stamp) -> Issued {
+    Issued { dot, previous: dot.counter - 1, stamp }
+}

@@ -1,0 +1,69 @@
+//! Classifies a request for one key, once: which code serves it, and how many nodes may coordinate it at a time.
+
+use crate::base::mutant::mutant;
+use crate::model::catalog::KeyspaceEntry;
+use crate::model::request::{Basis, OPERATION_BYTES_MAX, Operation};
+use crate::model::version::Kind;
+use crate::request_path::cluster_view::ClusterView;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Class {
+    /// The flow that a write takes, or `None` for an atomic key, whose proposer serves all of its requests.
+    pub(crate) flow: Option<FlowKind>,
+    pub(crate) coordinators: Coordinators,
+}
+
+/// The modules of `writes::flows`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FlowKind {
+    Plain,
+    Register,
+    Document,
+    Lattice,
+}
+
+/// How many nodes should coordinate the concurrent requests of a key. Nothing is lost if a failure leads to more: their
+/// versions are joined later (R23) or become siblings, and Paxos orders their rounds (R24).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coordinators {
+    Any,
+    OnePerDatacenter,
+    One,
+}
+
+impl Class {
+    pub(crate) fn of(cluster_view: &ClusterView, entry: &KeyspaceEntry, operation: &Operation) -> Class {
+        let policy = &entry.settings.policy;
+        let (flow, is_ordered) = match (policy.kind(), operation) {
+            // The rounds of several proposers would outbid each other.
+            (Kind::Atomic, _) => return Class { flow: None, coordinators: Coordinators::One },
+            // With several coordinators, every replica would have to merge their whole states after each operation.
+            (Kind::Lattice, Operation::Apply { .. }) => (FlowKind::Lattice, true),
+            // Only a coordinator that has all large puts can refuse the one that would make the value too large.
+            (Kind::Lattice, Operation::Put { value, .. }) => (
+                FlowKind::Lattice,
+                value.len() > OPERATION_BYTES_MAX || cluster_view.config.is_limited_by_content(policy),
+            ),
+            (Kind::Lattice, _) => (FlowKind::Lattice, false),
+            (Kind::Lww, _) => (FlowKind::Register, false),
+            (Kind::Causal, _) if !operation.is_write() || !cluster_view.merges_at_write(entry) => {
+                (FlowKind::Plain, false)
+            }
+            // Puts that meet at one node are merged before their clients are answered.
+            (Kind::Causal, Operation::Put { basis, .. }) if *basis != Basis::Blind => {
+                (FlowKind::Document, true)
+            }
+            (Kind::Causal, _) => (FlowKind::Plain, true),
+        };
+        // Of two conditional writes that meet at one node, one fails.
+        let is_conditional = matches!(
+            operation,
+            Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
+        );
+        let must_meet = is_ordered || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere));
+        Class {
+            flow: Some(flow),
+            coordinators: if must_meet { Coordinators::OnePerDatacenter } else { Coordinators::Any },
+        }
+    }
+}

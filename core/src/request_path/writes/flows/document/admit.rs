@@ -1,0 +1,94 @@
+//! Compares a put with its key's state, and decides whether it must be merged.
+
+use super::stages::Work;
+use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline};
+use crate::base::mutant::mutant;
+use crate::model::request::Problem;
+use crate::model::version::{Context, KeyState, Lineage, Past, Siblings};
+
+impl Document {
+    /// Starts the merge of a put, if it needs one.
+    pub(super) fn admit(
+        &mut self,
+        cx: &mut FlowContext,
+        state: &KeyState,
+        has_read: bool,
+    ) -> Result<Step, Problem> {
+        let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
+        if cx.shared.turns.is_idle(&cx.write.target.storage_key) && cx.write.is_up_to_date(siblings) {
+            // If the put has to wait for a dot, it is compared again.
+            self.stage = Stage::Admitting { has_read };
+            return Ok(Step::Commit);
+        }
+        self.stage = Stage::Admitting { has_read: true };
+        let is_behind = cx.write.has_seen_more_than(siblings) && !mutant!(cx.ctx, MergesWhenBehind);
+        if !has_read && let Some(read) = catch_up(cx, is_behind) {
+            return Ok(Step::Read(read));
+        }
+        let wall = cx.wall();
+        let mut pasts = Vec::new();
+        for (dot, version) in siblings.iter().filter(|(_, version)| !version.is_gone(wall)) {
+            pasts.push(Past::of(*dot, version));
+        }
+        // The base is looked up before the put waits, because earlier puts may evict it.
+        cx.write.find_base(&mut cx.shared.shown_values, &mut pasts);
+        if !cx.shared.turns.enter(&cx.write.target.storage_key, cx.op) {
+            return Ok(Step::AwaitTurn(step_deadline(cx)));
+        }
+        cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
+        let work = Work::new(cx.ctx, cx.write, state, wall, is_behind);
+        let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
+        if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
+            && let Some(issued) = cx.write.earlier_dot(attempt.find_edit(edit, &pasts, wall))?
+        {
+            if cx.write.merge_options().refuse_overlap {
+                // Another client made the same change. A retry would have been recognized by its request id.
+                return Err(work.changed(cx.cluster_view, cx.write));
+            }
+            return Ok(Step::Resend(issued));
+        }
+        cx.write.inputs = Some(Box::new(siblings.clone()));
+        self.run_stage(cx, Box::new(work), |merger, _| merger.join())
+    }
+}
+
+/// Returns the read that fetches what this node lacks, if the put needs one. A put that cannot catch up is stored as a
+/// sibling.
+fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
+    // A patch must edit the latest value, and a retry must find its first attempt.
+    if !(is_behind || cx.write.is_patch() || cx.write.is_retry()) {
+        return None;
+    }
+    let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
+    read.check_possible(cx.cluster_view, cx.write).ok()?;
+    let at_least = cx.write.context.as_ref().filter(|_| is_behind).map(Context::required).unwrap_or_default();
+    Some(Read { at_least, ..read })
+}
+
+impl Write {
+    /// Returns whether this is a put whose client had exactly the stored version, which is the usual case.
+    fn is_up_to_date(&self, siblings: &Siblings) -> bool {
+        let Some(context) = self.context.as_ref().filter(|_| !self.is_patch()) else { return false };
+        match (siblings.iter().next(), &context.parent) {
+            (None, None) => context.requires.is_none(),
+            (Some((dot, version)), Some(parent)) => {
+                siblings.len() == 1
+                    && context.seen.contains(*dot)
+                    && parent.lineage == Lineage::of_version(*dot, version)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether the client's value has edits that these versions lack. A merge would take them for removals.
+    fn has_seen_more_than(&self, siblings: &Siblings) -> bool {
+        let Some(context) = &self.context else { return false };
+        if let Some(parent) = &context.parent {
+            let current = Lineage::of_siblings(siblings);
+            if parent.lineage.intersection(&current).is_some() {
+                return !parent.lineage.within(&current);
+            }
+        }
+        !context.required().within(siblings.seen())
+    }
+}

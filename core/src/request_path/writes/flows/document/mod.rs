@@ -1,0 +1,225 @@
+//! Merging at write: the coordinator merges a put with the key's current value, and stores one version (R23).
+//!
+//! ```text
+//!   `admit`  nothing to merge? ─▶ catch up ─▶ wait for the key's turn ─▶ a resend?
+//!   `stages` join the siblings ─▶ (patch, validate) ─▶ merge ─▶ log what was discarded
+//! ```
+//!
+//! The result is stored as an ordinary put, as if by a client that had read the state from which it was made. A
+//! version that arrives meanwhile therefore stays a sibling. A put that cannot be merged is stored unchanged, as a
+//! sibling, which reads and later puts replay.
+
+mod admit;
+mod base;
+mod stages;
+
+use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
+use crate::base::id::Millis;
+use crate::base::mutant::mutant;
+use crate::cluster::conflict::{EntryId, LogEntry};
+use crate::model::plugin::PluginAnswer;
+use crate::model::request::{MergeOptions, Operation, Problem, Request, WriteMerge};
+use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
+use crate::request_path::writes::RETRY_AFTER_MS;
+use crate::runtime::plugin_calls::count_report;
+use crate::runtime::step::StepContext;
+use stages::{Merger, Next, Work};
+
+/// The state of a put that may have to be merged.
+pub(crate) struct Document {
+    /// What the client had seen. A merge replaces the write's own context.
+    client_seen: DotSet,
+    stage: Stage,
+}
+
+enum Stage {
+    /// The put waits for its key's draft or its turn. It reads other replicas at most once.
+    Admitting {
+        has_read: bool,
+    },
+    Calling(Call, Box<Work>),
+    /// It waits for the conflict log. These entries are still to be written, the last one first.
+    Logging(Vec<LogEntry>),
+    /// It is stored as it now is.
+    Ready,
+}
+
+/// The purpose of a plugin call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Call {
+    Join,
+    Patch,
+    Validate,
+    Merge,
+}
+
+impl Document {
+    pub(super) fn new(write: &Write) -> Document {
+        Document {
+            client_seen: write.seen(),
+            stage: Stage::Admitting { has_read: write.condition.is_some() },
+        }
+    }
+
+    pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
+        if let Input::Start = input {
+            cx.write.edit = edit_id(cx);
+        }
+        match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
+            (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),
+            // If the plugin works, more siblings would only make each merge slower.
+            (_, Input::TurnMissed { is_busy }) if is_busy || cx.write.is_patch() => {
+                cx.ctx.counters.shed += 1;
+                Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS })
+            }
+            (_, Input::TurnMissed { .. }) => self.store_unmerged(cx),
+            (Stage::Calling(call, work), Input::Answered(answer)) => {
+                if let PluginAnswer::Keep { value, .. } | PluginAnswer::Value(value) = &answer {
+                    cx.shared.turns.count_finished(&cx.write.target.storage_key);
+                    // Readers are about to get this value.
+                    cx.shared.shown_values.insert(Shown::of(Some(value)), value);
+                }
+                self.run_stage(cx, work, |merger, ctx| merger.answered(ctx, call, answer))
+            }
+            (Stage::Logging(unlogged), Input::Logged(id)) => Ok(self.logged(cx, unlogged, id)),
+            // Before and after its merge, this is a plain write.
+            (stage, input) => {
+                self.stage = stage;
+                plain::step(cx, input)
+            }
+        }
+    }
+
+    fn run_stage(
+        &mut self,
+        cx: &mut FlowContext,
+        mut work: Box<Work>,
+        stage: impl FnOnce(&mut Merger, &mut StepContext) -> Result<Next, Problem>,
+    ) -> Result<Step, Problem> {
+        match stage(&mut Merger { cluster_view: cx.cluster_view, write: cx.write, work: &mut work }, cx.ctx)?
+        {
+            Next::Call(purpose, call) => {
+                self.stage = Stage::Calling(purpose, work);
+                Ok(Step::Call(call, Some(step_deadline(cx))))
+            }
+            Next::Log => {
+                for report in work.unlogged.iter().filter_map(|entry| entry.report.as_ref()) {
+                    count_report(cx.ctx, report);
+                }
+                cx.ctx.counters.merged_puts += u64::from(cx.write.details.merge.is_some());
+                Ok(self.log_next(cx, work.unlogged))
+            }
+            Next::Sibling => self.store_unmerged(cx),
+        }
+    }
+
+    /// Writes the next log entry or, if none is left, stores the result.
+    fn log_next(&mut self, cx: &mut FlowContext, mut unlogged: Vec<LogEntry>) -> Step {
+        let Some(entry) = unlogged.pop().filter(|_| !mutant!(cx.ctx, MergeNotLogged)) else {
+            return self.store();
+        };
+        if cx.write.target.entry.settings.conflict_log_ms.is_none() {
+            return self.logged(cx, unlogged, None);
+        }
+        self.stage = Stage::Logging(unlogged);
+        Step::Log(Box::new(entry), step_deadline(cx))
+    }
+
+    /// Continues once an entry is in the log under this id, or could not be written. That refuses no put.
+    fn logged(&mut self, cx: &mut FlowContext, unlogged: Vec<LogEntry>, id: Option<EntryId>) -> Step {
+        let merge = &mut cx.write.details.merge;
+        let Some(id) = id else {
+            // A further entry would most likely fail too, and use up the time that is left for the put.
+            cx.ctx.counters.merges_unlogged += 1 + unlogged.len() as u64;
+            merge.get_or_insert_default().is_unlogged = true;
+            return self.store();
+        };
+        // The entry of the put's own merge is written before that of the join.
+        if let Some(merge) = merge.as_mut().filter(|merge| merge.report.may_have_discarded()) {
+            merge.log_entry.get_or_insert(id.0);
+        }
+        self.log_next(cx, unlogged)
+    }
+
+    /// Stores a put as a sibling. It must keep its base, so that it can be replayed later.
+    fn store_unmerged(&mut self, cx: &mut FlowContext) -> Result<Step, Problem> {
+        if cx.write.must_ask_for_base() {
+            return Err(Problem::BaseNeeded);
+        }
+        cx.ctx.counters.unmerged_puts += 1;
+        Ok(self.store())
+    }
+
+    fn store(&mut self) -> Step {
+        self.stage = Stage::Ready;
+        Step::Load
+    }
+
+    /// If the stored value is not the client's, the reply's context must not cover it. Otherwise an editor that saves
+    /// again without reading would erase the edits that were merged in.
+    pub(super) fn prepare_reply(
+        &mut self,
+        cx: &mut FlowContext,
+        state: &KeyState,
+        applied_write: &mut AppliedWrite,
+    ) {
+        plain::prepare_reply(cx, state, applied_write);
+        let FlowContext { ctx, shared, write, .. } = cx;
+        let (Some(Request { operation: Operation::Put { value, .. }, .. }), Some(attempt)) =
+            (&write.request, write.attempt)
+        else {
+            unreachable!("only a client's put is merged");
+        };
+        let AppliedWrite { issued, seen, parent, requires, .. } = applied_write;
+        if write.earlier.is_some() {
+            ctx.counters.merge_duplicates += 1;
+            write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
+        }
+        if write.is_patch() {
+            (*seen, *parent, *requires) = (DotSet::new(), None, Some(issued.dot));
+            return;
+        }
+        let stored = parent.as_ref().map(|parent| parent.shown);
+        let sent = match stored {
+            Some(stored) if write.details.merge.is_none() => stored,
+            _ => Shown::of(Some(value)),
+        };
+        shared.shown_values.insert(sent, value);
+        if stored != Some(sent) && !mutant!(ctx, ReplyCoversMerge) {
+            let lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
+            *seen = std::mem::take(&mut self.client_seen);
+            *parent = Some(Box::new(Parent { lineage, shown: sent }));
+            *requires = Some(issued.dot);
+        } else if let Some(parent) = parent {
+            parent.shown = sent;
+        }
+    }
+}
+
+/// Returns the put's edit id. A patch has none if it cannot be resent, because its client gave no request id.
+fn edit_id(cx: &FlowContext) -> Option<EditId> {
+    let attempt = cx.write.attempt?;
+    if cx.write.is_patch() {
+        return (!attempt.id.is_assigned()).then(|| EditId::of_patch(attempt.id, attempt.fingerprint));
+    }
+    let fingerprint = if !mutant!(cx.ctx, SameBaseIsResend) { attempt.fingerprint } else { 0 };
+    Some(EditId::of_put(cx.write.parent(), fingerprint))
+}
+
+/// A step takes at most half of the remaining time, so that the put can still be stored afterwards.
+fn step_deadline(cx: &FlowContext) -> Millis {
+    cx.ctx.now.after((cx.write.deadline.since(cx.ctx.now) / 2).max(1))
+}
+
+impl Write {
+    fn parent(&self) -> Option<&Parent> {
+        self.context.as_ref()?.parent.as_deref()
+    }
+
+    fn merge_options(&self) -> MergeOptions {
+        match &self.request {
+            Some(Request { operation: Operation::Put { merge, .. }, .. }) => *merge,
+            _ => MergeOptions::default(),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! A write to a lattice key.
+//!
+//! ```text
+//!   a put or delete:  (validate) ─▶ load ─▶ commit: add or remove operands
+//!   an operation:     read ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
+//! ```
+//!
+//! An operation reads R primaries, or as many as it can reach, because this node may have missed writes. Removing an
+//! element that its copy lacks would be acknowledged and have no effect. With a context, it also reads until the
+//! replicas together cover that context, and fails as `Stale` if the reachable ones do not.
+//!
+//! A new operation is stored only once its query has been answered, so a bad query changes nothing, and the answer
+//! shows no later operation. A retry queries the value that contains the first attempt, as it is now.
+
+mod operation;
+
+pub(crate) use operation::{release_dot, value_of};
+
+use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Read, Step, Write, seen_after};
+use crate::base::id::Millis;
+use crate::base::limits::CLIENT_STATE_BYTES_MAX;
+use crate::base::mutant::mutant;
+use crate::model::catalog::DeleteSemantics;
+use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::request::{ANSWER_BYTES_MAX, Presence, Problem, QueryAnswer};
+use crate::model::version::{Context, DotSet, FragmentValue, Fragments, KeyState, ValidationStatus};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::change::check_clock;
+use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
+use crate::runtime::plugin_calls::{key_info, plugin_failed, result_of_query};
+use crate::runtime::step::StepContext;
+use bytes::Bytes;
+use operation::{may_exceed_limit, put_expiry};
+
+#[derive(Default)]
+pub(in crate::request_path::writes) struct Lattice {
+    /// When the value that a retry queries expires.
+    queried_expires_at: Option<Millis>,
+}
+
+impl Lattice {
+    pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
+        match input {
+            Input::Start if !matches!(cx.write.change, Change::Op { .. }) => Ok(Step::Load),
+            Input::Start if !cx.write.seen().is_empty() => {
+                let read = Read::of_reachable(cx.ctx, cx.cluster_view, cx.write);
+                Ok(Step::Read(Read { at_least: cx.write.seen(), ..read }))
+            }
+            Input::Start if cx.write.target.entry.settings.r <= 1 || mutant!(cx.ctx, OperationOnOwnCopy) => {
+                Ok(Step::Load)
+            }
+            Input::Start => Ok(Step::ShareRead),
+            Input::Read(read) => {
+                read.caught_up.clone()?;
+                // A read repairs only the copy of a primary, and only if enough replicas have replied.
+                let is_repaired =
+                    cx.write.destination(cx.ctx.config.node) == Destination::Object && read.quorum.is_ok();
+                if is_repaired || read.state.is_empty() {
+                    return Ok(Step::Load);
+                }
+                Ok(Step::LoadWith(Box::new(read.state.clone())))
+            }
+            Input::Loaded(_) => Ok(Step::Commit),
+            Input::Repeated(KeyState::Lattice(fragments), issued) => Ok(self.repeat(cx, fragments, issued)),
+            Input::Answered(answer) => {
+                cx.write.details.answer =
+                    Some(cx.write.answer_of(cx.ctx, answer, self.queried_expires_at)?);
+                Ok(Step::Load)
+            }
+            _ => unreachable!("a lattice write takes no such step"),
+        }
+    }
+
+    /// Returns the next step of a retry, which is resent once its query has an answer.
+    fn repeat(&mut self, cx: &mut FlowContext, fragments: &Fragments, issued: Issued) -> Step {
+        let Some(path) = cx.write.unanswered_query().filter(|_| fragments.covers(issued.dot)) else {
+            return Step::Resend(issued);
+        };
+        let live = fragments.live_at(cx.wall());
+        let Some(value) = live.valid().find(|fragment| fragment.claim.contains(issued.dot)) else {
+            let answer = QueryAnswer { presence: Presence::Deleted, result: Bytes::new(), expires_at: None };
+            cx.write.details.answer = Some(Box::new(answer));
+            return Step::Load;
+        };
+        self.queried_expires_at = value.expires_at;
+        let call = PluginCall::Query { key: key_info(&cx.write.target), state: value.value.clone(), path };
+        Step::Call(Box::new(call), None)
+    }
+}
+
+/// Applies a write that needs no plugin. A put adds an operand, and a delete removes the operands that its client saw.
+pub(super) fn commit(
+    cx: &mut CommitContext,
+    applying: Option<&Applying>,
+) -> Result<Commit<Applied>, Problem> {
+    let CommitContext { ctx, issuer, shared, write, draft } = cx;
+    let Some(KeyState::Lattice(fragments)) = draft.state() else { unreachable!("a keyspace has one kind") };
+    let (known, seen) = (fragments.seen(), write.seen());
+    issuer.observe(ctx, draft, &seen, &known);
+    if write.needs_plugin(ctx, &issuer.cluster_view(), draft, fragments, applying.is_some())? {
+        return Ok(Commit::Needs(Applied::NeedsPlugin));
+    }
+    let with_operation =
+        applying.map(|applying| DotSet::union([&known, &applying.issued.claim()].into_iter()));
+    let Some(issued) =
+        issuer.issue(ctx, &mut shared.last_dots, draft, with_operation.as_ref().unwrap_or(&known))
+    else {
+        return Ok(Commit::Needs(Applied::NoDot));
+    };
+    let validation_status = match write.details.unvalidated.is_some() && !mutant!(ctx, UnvalidatedJoins) {
+        true => ValidationStatus::UNVALIDATED,
+        false => ValidationStatus::valid(draft.target.entry.epoch),
+    };
+    let delete_wins = draft.target.entry.settings.delete_semantics == DeleteSemantics::DeleteWins;
+    let Some(KeyState::Lattice(fragments)) = draft.state_mut() else {
+        unreachable!("a keyspace has one kind")
+    };
+    let Issued { dot, previous, stamp } = issued;
+    match &mut write.change {
+        Change::Put { value, expires_at, .. } => {
+            let expires_at = put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
+            let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
+            if mutant!(ctx, LatticeOverwrite) {
+                fragments.put_over(dot, previous, stamp, value);
+            } else {
+                fragments.put(dot, previous, stamp, value);
+            }
+        }
+        _ => {
+            // Deleting only unvalidated or quarantined operands does not reset the rest.
+            let reset = delete_wins && !fragments.is_of_unjoined(&seen);
+            let widened = issuer.gc_markers.widened(&write.target.storage_key, &seen);
+            fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
+        }
+    }
+    let applied_write = AppliedWrite::new(issued, seen_after(ctx, seen, &known, issued), fragments.len());
+    draft.changed(None);
+    Ok(Commit::Done(applied_write))
+}
+
+impl Write {
+    /// Checks a write against a lattice's state. Returns whether it must wait for the plugin.
+    fn needs_plugin(
+        &self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        draft: &Draft,
+        fragments: &Fragments,
+        is_applying: bool,
+    ) -> Result<bool, Problem> {
+        // Every write raises the state's timestamp, which can expire its value.
+        if fragments.has_expiry() {
+            check_clock(ctx, cluster_view)?;
+        }
+        match &self.change {
+            Change::Op { .. } | Change::Checkpoint { .. } => Ok(true),
+            Change::Put { value, .. } => {
+                let live = fragments.live_at(cluster_view.membership.wall_time(ctx.now));
+                check_operand_limit(cluster_view, draft, &live, value.len())?;
+                let entry = &draft.target.entry;
+                let has_value = is_applying || live.iter().next().is_some();
+                Ok(may_exceed_limit(&live, entry.epoch, value.len())
+                    || (has_value && ctx.config.is_limited_by_content(&entry.settings.policy)))
+            }
+            Change::Delete { .. } => Ok(false),
+        }
+    }
+
+    /// Returns the query of an operation, unless it has been answered.
+    fn unanswered_query(&self) -> Option<Bytes> {
+        let Change::Op { query, .. } = &self.change else { return None };
+        query.clone().filter(|_| self.details.answer.is_none())
+    }
+
+    /// Converts the plugin's answer to the query, on a state that `expires_at`.
+    fn answer_of(
+        &self,
+        ctx: &mut StepContext,
+        answer: PluginAnswer,
+        expires_at: Option<Millis>,
+    ) -> Result<Box<QueryAnswer>, Problem> {
+        if let PluginAnswer::Failed(reason) | PluginAnswer::Broke(reason) = &answer {
+            plugin_failed(ctx, &self.target.entry, format!("query: {reason}"));
+        }
+        let result = result_of_query("query", answer)?;
+        if result.len() > ANSWER_BYTES_MAX {
+            let (size_bytes, limit_bytes) = (result.len() as u64, ANSWER_BYTES_MAX as u64);
+            return Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes });
+        }
+        Ok(Box::new(QueryAnswer { presence: Presence::Found, result, expires_at }))
+    }
+}
+
+/// Rejects a put or operation of `bytes` bytes if the lattice key is full (R12). These limits do not apply to
+/// replication, hints or repair.
+fn check_operand_limit(
+    cluster_view: &ClusterView,
+    draft: &Draft,
+    live: &Fragments,
+    bytes: usize,
+) -> Result<(), Problem> {
+    let Some(state) = draft.state() else { return Ok(()) };
+    let operands_max = draft.target.entry.settings.siblings_max;
+    let (operands, size_bytes) = (live.len() as u32, live.size_bytes() + bytes);
+    if operands < operands_max.max(2) && size_bytes <= CLIENT_STATE_BYTES_MAX {
+        return Ok(());
+    }
+    let context = cluster_view.context_token(&draft.target, &Context::of(&state.seen(), state));
+    let (size_bytes, size_bytes_max) = (size_bytes as u64, CLIENT_STATE_BYTES_MAX as u64);
+    Err(Problem::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context })
+}

@@ -1,0 +1,177 @@
+//! What a write does until it has its dot, with one module for each kind of policy.
+//!
+//! A flow is a state machine. Its `step` takes the result of the last step and returns the next, which `driver`
+//! performs. Its `commit` then changes the key's state. An error refuses the write, with nothing stored.
+
+mod document;
+mod lattice;
+mod plain;
+mod register;
+mod validation;
+
+pub(super) use lattice::{Lattice, release_dot, value_of};
+
+use super::driver::{Read, Turns};
+use super::issue::{LastDots, seen_after};
+use super::shown_values::ShownValues;
+use super::{AppliedWrite, Change, DotIssuer, Write};
+use crate::base::id::{Millis, OpId};
+use crate::cluster::conflict::{EntryId, LogEntry};
+use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::request::Problem;
+use crate::model::version::KeyState;
+use crate::request_path::admitted::PreReadResult;
+use crate::request_path::class::FlowKind;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::{Applied, Applying, Draft, Issued};
+use crate::runtime::step::StepContext;
+use document::Document;
+use register::LocalRegisters;
+
+pub(super) enum Flow {
+    Plain,
+    Register,
+    Document(Document),
+    Lattice(Lattice),
+}
+
+/// What a flow does next. A time is that of the step's timeout.
+pub(super) enum Step {
+    Validate(Box<PluginCall>, Millis),
+    Call(Box<PluginCall>, Option<Millis>),
+    Read(Read),
+    /// Reads the reachable primaries, together with the key's other writes.
+    ShareRead,
+    /// Writes to the keyspace's conflict log.
+    Log(Box<LogEntry>, Millis),
+    /// Waits for the earlier puts in the key's queue, and then loads the key again.
+    AwaitTurn(Millis),
+    /// Asks the replica for the key's draft.
+    Load,
+    /// Like `Load`, after merging this state into the draft.
+    LoadWith(Box<KeyState>),
+    /// Asks for an empty draft, which needs no read from the disk.
+    LoadEmpty,
+    /// Changes the draft that was just loaded.
+    Commit,
+    /// Replicates the draft that was just loaded, because it has the write under this dot.
+    Resend(Issued),
+}
+
+/// The result of a step.
+pub(super) enum Input<'a> {
+    Start,
+    Validated(PluginAnswer),
+    Answered(PluginAnswer),
+    Read(&'a PreReadResult),
+    /// The entry has this id, or could not be written.
+    Logged(Option<EntryId>),
+    /// The write did not get its turn in time. `is_busy` if other puts were merged meanwhile.
+    TurnMissed {
+        is_busy: bool,
+    },
+    Loaded(&'a KeyState),
+    /// Like `Loaded`, for a retry whose earlier attempt got this dot.
+    Repeated(&'a KeyState, Issued),
+}
+
+/// The result of trying to change a draft.
+pub(super) enum Commit<Next> {
+    Done(AppliedWrite),
+    /// The replica must do this first.
+    Needs(Next),
+}
+
+/// What the flows remember across writes.
+#[derive(Default)]
+pub(crate) struct Shared {
+    last_dots: LastDots,
+    pub(super) local_registers: LocalRegisters,
+    pub(super) turns: Turns,
+    pub(crate) shown_values: ShownValues,
+}
+
+/// What a flow borrows to choose a step.
+pub(super) struct FlowContext<'a, 'c> {
+    pub(super) ctx: &'a mut StepContext<'c>,
+    pub(super) cluster_view: &'a ClusterView<'a>,
+    pub(super) shared: &'a mut Shared,
+    pub(super) op: OpId,
+    pub(super) write: &'a mut Write,
+}
+
+/// What a flow borrows to change a draft.
+pub(super) struct CommitContext<'a, 'c, 'i> {
+    pub(super) ctx: &'a mut StepContext<'c>,
+    pub(super) issuer: &'a mut DotIssuer<'i>,
+    pub(super) shared: &'a mut Shared,
+    pub(super) write: &'a mut Write,
+    pub(super) draft: &'a mut Draft,
+}
+
+impl FlowContext<'_, '_> {
+    fn wall(&self) -> Millis {
+        self.cluster_view.membership.wall_time(self.ctx.now)
+    }
+}
+
+impl Flow {
+    pub(super) fn new(kind: FlowKind, write: &Write) -> Flow {
+        match kind {
+            FlowKind::Plain => Flow::Plain,
+            FlowKind::Register => Flow::Register,
+            FlowKind::Document => Flow::Document(Document::new(write)),
+            FlowKind::Lattice => Flow::Lattice(Lattice::default()),
+        }
+    }
+
+    /// Returns the next step. A policy's own flow starts once the value has been validated.
+    pub(super) fn step(&mut self, cx: &mut FlowContext, mut input: Input) -> Result<Step, Problem> {
+        match input {
+            Input::Start if cx.write.earlier.is_some() => return Ok(Step::Load),
+            Input::Start => {
+                if let Some(validation) = cx.write.validation(cx.ctx) {
+                    return Ok(validation);
+                }
+            }
+            Input::Validated(answer) => {
+                cx.write.accept_validation(cx.ctx, answer)?;
+                input = Input::Start;
+            }
+            _ => {}
+        }
+        match self {
+            Flow::Plain => plain::step(cx, input),
+            Flow::Register => register::step(cx, input),
+            Flow::Document(document) => document.step(cx, input),
+            Flow::Lattice(lattice) => lattice.step(cx, input),
+        }
+    }
+
+    /// Issues a dot and changes the draft. `applying` is the draft's operation that awaits a plugin result, if any.
+    pub(super) fn commit(
+        &self,
+        cx: &mut CommitContext,
+        applying: Option<&Applying>,
+    ) -> Result<Commit<Applied>, Problem> {
+        match self {
+            Flow::Plain | Flow::Document(_) => plain::commit(cx),
+            Flow::Register => register::commit(cx).map(Commit::Done),
+            Flow::Lattice(_) => lattice::commit(cx, applying),
+        }
+    }
+
+    /// Completes the context of the reply to a write that is now in `state`.
+    pub(super) fn prepare_reply(
+        &mut self,
+        cx: &mut FlowContext,
+        state: &KeyState,
+        applied_write: &mut AppliedWrite,
+    ) {
+        match self {
+            Flow::Plain => plain::prepare_reply(cx, state, applied_write),
+            Flow::Document(document) => document.prepare_reply(cx, state, applied_write),
+            Flow::Register | Flow::Lattice(_) => {}
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! A write that replaces the siblings that its client saw, and leaves the others.
+//!
+//! ```text
+//!   (validate) ─▶ (read for a condition) ─▶ load ─▶ commit
+//! ```
+//!
+//! This is every write of a `siblings` or resolver keyspace, except for the puts that `document` merges first.
+
+use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Step, Write, seen_after};
+use crate::base::id::{Dot, Millis};
+use crate::base::limits::CLIENT_STATE_BYTES_MAX;
+use crate::base::mutant::mutant;
+use crate::model::catalog::Protocol;
+use crate::model::request::Problem;
+use crate::model::version::context::SPANS_ALERT;
+use crate::model::version::{DotSet, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled};
+use crate::protocol::event::{Effect, Notice};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::mutants;
+use crate::runtime::draft::{Applied, Draft};
+use crate::runtime::step::StepContext;
+use bytes::Bytes;
+
+pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
+    match input {
+        Input::Start => {
+            Ok(cx.write.read_for_condition(cx.ctx, cx.cluster_view)?.map_or(Step::Load, Step::Read))
+        }
+        Input::Read(read) => {
+            cx.write.check_condition(cx.cluster_view, read)?;
+            Ok(Step::Load)
+        }
+        Input::Loaded(state) if cx.write.is_outdated_resolution(cx.cluster_view, state) => {
+            Err(Problem::Stale { missing: Vec::new() })
+        }
+        Input::Loaded(_) => Ok(Step::Commit),
+        Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
+        _ => unreachable!("a plain write takes no such step"),
+    }
+}
+
+/// Checks the write against the state, issues a dot, and supersedes what the client saw.
+pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem> {
+    let CommitContext { ctx, issuer, shared, write, draft } = cx;
+    let state = draft.state().expect("a write is applied to a loaded draft");
+    let wall = issuer.membership.wall_time(ctx.now);
+    write.recheck_condition(ctx, &issuer.cluster_view(), state)?;
+    let (known, mut seen) = (state.seen(), write.seen());
+    issuer.observe(ctx, draft, &seen, &known);
+    check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, &write.change)?;
+    let Some(issued) = issuer.issue(ctx, &mut shared.last_dots, draft, &known) else {
+        return Ok(Commit::Needs(Applied::NoDot));
+    };
+    let Some(KeyState::Causal(siblings)) = draft.state_mut() else { unreachable!("a keyspace has one kind") };
+    let ancestry = write.ancestry(ctx, issuer.membership, &shared.shown_values, siblings, issued);
+    let mark = match ancestry {
+        Some(_) => write.mark(),
+        None => cover_first_attempt(write, ctx, &issuer.cluster_view(), &known, &mut seen),
+    };
+    let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
+    let parent = version.ancestry.as_ref().map(|ancestry| {
+        let shown = Shown::of(version.content.value().map(|value| &value[..]));
+        Box::new(Parent { lineage: ancestry.lineage.clone().shortened(), shown })
+    });
+    siblings.write(
+        mutants::superseded(ctx, &known).as_ref().unwrap_or(&seen),
+        issued.dot,
+        issued.previous,
+        version,
+    );
+    let spans = siblings.seen().spans().len();
+    if spans >= SPANS_ALERT {
+        ctx.counters.large_contexts += 1;
+        // Report only the write that crosses the threshold.
+        if known.spans().len() < SPANS_ALERT {
+            let (keyspace, key) = (write.target.entry.name.clone(), write.target.key.clone());
+            ctx.effects.push(Effect::Notice(Notice::LargeContext { keyspace, key, spans }));
+        }
+    }
+    let applied_write =
+        AppliedWrite::new(issued, seen_after(ctx, seen, &known, issued), siblings.len_distinct(wall));
+    draft.changed(None);
+    Ok(Commit::Done(AppliedWrite { parent, ..applied_write }))
+}
+
+/// Shortens the reply's context. A retry gets the context that its earlier attempt would have got.
+pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &mut AppliedWrite) {
+    let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
+    if let Some(earlier) = cx.write.earlier {
+        if let Some(mark) = cx.write.mark().filter(|mark| siblings.seen().contains(mark.dot())) {
+            applied_write.seen.add_first_attempt(mark);
+        }
+        applied_write.parent =
+            cx.write.target.if_ancestors(|| written_earlier(siblings, earlier.dot)).flatten();
+    }
+    applied_write.seen = filled(&applied_write.seen, siblings);
+}
+
+/// Adds the write's first attempt to `seen`, if this is a retry, or the key or the client knows of one. Returns
+/// the mark to store the write under.
+fn cover_first_attempt(
+    write: &Write,
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    known: &DotSet,
+    seen: &mut DotSet,
+) -> Option<RequestMark> {
+    let mark = write.mark()?;
+    let is_covered = known.contains(mark.dot()) || seen.contains(mark.dot());
+    // Nodes of earlier protocols would keep the first attempt, and take the retry's mark for another request's.
+    let may_cover = write.is_retry()
+        && known.has_room_for_first_attempt()
+        && cluster_view.metadata_service.catalog().protocol() >= Protocol::V8;
+    if !is_covered && !may_cover {
+        return Some(mark);
+    }
+    if !mutant!(ctx, RetryKeepsFirstAttempt) {
+        seen.add_first_attempt(mark);
+    }
+    Some(mark.of_retry())
+}
+
+/// Returns the parent for the reply to a retry, if the version of the first attempt is live or kept as an
+/// ancestor.
+fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
+    siblings.iter().find_map(|(live, version)| {
+        let mut past = Past::of(*live, version);
+        let index = past.ancestors().iter().position(|ancestor| ancestor.dot == Some(dot))?;
+        let shown = past.value(index).map_or(Shown::Unknown, |value| Shown::of(Some(&value)));
+        Some(Box::new(Parent { lineage: past.ancestors()[index].lineage.clone().shortened(), shown }))
+    })
+}
+
+/// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling
+/// counts as blind, whether its context is empty, stale or absent.
+fn check_sibling_limit(
+    cluster_view: &ClusterView,
+    now: Millis,
+    draft: &Draft,
+    seen: &DotSet,
+    change: &Change,
+) -> Result<(), Problem> {
+    let Some(state @ KeyState::Causal(siblings)) = draft.state() else { return Ok(()) };
+    let limit = draft.target.entry.settings.siblings_max;
+    let count = siblings.len_distinct(now) as u32;
+    let is_blind = match mutant!(cluster_view.config, StaleContextPassesLimit) {
+        false => !siblings.iter().any(|(dot, _)| seen.contains(*dot)),
+        true => seen.is_empty(),
+    };
+    let is_one_too_many = is_blind && count >= limit;
+    let is_same = |(dot, version): &(Dot, Version), value: &Bytes| {
+        !seen.contains(*dot) && version.content.value() == Some(value)
+    };
+    let put_bytes = match change {
+        Change::Put { value, .. } if !siblings.iter().any(|entry| is_same(entry, value)) => value.len(),
+        _ => 0,
+    };
+    let after = siblings.size_bytes(seen) + put_bytes;
+    let grows = put_bytes > 0 && after > siblings.size_bytes(&DotSet::new());
+    let is_too_large =
+        grows && after > CLIENT_STATE_BYTES_MAX && !mutant!(cluster_view.config, KeyOutgrowsRecord);
+    if !is_one_too_many && !is_too_large {
+        return Ok(());
+    }
+    let context = cluster_view.context_token_for_state(&draft.target, state, now);
+    let (size_bytes, limit_bytes) = (after as u64, CLIENT_STATE_BYTES_MAX as u64);
+    Err(Problem::SiblingLimit { siblings: count, limit, size_bytes, limit_bytes, context })
+}
