@@ -7,7 +7,7 @@ use crate::base::id::OpId;
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
 use crate::model::recent::{Recent, RecentWrite, recent_id};
-use crate::model::request::{Acks, Operation, Outcome, UncertainCause, Problem, Request, WriteReply};
+use crate::model::request::{Acks, Operation, Outcome, Problem, Request, UncertainCause, WriteReply};
 use crate::model::version::context::SPANS_MAX;
 use crate::model::version::{Context, KeyState, squeezed};
 use crate::protocol::event::{Effect, Notice};
@@ -40,8 +40,7 @@ impl Writes {
         if let Some(issued) = write.earlier {
             ctx.counters.uncertain += 1;
             write.remember(cluster_view, &mut self.recent, issued);
-            let problem =
-                Problem::unacknowledged(Some(issued.dot), write.no_acks());
+            let problem = Problem::unacknowledged(Some(issued.dot), write.no_acks());
             return write.end(ctx, cluster_view, op, Outcome::Failed(problem));
         }
         if let Some(attempt) = write.attempt {
@@ -112,7 +111,7 @@ impl Writes {
         ctx.counters.uncertain += 1;
         write.remember(cluster_view, &mut self.recent, applied_write.issued);
         let problem = Problem::Uncertain {
-cause: UncertainCause::Unacknowledged,
+            cause: UncertainCause::Unacknowledged,
             dot: Some(applied_write.issued.dot),
             context: write.context_token(cluster_view, applied_write),
             acks,
@@ -183,7 +182,7 @@ cause: UncertainCause::Unacknowledged,
             durability: write.target.entry.settings.durability,
             merge,
             answer,
-missed_read_quorum: false,
+            missed_read_quorum: false,
         };
         write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
     }
