@@ -136,6 +136,15 @@ pub enum PatchFormat {
     JsonPatch,
 }
 
+/// What a coordinator knows of the current value of a key that is being patched.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CurrentValue {
+    /// The value, if the key has one.
+    Known(Option<Bytes>),
+    /// The coordinator lacks writes that the client has seen. A patch with tests is answered with `Unresolved`.
+    Unknown,
+}
+
 /// The longest report of a law check that the catalog keeps.
 pub const LAW_REPORT_BYTES_MAX: usize = 4 << 10;
 
@@ -274,6 +283,8 @@ pub enum PluginCall {
         format: PatchFormat,
         /// The document, if the key has one.
         document: Option<Bytes>,
+        /// The key's current value, for which the patch's tests must hold too.
+        current: CurrentValue,
         /// The patch.
         patch: Bytes,
     },

@@ -85,6 +85,34 @@ async fn refused_patches_change_nothing() {
 }
 
 #[tokio::test]
+async fn racing_claims_have_one_winner() {
+    let (_cluster, http, created) = with_document().await;
+    let claim = async |name: &str| {
+        let patch = json!([
+            { "op": "test", "path": "/title", "value": "draft" },
+            { "op": "replace", "path": "/title", "value": name },
+        ]);
+        let headers = [JSON_PATCH, ("merganser-context", created.context()), ("idempotency-key", name)];
+        http.send("PATCH", &key("a"), &headers, patch.to_string()).await
+    };
+    set(&http, json!({ "rate": 2 })).await;
+    let (ada, ben, cy) = tokio::join!(claim("ada"), claim("ben"), claim("cy"));
+    let document = stored(&http).await;
+    assert_eq!(document["rate"], 2);
+    assert_ne!(document["title"], "draft");
+    for (name, reply) in [("ada", ada), ("ben", ben), ("cy", cy)] {
+        let status = if document["title"] == name { 200 } else { 409 };
+        reply.is(status);
+        // A retry gets the same answer, although the winner's test no longer holds.
+        claim(name).await.is(status);
+    }
+    let read = http.get(&key("a")).await;
+    http.send("DELETE", &key("a"), &[("merganser-context", read.context())], "").await.is(200);
+    claim("dee").await.refused(409, "invalid_value");
+    http.get(&key("a")).await.is(404);
+}
+
+#[tokio::test]
 async fn patch_needs_both_rights() {
     for right in ["read:k", "write:k"] {
         let (cluster, _, token) = crate::rights::closed(&[right]).await;

@@ -130,8 +130,11 @@ impl Plugins {
             self.shared.metrics.plugin_calls_refused.add(1);
             Some(Event::PluginDone { ticket, answer: PluginAnswer::Failed(reason.into()) })
         };
-        if let PluginCall::Patch { key, format, document, patch } = call {
-            if self.patches.try_push((key.keyspace, plugin), patch::Job { ticket, format, document, patch }) {
+        if let PluginCall::Patch { key, format, document, current, patch } = call {
+            if self
+                .patches
+                .try_push((key.keyspace, plugin), patch::Job { ticket, format, document, current, patch })
+            {
                 return None;
             }
             return refused("too many patches are queued on this node");

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 const CHILD_BYTES: usize = 64;
 const OBJECT_BYTES: usize = 1 << 10;
 
+#[derive(Clone)]
 pub(super) enum Json {
     /// Valid JSON, without surrounding whitespace.
     Text(Bytes),
@@ -19,12 +20,13 @@ pub(super) enum Json {
     Object(Object),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Object {
     members: BTreeMap<String, Member>,
     next_position: usize,
 }
 
+#[derive(Clone)]
 struct Member {
     position: usize,
     /// The name as it was written, with its quotes.

@@ -56,12 +56,27 @@ impl Operation {
         Ok(Operation { path, action })
     }
 
-    pub(super) fn apply(self, document: &mut Json, budget: &mut Budget) -> Result<(), Error> {
+    pub(super) fn is_test(&self) -> bool {
+        matches!(self.action, Action::Test(_))
+    }
+
+    /// Returns the paths of the existing values that the operation uses.
+    pub(super) fn used_paths(&self) -> Vec<&[String]> {
+        let tokens = &self.path.tokens[..];
+        let parent = &tokens[..tokens.len().saturating_sub(1)];
+        match &self.action {
+            Action::Add(_) => vec![parent],
+            Action::Move(from) | Action::Copy(from) => vec![&from.tokens, parent],
+            Action::Remove | Action::Replace(_) | Action::Test(_) => vec![tokens],
+        }
+    }
+
+    pub(super) fn apply(&self, document: &mut Json, budget: &mut Budget) -> Result<(), Error> {
         let Operation { path, action } = self;
         match action {
-            Action::Add(value) => path.add(document, value, budget)?,
+            Action::Add(value) => path.add(document, value.clone(), budget)?,
             Action::Remove => drop(path.remove(document, budget)?),
-            Action::Replace(value) => *path.find(document, budget)? = value,
+            Action::Replace(value) => *path.find(document, budget)? = value.clone(),
             Action::Move(from) if from.tokens == path.tokens => {
                 from.find(document, budget)?;
             }
@@ -76,8 +91,8 @@ impl Operation {
                 let value = as_text(from.find(document, budget)?, budget)?;
                 path.add(document, value, budget)?;
             }
-            Action::Test(mut value) => {
-                if !path.find(document, budget)?.equals(&mut value, path.tokens.len(), budget)? {
+            Action::Test(value) => {
+                if !path.find(document, budget)?.equals(&mut value.clone(), path.tokens.len(), budget)? {
                     return Err(Error::Conflict(format!("the test of {:?} failed", path.text)));
                 }
             }

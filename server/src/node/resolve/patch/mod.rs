@@ -3,6 +3,7 @@
 mod json;
 mod json_patch;
 mod merge_patch;
+mod recheck;
 mod workers;
 
 pub(super) use workers::{Job, Workers};
@@ -10,7 +11,7 @@ pub(super) use workers::{Job, Workers};
 use bytes::Bytes;
 use json::Json;
 use merganser_core::base::limits::VALUE_BYTES_MAX;
-use merganser_core::model::plugin::{PatchFormat, PluginAnswer};
+use merganser_core::model::plugin::{CurrentValue, PatchFormat, PluginAnswer};
 use merganser_plugin_host::{RejectionKind, printable};
 
 /// The kind of rejection for a well-formed patch that does not fit the document.
@@ -32,6 +33,8 @@ enum Error {
     TooDeep,
     #[error("the patch needs too much work; split it, or put the whole document")]
     TooMuchWork,
+    #[error("the current value is not known, so the tests cannot be checked")]
+    CurrentUnknown,
 }
 
 /// The work that a patch may still do.
@@ -44,8 +47,13 @@ impl Budget {
     }
 }
 
-fn answer(format: PatchFormat, document: Option<&Bytes>, patch: &Bytes) -> PluginAnswer {
-    match apply(format, document, patch) {
+fn answer(
+    format: PatchFormat,
+    document: Option<&Bytes>,
+    current: &CurrentValue,
+    patch: &Bytes,
+) -> PluginAnswer {
+    match apply(format, document, current, patch) {
         Ok(result) if result.len() > VALUE_BYTES_MAX => {
             PluginAnswer::TooLarge { size_bytes: result.len() as u64, limit_bytes: VALUE_BYTES_MAX as u64 }
         }
@@ -55,6 +63,7 @@ fn answer(format: PatchFormat, document: Option<&Bytes>, patch: &Bytes) -> Plugi
                 Error::Malformed(_) => RejectionKind::Malformed.name(),
                 Error::Conflict(_) => CONFLICT,
                 Error::TooDeep | Error::TooMuchWork => RejectionKind::TooLarge.name(),
+                Error::CurrentUnknown => return PluginAnswer::Unresolved(error.to_string()),
             };
             PluginAnswer::Rejected {
                 kind: kind.into(),
@@ -64,11 +73,16 @@ fn answer(format: PatchFormat, document: Option<&Bytes>, patch: &Bytes) -> Plugi
     }
 }
 
-fn apply(format: PatchFormat, document: Option<&Bytes>, patch: &Bytes) -> Result<Bytes, Error> {
+fn apply(
+    format: PatchFormat,
+    base: Option<&Bytes>,
+    current: &CurrentValue,
+    patch: &Bytes,
+) -> Result<Bytes, Error> {
     let budget = &mut Budget(WORK_MAX);
     let patch =
         Json::parse(patch).map_err(|why| Error::Malformed(format!("the patch is not JSON: {why}")))?;
-    let document = document.map(Json::parse).transpose();
+    let document = base.map(Json::parse).transpose();
     let document = document.map_err(|why| Error::Conflict(format!("the stored value is not JSON: {why}")));
     match format {
         PatchFormat::MergePatch => {
@@ -83,8 +97,12 @@ fn apply(format: PatchFormat, document: Option<&Bytes>, patch: &Bytes) -> Result
                     "the key has no document; create it with a put or a merge patch".into(),
                 ));
             };
-            for operation in operations {
+            let original = document.clone();
+            for operation in &operations {
                 operation.apply(&mut document, budget)?;
+            }
+            if *current != CurrentValue::Known(base.cloned()) {
+                recheck::tests(&operations, original, current)?;
             }
             Ok(document.to_bytes())
         }

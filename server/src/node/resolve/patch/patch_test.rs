@@ -4,7 +4,8 @@ use PatchFormat::{JsonPatch, MergePatch};
 /// Returns the patched document, or the kind of failure.
 fn patched(format: PatchFormat, document: &str, patch: &str) -> String {
     let document = (!document.is_empty()).then(|| Bytes::from(document.to_owned()));
-    match answer(format, document.as_ref(), &patch.to_owned().into()) {
+    match answer(format, document.as_ref(), &CurrentValue::Known(document.clone()), &patch.to_owned().into())
+    {
         PluginAnswer::Value(value) => String::from_utf8(value.into()).unwrap(),
         PluginAnswer::Rejected { kind, .. } => kind,
         other => format!("{other:?}"),
@@ -91,4 +92,53 @@ fn depth_is_bounded() {
     );
     let remove = format!(r#"[{{"op":"remove","path":"{}"}}]"#, "/a".repeat(1_000));
     assert_eq!(patched(JsonPatch, &deep, &remove), "too-large");
+}
+
+#[test]
+fn tests_must_hold_for_the_current_value() {
+    let job = r#"[{"id":1,"by":null}]"#;
+    let claim = r#"[{"op":"test","path":"/0/by","value":null},{"op":"replace","path":"/0/by","value":"b"}]"#;
+    let take = r#"[{"op":"test","path":"/0","value":"t"},{"op":"remove","path":"/0"}]"#;
+    let after_add = r#"[{"op":"add","path":"/0","value":0},{"op":"test","path":"/1/by","value":null}]"#;
+    let after_copy = r#"[{"op":"copy","from":"/0/by","path":""},{"op":"test","path":"","value":null}]"#;
+    let before_remove = r#"[{"op":"test","path":"/v","value":1},{"op":"remove","path":"/z/1"}]"#;
+    let shifted = r#"[{"id":2,"by":null},{"id":1,"by":"a"}]"#;
+    for (base, current, patch, holds) in [
+        (job, r#"[{"id":1,"by":null,"note":"x"},{"id":2}]"#, claim, true),
+        (job, r#"[{"id":1,"by":"a"}]"#, claim, false),
+        (job, shifted, claim, false),
+        (job, "[]", claim, false),
+        (job, "text", claim, false),
+        (r#"[{"n":1,"by":null}]"#, r#"[{"by":null, "n":1},{"n":2}]"#, claim, true),
+        (r#"[{"n":1,"by":null}]"#, r#"[{"n":2,"by":null}]"#, claim, false),
+        (r#"["t","t"]"#, r#"["t","t","u"]"#, take, true),
+        (r#"["t","t"]"#, r#"["t","u"]"#, take, false),
+        (job, r#"[{"id":1,"by":null},2]"#, after_add, true),
+        (job, r#"[{"id":1,"by":"a"}]"#, after_add, false),
+        (job, shifted, after_copy, false),
+        (r#"{"v":1,"z":[1,2]}"#, r#"{"v":1,"z":[2]}"#, before_remove, true),
+    ] {
+        let known = CurrentValue::Known(Some(current.into()));
+        match answer(JsonPatch, Some(&base.into()), &known, &patch.into()) {
+            PluginAnswer::Value(value) if holds => assert_eq!(value, patched(JsonPatch, base, patch)),
+            PluginAnswer::Rejected { kind, .. } if !holds => assert_eq!(kind, CONFLICT),
+            other => panic!("{patch} on {current}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn only_tests_need_a_current_value() {
+    let run = |current, patch: &'static str| answer(JsonPatch, Some(&"1".into()), &current, &patch.into());
+    let test = r#"[{"op":"test","path":"","value":1}]"#;
+    assert!(
+        matches!(run(CurrentValue::Known(None), test), PluginAnswer::Rejected { kind, .. } if kind == CONFLICT)
+    );
+    assert!(matches!(run(CurrentValue::Unknown, test), PluginAnswer::Unresolved(_)));
+    for current in [CurrentValue::Known(None), CurrentValue::Unknown] {
+        assert_eq!(
+            run(current, r#"[{"op":"replace","path":"","value":2}]"#),
+            PluginAnswer::Value("2".into())
+        );
+    }
 }

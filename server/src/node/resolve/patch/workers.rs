@@ -7,7 +7,7 @@ use crate::node::resolve::lanes::{Lanes, Queued, Taken};
 use crate::node::resolve::worker::{self, Next};
 use bytes::Bytes;
 use merganser_core::base::id::Ticket;
-use merganser_core::model::plugin::PatchFormat;
+use merganser_core::model::plugin::{CurrentValue, PatchFormat};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -15,12 +15,17 @@ pub(crate) struct Job {
     pub(crate) ticket: Ticket,
     pub(crate) format: PatchFormat,
     pub(crate) document: Option<Bytes>,
+    pub(crate) current: CurrentValue,
     pub(crate) patch: Bytes,
 }
 
 impl Queued for Job {
     fn bytes(&self) -> usize {
-        size_of::<Job>() + self.patch.len() + self.document.as_ref().map_or(0, Bytes::len)
+        let current = match &self.current {
+            CurrentValue::Known(Some(value)) => value.len(),
+            _ => 0,
+        };
+        size_of::<Job>() + current + self.patch.len() + self.document.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -60,7 +65,7 @@ impl Drop for Workers {
 fn work(lanes: &Lanes<Job>, driver: &DriverHandle) -> Next {
     let Some(Taken { lane, job, slow }) = lanes.take() else { return Next::End };
     let began = Instant::now();
-    let answer = super::answer(job.format, job.document.as_ref(), &job.patch);
+    let answer = super::answer(job.format, job.document.as_ref(), &job.current, &job.patch);
     lanes.done(&lane, slow, began.elapsed().as_micros() as u64);
     driver.send(Input::PluginDone { ticket: job.ticket, answer });
     Next::Continue

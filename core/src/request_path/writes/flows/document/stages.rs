@@ -5,9 +5,9 @@ use crate::base::id::Millis;
 use crate::base::mutant::{MutantSource, mutant};
 use crate::cluster::conflict::{Answer, Conflict, LogEntry, SUBMITTED};
 use crate::cluster::view;
-use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall};
+use crate::model::plugin::{Base, CurrentValue, MergeReport, PluginAnswer, PluginCall};
 use crate::model::request::{Operation, Problem, SiblingView, VALUE_BYTES_MAX, WriteMerge};
-use crate::model::version::{Context, KeyState, Shown, Stamp};
+use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Stamp};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::plugin_calls::{key_info, plugin_failed, reason};
 use crate::runtime::step::StepContext;
@@ -72,6 +72,10 @@ impl Work {
             is_conclusive: false,
             context: cluster_view.context_token_for_state(&write.target, &self.state, self.wall),
         }
+    }
+
+    fn shown(&self) -> Shown {
+        Shown::of(self.value().map(|value| &value[..]))
     }
 
     fn value(&self) -> Option<&Bytes> {
@@ -153,9 +157,14 @@ impl Merger<'_> {
             return self.merge();
         };
         let key = key_info(&self.write.target);
+        let current = if self.work.is_behind {
+            CurrentValue::Unknown
+        } else {
+            CurrentValue::Known(self.work.value().cloned())
+        };
         Ok(Next::call(
             Call::Patch,
-            PluginCall::Patch { key, format, document: base.clone(), patch: value.clone() },
+            PluginCall::Patch { key, format, document: base.clone(), current, patch: value.clone() },
         ))
     }
 
@@ -185,6 +194,10 @@ impl Merger<'_> {
     /// Merges the client's value with the current one.
     fn merge(&mut self) -> Result<Next, Problem> {
         if self.work.has_seen_all {
+            if !self.work.is_behind && self.write.parent().is_some_and(|it| it.shown == self.work.shown()) {
+                // The put also follows the versions that its client was not shown: deletes and redundant ones.
+                self.descend_from_current();
+            }
             return Ok(Next::Log);
         }
         let base = self.write.base();
@@ -251,8 +264,11 @@ impl Merger<'_> {
 
     /// Continues as if the client had read the current value.
     fn descend_from_current(&mut self) {
-        let shown = Shown::of(self.work.value().map(|value| &value[..]));
-        let mut context = Context::of_state(&self.work.state, self.work.wall, Some(shown));
+        let mut context = Context::of_state(&self.work.state, self.work.wall, Some(self.work.shown()));
+        // A key that was never written, or has been collected, has no history.
+        context
+            .parent
+            .get_or_insert_with(|| Box::new(Parent { lineage: Lineage::default(), shown: Shown::Nothing }));
         // The state lacks the dots of retired actors, which the client may still have seen.
         context.seen.join(&self.write.seen());
         self.write.context = Some(context);
@@ -284,6 +300,7 @@ impl Merger<'_> {
             (Call::Patch, PluginAnswer::TooLarge { size_bytes, limit_bytes }) => {
                 Err(Problem::TooLarge { what: "value", size_bytes, limit_bytes })
             }
+            (Call::Patch, PluginAnswer::Unresolved(_)) => Err(Problem::Stale { missing: Vec::new() }),
             (Call::Patch, _) => Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }),
             (Call::Validate, answer) => {
                 self.write.accept_validation(ctx, answer)?;
