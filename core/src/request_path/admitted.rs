@@ -1,6 +1,6 @@
 //! Plain values that `coordinator`, `reads` and `writes` pass to each other through the node.
 
-use crate::base::id::{Millis, OpId};
+use crate::base::id::{Millis, NodeId, OpId};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Requirement};
 use crate::model::request::{Problem, Want, WriteId};
@@ -47,6 +47,8 @@ pub(crate) struct PreReadResult {
     pub(crate) viewed_at: Millis,
     /// Whether enough replicas replied.
     pub(crate) quorum: Result<(), Problem>,
+    /// The nodes whose states were joined.
+    pub(crate) replied: Vec<NodeId>,
     /// Whether the state covers the context that the read was required to reach.
     pub(crate) caught_up: Result<(), Problem>,
 }

@@ -168,6 +168,11 @@ impl ReadQuorum {
         self.asked.iter().map(|(node, _)| *node).chain(self.unasked.iter().copied()).collect()
     }
 
+    /// Returns the replicas that have reported a state.
+    pub(crate) fn replied(&self) -> impl Iterator<Item = NodeId> {
+        self.answers.iter().map(|(node, _)| *node)
+    }
+
     /// Returns the digest that a replica reported.
     pub(crate) fn digest_of(&self, node: NodeId) -> Option<Digest> {
         self.answers.iter().find(|(answered, _)| *answered == node).map(|(_, digest)| *digest)

@@ -111,7 +111,13 @@ impl Siblings {
             let request = version.request.filter(is_of_it)?;
             Some(Done { stamp: version.stamp, dot: *dot, request })
         });
+        let listed = |(_, version): &(Dot, Version)| {
+            let write =
+                version.requests().find(|write| is_of_it(&write.mark) && self.seen.contains(write.dot))?;
+            Some(Done { stamp: version.stamp, dot: write.dot, request: write.mark })
+        };
         live.or_else(|| self.done.iter().find(|done| is_of_it(&done.request)).copied())
+            .or_else(|| self.iter().find_map(listed))
     }
 
     /// Applies a write: drops the versions that `context` covers, and adds `version` under `dot`, whose span

@@ -202,6 +202,7 @@ impl Read {
             target: self.target,
             state: self.merged,
             viewed_at: self.viewed_at,
+            replied: self.quorum.replied().collect(),
             quorum,
             caught_up,
         }

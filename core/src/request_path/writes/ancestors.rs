@@ -8,6 +8,7 @@
 //! 3. For each primary that has been silent, the values from when it was last heard. It may be accepting writes
 //!    that descend from one of them.
 //! 4. The newest values.
+//! 5. The first values from after a primary was last heard. Their clients may have retried them on its side.
 //!
 //! A put never waits or fails for lack of an ancestor.
 
@@ -17,15 +18,18 @@ use super::{Change, Write};
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::cluster::membership::Membership;
+use crate::cluster::membership::{MemberState, Membership};
+use crate::model::catalog::Protocol;
 use crate::model::version::{
-    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, Edits, Lineage, PAST_ENTRIES_MAX, Parent, Past, Pin,
-    Shown, Siblings, StoredEdit,
+    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Lineage, PAST_ENTRIES_MAX, Parent,
+    Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit, StoredRequest, Version,
 };
+use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The deltas of a version may take as many bytes as its value, and at least this many. The first is kept even
 /// if it is larger.
@@ -36,20 +40,24 @@ const UNPINNED_MAX: usize = 100;
 const MISFITS_MAX: usize = 2;
 /// How many writes may have reached a primary after its last message.
 const IN_FLIGHT: usize = 2;
+/// For how long after a primary's last message writes may fail, before they are routed around it.
+const FAILOVER_MS_MAX: u64 = 10_000;
 
 /// The index of a [`Past`], and of an ancestor in it.
 pub(super) type Place = (usize, usize);
 
 impl Write {
     /// Returns the ancestry of the version that this write adds to `siblings`, if the keyspace keeps ancestors.
+    /// The version is stored under `mark`.
     pub(super) fn ancestry(
         &self,
         ctx: &StepContext,
-        membership: &Membership,
+        cluster_view: &ClusterView,
         shown_values: &ShownValues,
         siblings: &Siblings,
-        issued: Issued,
+        (issued, mark): (Issued, Option<RequestMark>),
     ) -> Option<Box<Ancestry>> {
+        let membership = cluster_view.membership;
         let count = self.target.if_ancestors(|| self.target.entry.settings.ancestors as usize)?;
         let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
         let Parent { mut lineage, shown } = match self.context.as_ref().and_then(|it| it.parent.as_deref()) {
@@ -65,12 +73,16 @@ impl Write {
                 pasts.push(Past::of(*dot, version));
             }
         }
-        lineage.dots.join(&own_span(ctx, membership, &pasts, issued));
+        let previous = span_start(ctx, membership, &pasts, issued);
+        lineage.dots.join(&DotSet::single(issued.dot, previous));
+        let request = mark.map(|mark| StoredRequest { dot: issued.dot, previous, mark });
+        let requests =
+            lists_requests(cluster_view).then(|| self.requests(ctx, membership, siblings, &read, request));
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
         let Change::Put { value, base, .. } = &self.change else {
-            return Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests: None }));
+            return Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests }));
         };
 
         // A value that was deleted keeps none of its ancestors.
@@ -115,7 +127,8 @@ impl Write {
         };
         let mut edits = Edits::default();
         if self.target.entry.settings.merge_at_write {
-            let id = self.edit;
+            let is_blind = self.context.is_none() && requests.is_some();
+            let id = self.edit.or(mark.filter(|_| is_blind).map(EditId::of_blind_put));
             let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
             edits = Edits::join(inherited_edits(&pasts, &seen, &read), new, limit);
@@ -126,6 +139,12 @@ impl Write {
             // Another coordinator may have applied the first attempt, and replay must then leave this one out.
             own.pin = self.is_retry().then_some(pin);
             pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
+            let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
+            for node in silent.filter(|_| !mutant!(ctx, AttemptsUnpinned)) {
+                for index in during_failover(&candidates, membership.last_message_at(*node, ctx.now), count) {
+                    candidates[index].0.pin.get_or_insert(pin);
+                }
+            }
         }
 
         let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();
@@ -140,10 +159,13 @@ impl Write {
         }
         let others = self.primaries.iter().filter(|node| **node != ctx.config.node);
         let heard = others.map(|node| membership.last_message_at(*node, ctx.now));
-        for until in heard.chain([Millis(u64::MAX)]) {
+        for until in heard.clone().chain([Millis(u64::MAX)]) {
             let before = candidates.partition_point(|(ancestor, _)| ancestor.stamp.millis <= until.0);
             let end = (before + IN_FLIGHT.min(count / 2)).max(count).min(candidates.len());
             order.extend((end.saturating_sub(count)..end).rev());
+        }
+        for until in heard {
+            order.extend(during_failover(&candidates, until, count).rev());
         }
 
         let mut past =
@@ -152,18 +174,77 @@ impl Write {
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();
-        Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests: None }))
+        Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests }))
+    }
+
+    /// Returns the list of requests for a new version, whose client had the lineage `read`.
+    fn requests(
+        &self,
+        ctx: &StepContext,
+        membership: &Membership,
+        siblings: &Siblings,
+        read: &Lineage,
+        own: Option<StoredRequest>,
+    ) -> Requests {
+        let (seen, heard_at) = (self.seen(), self.all_heard_at(ctx, membership));
+        let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
+        let mut lists = vec![Vec::from_iter(own)];
+        for (_, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
+            // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
+            let is_replicated = version.stamp.millis.saturating_add(REPLICATION_MS_MAX) < heard_at.0;
+            if !(is_last && is_replicated) {
+                lists.push(version.requests().filter(|write| read.dots.contains(write.dot)).collect());
+            }
+        }
+        let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
+        Requests::join(&lists, if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 })
+    }
+
+    /// Returns the dots that a new version replaces, if they differ from those that its client has `seen`.
+    ///
+    /// A document does not replace the versions that its client built on, but that this node has not received. Only
+    /// they have the earlier values and edit ids that a join needs. Its lineage hides them until a later write
+    /// inherits those (see `model::version::redundant`).
+    pub(super) fn replaced_by(
+        &self,
+        ctx: &StepContext,
+        version: &Version,
+        siblings: &Siblings,
+        seen: &DotSet,
+    ) -> Option<DotSet> {
+        if !self.target.entry.settings.merge_at_write || !version.lists_requests() {
+            return None;
+        }
+        let lineage = &version.ancestry.as_ref()?.lineage;
+        let mut replaced = seen.clone();
+        for (dot, earlier) in siblings.iter().filter(|(dot, _)| seen.contains(*dot)) {
+            // A lineage of a new era cannot hide what the replaced one did.
+            if !lineage.dots.contains(*dot) {
+                replaced.join(&Lineage::of_version(*dot, earlier).dots);
+            }
+        }
+        if version.content.value().is_some() && version.receipt.is_none() && !mutant!(ctx, ReplacesUnreceived)
+        {
+            replaced = replaced.minus(&lineage.dots.minus(siblings.seen()));
+        }
+        Some(replaced)
+    }
+
+    /// Returns the time since which every other primary has sent a message.
+    fn all_heard_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+        let others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        others
+            .map(|node| membership.last_message_at(*node, ctx.now))
+            .min()
+            .unwrap_or(membership.wall_time(ctx.now))
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not
     /// show that: after a network partition, heartbeats arrive long before the data.
     fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
-        let mut heard_at = membership.wall_time(ctx.now);
-        let mut is_repaired = true;
-        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
-            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
-            is_repaired &= membership.heard_for_ms(*node) >= REPAIR_MS_MAX;
-        }
+        let heard_at = self.all_heard_at(ctx, membership);
+        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);
         if mutant!(ctx, UnpinsOnHeartbeat) {
             return heard_at;
         }
@@ -171,19 +252,30 @@ impl Write {
     }
 }
 
-/// Returns the span by which a write extends its client's lineage. It must cover no other write of the key.
+/// Returns whether new versions with ancestors list their requests, so that a retry can replace earlier attempts.
+pub(super) fn lists_requests(cluster_view: &ClusterView) -> bool {
+    cluster_view.metadata_service.catalog().protocol() >= Protocol::V9
+}
+
+/// Returns the indexes of the first `count` values that were written just after a primary was last heard, and of the
+/// value before them. Replay can leave out an abandoned attempt only if it has the values before and after it.
+fn during_failover(candidates: &[(Ancestor, Place)], heard_at: Millis, count: usize) -> Range<usize> {
+    let written_by = |at: Millis| candidates.partition_point(|(ancestor, _)| ancestor.stamp.millis <= at.0);
+    let (first, end) = (written_by(heard_at), written_by(heard_at.after(FAILOVER_MS_MAX)));
+    if first < end { first.saturating_sub(1)..end.min(first + count) } else { 0..0 }
+}
+
+/// Returns where the span starts by which a write extends its client's lineage. It must cover no other write of the key.
 ///
 /// The state may lack dots that this node issued before the key was garbage collected, and an old context can
 /// bring an earlier one back. The span therefore starts at the previous dot only if no collection can have
 /// followed that dot.
-fn own_span(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: Issued) -> DotSet {
-    let previous = Some(Dot { counter: issued.previous, ..issued.dot });
+fn span_start(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: Issued) -> u64 {
+    let previous = Dot { counter: issued.previous, ..issued.dot };
     let is_exact = issued.previous >= membership.collected_counter()
-        || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == previous);
-    match is_exact || mutant!(ctx, LineageSpansCollection) {
-        true => issued.claim(),
-        false => DotSet::only(issued.dot),
-    }
+        || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == Some(previous))
+        || pasts.iter().flat_map(|past| past.edits.iter()).any(|edit| edit.dot == previous);
+    if is_exact || mutant!(ctx, LineageSpansCollection) { issued.previous } else { issued.dot.counter - 1 }
 }
 
 /// Returns the known edits that a client's value contains: those of the versions that it has `seen`, and those

@@ -25,6 +25,8 @@ mod issue;
 #[cfg(test)]
 mod lattice_test;
 mod mutants;
+#[cfg(test)]
+mod partitions_test;
 mod pins;
 mod relay;
 mod replication;

@@ -16,6 +16,7 @@ use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{DotSet, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::ancestors::lists_requests;
 use crate::request_path::writes::mutants;
 use crate::runtime::draft::{Applied, Draft};
 use crate::runtime::step::StepContext;
@@ -52,22 +53,22 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
         return Ok(Commit::Needs(Applied::NoDot));
     };
     let Some(KeyState::Causal(siblings)) = draft.state_mut() else { unreachable!("a keyspace has one kind") };
-    let ancestry = write.ancestry(ctx, issuer.membership, &shared.shown_values, siblings, issued);
-    let mark = match ancestry {
-        Some(_) => write.mark(),
-        None => cover_first_attempt(write, ctx, &issuer.cluster_view(), &known, &mut seen),
+    let may_cover = write.target.entry.settings.ancestors == 0 || lists_requests(&issuer.cluster_view());
+    let mark = if may_cover {
+        cover_first_attempt(write, ctx, &issuer.cluster_view(), &known, &mut seen)
+    } else {
+        write.mark()
     };
+    let ancestry =
+        write.ancestry(ctx, &issuer.cluster_view(), &shared.shown_values, siblings, (issued, mark));
     let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
     let parent = version.ancestry.as_ref().map(|ancestry| {
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
         Box::new(Parent { lineage: ancestry.lineage.clone().shortened(), shown })
     });
-    siblings.write(
-        mutants::superseded(ctx, &known).as_ref().unwrap_or(&seen),
-        issued.dot,
-        issued.previous,
-        version,
-    );
+    let replaced =
+        mutants::superseded(ctx, &known).or_else(|| write.replaced_by(ctx, &version, siblings, &seen));
+    siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
     let spans = siblings.seen().spans().len();
     if spans >= SPANS_ALERT {
         ctx.counters.large_contexts += 1;

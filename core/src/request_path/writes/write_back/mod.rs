@@ -294,7 +294,10 @@ impl Writes {
             seen: pre_read.state.seen(),
             ..Context::of_state(&pre_read.state, pre_read.viewed_at, shown)
         };
-        let inputs = entry.settings.merge_at_write.then(|| Box::new(siblings.clone()));
+        let inputs = match pre_read.state {
+            KeyState::Causal(all) if entry.settings.merge_at_write => Some(Box::new(all)),
+            _ => None,
+        };
         let admitted = at_majority(ctx, cluster_view, Origin::Owner, pre_read.target);
         self.begin_internal(ctx, cluster_view, admitted, FlowKind::Plain, (context, inputs), change);
     }

@@ -1,10 +1,10 @@
 //! Compares a put with its key's state, and decides whether it must be merged.
 
 use super::stages::Work;
-use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline};
+use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline, successor};
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
-use crate::model::version::{Context, KeyState, Lineage, Past, Siblings};
+use crate::model::version::{Context, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
 
 impl Document {
     /// Starts the merge of a put, if it needs one.
@@ -21,9 +21,17 @@ impl Document {
             return Ok(Step::Commit);
         }
         self.stage = Stage::Admitting { has_read: true };
+        let is_unrelated = cx.write.is_unrelated_to(siblings) && !mutant!(cx.ctx, AwaitsCollectedWrites);
+        if is_unrelated && (self.has_read_all || cx.write.is_seen_by(siblings)) {
+            cx.write.follow_successor(siblings);
+        }
         let is_behind = cx.write.has_seen_more_than(siblings) && !mutant!(cx.ctx, MergesWhenBehind);
         if !has_read && let Some(read) = catch_up(cx, is_behind) {
-            return Ok(Step::Read(read));
+            return Ok(Step::Read(if is_unrelated && is_behind {
+                successor::read_everywhere(cx, read)
+            } else {
+                read
+            }));
         }
         let wall = cx.wall();
         let mut pasts = Vec::new();
@@ -89,6 +97,12 @@ impl Write {
                 return !parent.lineage.within(&current);
             }
         }
-        !context.required().within(siblings.seen())
+        !self.is_seen_by(siblings)
+    }
+
+    /// Returns whether the key's context covers all writes that the client knows.
+    fn is_seen_by(&self, siblings: &Siblings) -> bool {
+        let required = self.context.as_ref().map(Context::required).unwrap_or_default();
+        required.without(&[FIRST_ATTEMPTS]).within(siblings.seen())
     }
 }

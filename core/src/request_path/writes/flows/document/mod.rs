@@ -12,6 +12,7 @@
 mod admit;
 mod base;
 mod stages;
+mod successor;
 
 use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
 use crate::base::id::Millis;
@@ -29,6 +30,8 @@ use stages::{Merger, Next, Work};
 pub(crate) struct Document {
     /// What the client had seen. A merge replaces the write's own context.
     client_seen: DotSet,
+    /// Whether every node that may hold the key has been read.
+    has_read_all: bool,
     stage: Stage,
 }
 
@@ -57,6 +60,7 @@ impl Document {
     pub(super) fn new(write: &Write) -> Document {
         Document {
             client_seen: write.seen(),
+            has_read_all: false,
             stage: Stage::Admitting { has_read: write.condition.is_some() },
         }
     }
@@ -64,6 +68,10 @@ impl Document {
     pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
         if let Input::Start = input {
             cx.write.edit = edit_id(cx);
+        }
+        if let Input::Read(read) = input {
+            self.has_read_all =
+                read.quorum.is_ok() && successor::scope(cx).iter().all(|node| read.replied.contains(node));
         }
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
             (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),
@@ -170,7 +178,7 @@ impl Document {
         else {
             unreachable!("only a client's put is merged");
         };
-        let AppliedWrite { issued, seen, parent, requires, .. } = applied_write;
+        let AppliedWrite { issued, seen, parent, requires, siblings, .. } = applied_write;
         if write.earlier.is_some() {
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
@@ -185,7 +193,12 @@ impl Document {
             _ => Shown::of(Some(value)),
         };
         shared.shown_values.insert(sent, value);
-        if stored != Some(sent) && !mutant!(ctx, ReplyCoversMerge) {
+        // A lineage that was too long has become a new era, which could never be joined with the siblings. The editor
+        // continues as after a merge instead, and this version stays until the join.
+        let is_cut_off = *siblings > 1
+            && parent.as_ref().is_some_and(|parent| parent.lineage.dots.is_empty())
+            && !mutant!(ctx, EditorBeginsEra);
+        if (stored != Some(sent) || is_cut_off) && !mutant!(ctx, ReplyCoversMerge) {
             let lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
             *seen = std::mem::take(&mut self.client_seen);
             *parent = Some(Box::new(Parent { lineage, shown: sent }));

@@ -1,0 +1,551 @@
+//! Scenario tests of documents across network partitions: retries, editors that change sides, and collected keys.
+//!
+//! A document is a list of fields, such as `status=paid title=a`. Each scenario runs with the three nodes in every
+//! order, because the order of the actors decides how versions are joined.
+
+use crate::base::id::RequestId;
+use crate::base::mutant::Mutant;
+use crate::model::catalog::{DeleteSemantics, Policy, Settings};
+use crate::model::leaf::SlotCounts;
+use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSibling};
+use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request};
+use crate::model::storage_key;
+use crate::model::three_way::fold;
+use crate::model::version::{Context, KeyState, codec};
+use crate::protocol::event::Event;
+use crate::protocol::message::Message;
+use crate::scenario::{Cluster, MockReply, named, values};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+/// What a deleted key reads as.
+const GONE: &str = "";
+
+fn fields(document: &[u8]) -> BTreeMap<&str, &str> {
+    str::from_utf8(document).unwrap().split(' ').filter_map(|field| field.split_once('=')).collect()
+}
+
+/// Sets the fields of `patch`, and removes those for which it has no value.
+fn patched(document: &[u8], patch: &[u8]) -> String {
+    let mut all = fields(document);
+    all.extend(fields(patch));
+    all.retain(|_, value| !value.is_empty());
+    Vec::from_iter(all.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
+}
+
+/// Merges fields as `json-merge` does: the later change wins, but a removal loses against an edit.
+fn merge(base: Base, left: &PluginSibling, right: &PluginSibling) -> Result<PluginAnswer, Infallible> {
+    let base = match base {
+        Base::Value { value, .. } => value,
+        Base::None => Bytes::new(),
+        _ => return Ok(PluginAnswer::Unresolved("lost".into())),
+    };
+    let (left, right) = (left.content.as_ref().unwrap(), right.content.as_ref().unwrap());
+    let (before, other, after) = (fields(&base), fields(left), fields(right));
+    let mut changes = Vec::new();
+    for name in before.keys().chain(after.keys()) {
+        if after.get(name) != before.get(name)
+            && (after.contains_key(name) || other.get(name) == before.get(name))
+        {
+            changes.push(format!("{name}={}", after.get(name).unwrap_or(&"")));
+        }
+    }
+    let value = patched(left, changes.join(" ").as_bytes()).into();
+    Ok(PluginAnswer::Keep { value, content_type: None, report: Some(Box::default()) })
+}
+
+fn plugin(call: &PluginCall) -> Option<MockReply> {
+    Some(MockReply::Answer(match call {
+        PluginCall::Resolve { siblings, bases, .. } => fold(siblings, bases, &mut merge).unwrap(),
+        PluginCall::Patch { document, patch, .. } => {
+            PluginAnswer::Value(patched(document.as_deref().unwrap_or_default(), patch).into())
+        }
+        _ => return None,
+    }))
+}
+
+fn merge_at_write() -> Settings {
+    Settings { merge_at_write: true, ..merge_at_read() }
+}
+
+fn merge_at_read() -> Settings {
+    Settings {
+        ancestors: 4,
+        write_back_delay_ms: None,
+        ..Settings::new(Policy::Resolver(named("three-way")))
+    }
+}
+
+/// What a client has read or saved.
+#[derive(Clone)]
+struct Editor {
+    document: String,
+    context: Bytes,
+}
+
+struct Scene {
+    cluster: Cluster,
+    requests: u128,
+}
+
+impl Scene {
+    fn new(settings: &Settings, mutant: Option<Mutant>) -> Scene {
+        let mut cluster = Cluster::new(3);
+        cluster.keyspace_with("k", settings.clone());
+        cluster.plugin_override = plugin;
+        cluster.set_mutant(mutant);
+        Scene { cluster, requests: 0 }
+    }
+
+    /// Stores a document on all nodes, and then cuts every link.
+    fn split_at(&mut self, document: &str) -> Editor {
+        let create = self.put(document, Basis::Blind, None, None);
+        self.send(0, &create);
+        self.set_links(false);
+        self.read(0)
+    }
+
+    fn set_links(&mut self, up: bool) {
+        self.cluster.blocked_links.clear();
+        for node in 0..3 {
+            if !up {
+                self.cluster.isolate(node);
+            }
+            self.cluster.link(node, (node + 1) % 3, up);
+        }
+        self.cluster.run();
+    }
+
+    /// Restores all links, and returns the values that all nodes then show.
+    fn heal(&mut self) -> String {
+        self.set_links(true);
+        self.cluster.run_for(1_000);
+        let [first, others @ ..] =
+            [0, 1, 2].map(|node| values(&self.cluster.get(node, Level::All)).join(" | "));
+        assert!(others.iter().all(|other| *other == first), "{first} and {others:?}");
+        first
+    }
+
+    fn stored(&self, node: usize) -> Option<KeyState> {
+        let record =
+            self.cluster.disks[node].iter().find(|(key, _)| storage_key::parse_object(key).is_some());
+        Some(codec::state(record?.1).unwrap())
+    }
+
+    /// Lets one node receive the state of another, although their link is down.
+    fn deliver(&mut self, from: usize, to: usize) {
+        let (keyspace, key) = self.cluster.disks[from].keys().find_map(storage_key::parse_object).unwrap();
+        let record = codec::record(&self.stored(from).unwrap());
+        let plan = self.cluster.nodes[to].metadata().layout.plan;
+        let message = Message::Replicate { plan, op: None, keyspace, key, record };
+        self.cluster.queue.push_back((to, Event::Message { from: self.cluster.id(from), message }));
+        self.cluster.run();
+    }
+
+    fn read(&mut self, node: usize) -> Editor {
+        let reply = self.cluster.get(node, Level::One);
+        Editor { document: values(&reply).join(" | "), context: reply.context }
+    }
+
+    fn request_id(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests.to_be_bytes())
+    }
+
+    fn put(
+        &mut self,
+        value: &str,
+        basis: Basis,
+        base: Option<Bytes>,
+        patch: Option<PatchFormat>,
+    ) -> Operation {
+        let (value, merge) = (value.to_owned().into(), MergeOptions { patch, ..MergeOptions::default() });
+        Operation::Put {
+            value,
+            content_type: None,
+            basis,
+            request_id: self.request_id(),
+            ttl_ms: None,
+            base,
+            merge,
+        }
+    }
+
+    fn edit(&mut self, editor: &Editor, change: &str) -> Operation {
+        let base = Context::names_value(&editor.context).then(|| editor.document.clone().into());
+        let value = patched(editor.document.as_bytes(), change.as_bytes());
+        self.put(&value, Basis::Context(editor.context.clone()), base, None)
+    }
+
+    fn patch(&mut self, change: &str) -> Operation {
+        self.put(change, Basis::Unsaid, None, Some(PatchFormat::MergePatch))
+    }
+
+    fn attempt(&mut self, node: usize, operation: &Operation, retry_of_ms_ago: Option<u64>) -> Bytes {
+        self.cluster.advance(3);
+        let request = Request::strict("k".into(), self.cluster.key.clone(), Level::One, operation.clone());
+        match self.cluster.call(node, Request { retry_of_ms_ago, ..request }) {
+            Outcome::Wrote(reply) => reply.context,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn send(&mut self, node: usize, operation: &Operation) -> Bytes {
+        self.attempt(node, operation, None)
+    }
+
+    fn retry(&mut self, node: usize, operation: &Operation) {
+        self.attempt(node, operation, Some(50));
+    }
+
+    /// Saves a change without reading first.
+    fn save(&mut self, node: usize, editor: &mut Editor, change: &str) {
+        let put = self.edit(editor, change);
+        editor.context = self.send(node, &put);
+        editor.document = patched(editor.document.as_bytes(), change.as_bytes());
+    }
+
+    fn update(&mut self, node: usize, change: &str) {
+        let mut editor = self.read(node);
+        self.save(node, &mut editor, change);
+    }
+
+    /// Counts a field up to `count`, so that earlier values leave the history.
+    fn count(&mut self, node: usize, field: &str, count: usize) {
+        for number in 1..=count {
+            self.update(node, &format!("{field}={number}"));
+        }
+    }
+
+    fn delete(&mut self, node: usize) -> Operation {
+        let basis = Basis::Context(self.read(node).context);
+        let delete = Operation::Delete { basis, request_id: self.request_id() };
+        self.send(node, &delete);
+        delete
+    }
+
+    fn await_collection(&mut self) {
+        self.cluster.run_for(20_000);
+        assert_eq!([0, 1, 2].map(|node| self.stored(node)), [None, None, None]);
+    }
+}
+
+/// Checks what a scenario reads as once it has healed, and that each mutant changes that.
+#[track_caller]
+fn check(settings: Settings, expected: &str, mutants: &[Mutant], scenario: impl Fn(&mut Scene, [usize; 3])) {
+    let run = |order, mutant| {
+        let mut scene = Scene::new(&settings, mutant);
+        scenario(&mut scene, order);
+        scene.heal()
+    };
+    for order in ORDERS {
+        assert_eq!(run(order, None), expected, "with the nodes {order:?}");
+    }
+    for mutant in mutants {
+        assert!(
+            ORDERS.iter().any(|order| run(*order, Some(*mutant)) != expected),
+            "{mutant:?} is not caught"
+        );
+    }
+}
+
+/// Sends each change to one node, and retries it at another.
+fn retry_elsewhere(scene: &mut Scene, [cut_off, other, _]: [usize; 3], changes: &[&str]) {
+    let editor = scene.split_at("id=1");
+    for change in changes {
+        let put = scene.edit(&editor, change);
+        scene.send(cut_off, &put);
+        scene.retry(other, &put);
+    }
+}
+
+#[test]
+fn abandoned_attempt_undoes_no_delete() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, nodes| {
+            retry_elsewhere(scene, nodes, &["tea=1"]);
+            scene.delete(nodes[1]);
+        });
+    }
+}
+
+#[test]
+fn stacked_attempts_undo_no_delete() {
+    let mutants = [Mutant::ShowsStackedAttempts, Mutant::RetryKeepsFirstAttempt];
+    check(merge_at_write(), GONE, &mutants, |scene, nodes| {
+        retry_elsewhere(scene, nodes, &["tea=1", "milk=1", "eggs=1"]);
+        // Only the key's context still knows of the retries.
+        scene.count(nodes[1], "n", 65);
+        scene.delete(nodes[1]);
+    });
+}
+
+#[test]
+fn abandoned_retry_undoes_no_delete() {
+    check(merge_at_write(), GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+        scene.set_links(false);
+        let create = scene.put("id=1", Basis::Blind, None, None);
+        scene.send(a, &create);
+        scene.retry(b, &create);
+        scene.attempt(c, &create, Some(3_000));
+        scene.delete(c);
+    });
+}
+
+#[test]
+fn retry_undoes_no_delete_of_its_first_attempt() {
+    check(merge_at_write(), GONE, &[Mutant::ShowsAbandonedAttempt], |scene, nodes| {
+        retry_elsewhere(scene, nodes, &["tea=1"]);
+        scene.delete(nodes[0]);
+    });
+}
+
+#[test]
+fn abandoned_delete_hides_no_successor() {
+    let settings = Settings { delete_semantics: DeleteSemantics::DeleteWins, ..merge_at_write() };
+    check(settings, "id=2", &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let delete = scene.delete(a);
+        scene.retry(b, &delete);
+        scene.update(b, "id=2");
+    });
+}
+
+#[test]
+fn edit_beneath_an_attempt_survives() {
+    check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        scene.update(a, "milk=1");
+        let patch = scene.patch("tea=1");
+        scene.send(a, &patch);
+        scene.retry(b, &patch);
+    });
+}
+
+#[test]
+fn hidden_attempt_is_gone_for_everyone() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    retry_elsewhere(scene, [0, 1, 2], &["tea=1"]);
+    scene.delete(1);
+    scene.deliver(0, 1);
+    let state = scene.stored(1).unwrap();
+    assert_eq!(state.live_dots().len(), 2);
+    assert_eq!(SlotCounts::of(&codec::outline(&codec::record(&state).head).unwrap(), 0), SlotCounts::NONE);
+    assert_eq!(scene.cluster.list(1, Level::One, 10), Ok(Vec::new()));
+    assert_eq!(scene.heal(), GONE);
+    scene.await_collection();
+}
+
+#[test]
+fn hidden_attempt_fails_no_condition() {
+    check(merge_at_write(), "id=2", &[], |scene, nodes| {
+        // So many retries would have the context forget them, if nothing depended on it.
+        retry_elsewhere(scene, nodes, &["a=1", "b=1", "c=1", "d=1", "e=1", "f=1", "g=1", "h=1"]);
+        scene.count(nodes[1], "n", 65);
+        let editor = scene.read(nodes[1]);
+        scene.heal();
+        scene.cluster.run_for(10_000);
+        let put = scene.put("id=2", Basis::Unchanged(editor.context), None, None);
+        scene.send(nodes[1], &put);
+        assert_eq!(scene.stored(0).unwrap().live_dots().len(), 1);
+    });
+}
+
+/// Ships an order at `a`, pays for it at `b`, and retries the shipment there.
+fn retry_after_payment(scene: &mut Scene, a: usize, b: usize) {
+    scene.split_at("id=1 status=new");
+    let ship = scene.patch("status=shipped");
+    scene.send(a, &ship);
+    scene.update(b, "card=1 status=paid");
+    scene.retry(b, &ship);
+}
+
+#[test]
+fn abandoned_attempt_reverts_nothing() {
+    check(merge_at_write(), "card=1 id=1 status=shipped", &[], |scene, [a, b, _]| {
+        retry_after_payment(scene, a, b)
+    });
+    check(merge_at_write(), "card=1 id=1", &[], |scene, [a, b, _]| {
+        retry_after_payment(scene, a, b);
+        scene.update(b, "status=");
+    });
+}
+
+#[test]
+fn retry_keeps_its_place_among_other_edits() {
+    check(
+        merge_at_write(),
+        "card=1 id=1 n=9 status=shipped",
+        &[Mutant::ReplaysFirstAttempt],
+        |scene, [a, b, _]| {
+            retry_after_payment(scene, a, b);
+            scene.count(a, "n", 9);
+        },
+    );
+}
+
+#[test]
+fn attempt_outlasts_large_rewrites() {
+    check(merge_at_write(), "card=1 id=1", &[Mutant::AttemptsUnpinned], |scene, [a, b, _]| {
+        retry_after_payment(scene, a, b);
+        for round in 0..4u8 {
+            let text = String::from_iter((0..80).map(|part| blake3::hash(&[round, part]).to_string()));
+            scene.update(a, &format!("text={text}"));
+        }
+        scene.update(a, "status= text=");
+    });
+}
+
+#[test]
+fn retries_cross_in_both_directions() {
+    check(merge_at_write(), "id=1 m=9 n=9", &[Mutant::ReplaysResends], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let (tea, milk) = (scene.patch("tea=1"), scene.patch("milk=1"));
+        scene.send(a, &tea);
+        scene.send(b, &milk);
+        scene.retry(b, &tea);
+        scene.retry(a, &milk);
+        for (node, removal, field) in [(a, "milk=", "m"), (b, "tea=", "n")] {
+            scene.update(node, removal);
+            scene.count(node, field, 9);
+        }
+    });
+}
+
+#[test]
+fn both_sides_build_on_one_creation() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        check(settings, "a=2 b=2", &[Mutant::ReplaysResends], |scene, [a, b, _]| {
+            scene.set_links(false);
+            let create = scene.put("a=1 b=1 c=1", Basis::Blind, None, None);
+            scene.send(a, &create);
+            scene.retry(b, &create);
+            scene.update(a, "a=2");
+            scene.update(b, "b=2 c=");
+        });
+    }
+}
+
+#[test]
+fn attempt_stays_out_of_a_successor() {
+    check(merge_at_write(), "id=2 note=1", &[Mutant::ReplaysResends], |scene, nodes @ [a, b, _]| {
+        retry_elsewhere(scene, nodes, &["tea=1"]);
+        scene.update(a, "note=1");
+        scene.delete(b);
+        scene.update(b, "id=2");
+    });
+}
+
+#[test]
+fn editor_changes_sides() {
+    check(merge_at_write(), "a=1 b=1 ben=1 c=1 id=1", &[Mutant::ReplacesUnreceived], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "ben=1");
+        for (node, change) in [(a, "a=1"), (b, "b=1"), (a, "c=1")] {
+            scene.save(node, &mut ada, change);
+        }
+    });
+}
+
+#[test]
+fn unreceived_version_undoes_no_delete() {
+    check(merge_at_write(), GONE, &[], |scene, [a, b, c]| {
+        let mut ada = scene.split_at("id=1");
+        scene.save(a, &mut ada, "a=1");
+        scene.save(b, &mut ada, "b=1");
+        scene.deliver(b, c);
+        scene.delete(c);
+    });
+}
+
+#[test]
+fn editor_brings_a_retry_to_its_first_attempt() {
+    let mutants = [Mutant::JoinsUnreceivedAttempt, Mutant::ReplacesUnreceived];
+    check(merge_at_write(), "ben=2 id=1", &mutants, |scene, nodes @ [a, b, _]| {
+        retry_elsewhere(scene, nodes, &["tea=1"]);
+        let (mut ada, mut ben) = (scene.read(b), scene.read(a));
+        scene.save(a, &mut ben, "ben=1");
+        scene.save(a, &mut ada, "tea=");
+        scene.save(a, &mut ben, "ben=2");
+    });
+}
+
+#[test]
+fn editors_keep_saving_beside_each_other() {
+    check(merge_at_write(), "ada=70 ben=70 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        let mut ben = ada.clone();
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ada, "ada=0");
+        for round in 1..=70 {
+            scene.save(b, &mut ben, &format!("ben={round}"));
+            scene.save(b, &mut ada, &format!("ada={round}"));
+        }
+    });
+}
+
+#[test]
+fn editor_outlives_a_deleted_merge() {
+    check(merge_at_write(), "b=1 ben=1 id=1", &[], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ada, "a=1");
+        scene.delete(a);
+        scene.update(b, "ben=1");
+        scene.save(b, &mut ada, "b=1");
+    });
+}
+
+#[test]
+fn stale_put_copies_nothing_into_a_successor() {
+    // The second time, no node remembers the old writes, and another actor creates the key.
+    for restarts in [false, true] {
+        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+            scene.update(a, "item=old title=old");
+            let mut ada = scene.read(a);
+            scene.delete(b);
+            scene.await_collection();
+            for node in (0..3).filter(|_| restarts) {
+                scene.cluster.boot(node);
+                scene.cluster.run_for(3_000);
+            }
+            scene.update(b, "title=new");
+            scene.save(a, &mut ada, "note=1");
+        });
+    }
+}
+
+#[test]
+fn unreachable_document_is_not_taken_for_collected() {
+    check(merge_at_write(), "a=2 b=1 c=1", &[], |scene, [a, b, _]| {
+        scene.set_links(false);
+        scene.update(a, "a=1 c=1");
+        scene.update(b, "b=1");
+        let mut ada = scene.read(a);
+        scene.save(b, &mut ada, "a=2");
+    });
+}
+
+#[test]
+fn three_coordinators_bring_nothing_back() {
+    let title = |[x, y, z]: [usize; 3], mutant| {
+        let scene = &mut Scene::new(&merge_at_write(), mutant);
+        scene.split_at("title=none");
+        scene.update(x, "title=a");
+        scene.update(y, "title=b");
+        for (from, to, change) in [(x, z, "z=1"), (y, z, "z=2"), (x, y, "y=1")] {
+            scene.deliver(from, to);
+            scene.update(to, change);
+        }
+        scene.update(x, "title=new");
+        scene.heal()
+    };
+    // `b` and `new` are concurrent, so either may win.
+    for order in ORDERS {
+        let shown = title(order, None);
+        assert!(["title=b y=1 z=2", "title=new y=1 z=2"].contains(&shown.as_str()), "{order:?}: {shown}");
+    }
+    assert!(ORDERS.iter().any(|order| title(*order, Some(Mutant::StepSpansJoin)) == "title=a y=1 z=2"));
+}
