@@ -31,9 +31,6 @@ const BUDGET: u64 = 500;
 const REPLAYS: u64 = 50;
 /// How many of the replayed seeds are also run in another process.
 const REPLAYS_ELSEWHERE: u64 = 10;
-/// The seeds that violate a property through a defect that docs/concepts/limitations.md lists. Each must still
-/// fail, so that a fix also removes it from here. In this one, three coordinators bring back a replaced value.
-const KNOWN_DEFECTS: [(Profile, u64, &str); 1] = [(Profile::Documents, 108, "C46")];
 
 fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
@@ -137,11 +134,7 @@ fn all_properties_hold_under_faults() {
 fn assert_profile_holds(profile: Profile, count: u64, outcomes: &[(&str, u64)]) {
     let sum =
         seeds::sweep(seed_count(2, count), threads(), 3, |index| profile.options(index + 1, OPS), |_, _| {});
-    let known = KNOWN_DEFECTS.iter().filter(|(of, seed, _)| *of == profile && *seed <= sum.runs);
-    let expected = Vec::from_iter(known.map(|(_, seed, property)| (*seed, *property)));
-    let violation = |report: &Report| Some((report.options.seed, report.violation.as_ref()?.property));
-    let found = Vec::from_iter(sum.failed.iter().filter_map(violation));
-    assert_eq!(found, expected, "{}", describe_failures(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     for (what, times_min) in outcomes.iter().filter(|_| long::exhaustive()) {
         assert!(sum.coverage.get(*what).is_some_and(|times| times > times_min), "{what}: {:?}", sum.coverage);
     }
