@@ -134,7 +134,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} may have discarded edits without logging them."
-          advice: "merges_unlogged: A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off or too few of its replicas answered. Check keyspace show and cluster status."
+          advice: "merges_unlogged: A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off. Check keyspace show."
       - alert: MerganserPutsUnmerged
         expr: "increase(merganser_unmerged_puts_total[5m]) > 0"
         for: 30m

@@ -2,7 +2,7 @@
 //!
 //! A write-back waits until its entry is complete, and is dropped if that fails (R21). A resolution that is only
 //! shown to a reader is logged in the background, and counted as a miss if that fails. A merge at write waits
-//! for its entry, and is stored either way.
+//! for its entry, and leaves siblings if that fails.
 
 use super::{Action, Coordinator};
 use crate::cluster::view;

@@ -6,6 +6,7 @@ use crate::model::plugin::PluginCall;
 use crate::model::request::*;
 use crate::protocol::admin::{AdminReply, AdminRequest};
 use crate::protocol::event::Event;
+use crate::protocol::message::Message;
 use crate::scenario::{self, Cluster, MockReply, UNION, named, values};
 use bytes::Bytes;
 
@@ -226,4 +227,44 @@ fn a_delayed_write_back_does_not_undo_a_delete_a_put_or_a_change_of_policy() {
         let stored = Vec::from_iter(raw(&mut cluster).siblings.into_iter().filter_map(|it| it.content));
         assert_eq!(stored, expected, "{change}");
     }
+}
+
+#[test]
+fn edits_stay_siblings_until_their_merge_is_logged() {
+    // The mock plugin does not report, so each of its merges may discard something.
+    let mut cluster = logged(Policy::Resolver(named("three-way")));
+    cluster.update(Change { merge_at_write: Some(true), ..Change::default() });
+    let base = cluster.wrote(0, Level::All, "a", Basis::Blind).context;
+    cluster.wrote(0, Level::All, "a b", Basis::Context(base.clone()));
+    cluster.holds = |_, message| matches!(message, Message::Replicate { key, .. } if key != "key");
+    let put = |cluster: &mut Cluster, value: &'static str, context| {
+        let put = Operation::Put {
+            value: value.into(),
+            content_type: None,
+            basis: Basis::Context(context),
+            request_id: RequestId([value.len() as u8; 16]),
+            ttl_ms: None,
+            base: None,
+            merge: MergeOptions::default(),
+        };
+        let ticket = cluster.send(0, Request::strict("k".into(), "key".into(), Level::All, put));
+        // Time for the log to fail, and for attempts at a write-back.
+        cluster.run_for(15_000);
+        cluster.outcomes.remove(&ticket).unwrap()
+    };
+    let stale = put(&mut cluster, "a c", base);
+    assert!(matches!(stale, Outcome::Wrote(WriteReply { siblings: 2, merge: None, .. })), "{stale:?}");
+    let joined = cluster.get(0, Level::All);
+    assert_eq!(values(&joined), ["a b c"]);
+    let on_join = put(&mut cluster, "a b c d", joined.context);
+    assert!(matches!(on_join, Outcome::Failed(Problem::Overloaded { .. })), "{on_join:?}");
+    assert_eq!(open(&mut cluster), ["key"]);
+
+    cluster.release();
+    cluster.get(0, Level::All);
+    cluster.run_for(15_000);
+    assert_eq!(open(&mut cluster), [""; 0]);
+    assert_eq!(values(&cluster.get(0, Level::All)), ["a b c"]);
+    let inputs = log(&mut cluster).remove(0).conflict.inputs;
+    assert_eq!(Vec::from_iter(inputs.into_iter().filter_map(|input| input.content)), ["a b", "a c"]);
 }

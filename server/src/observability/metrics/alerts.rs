@@ -420,8 +420,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
     guide(
         "`merges_unlogged`",
         "0",
-        "A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off or \
-         too few of its replicas answered. Check `keyspace show` and `cluster status`.",
+        "A merge at write may have discarded an edit that cannot be recovered, because the conflict log is off. Check `keyspace show`.",
         Some(alert(
             "MergesUnlogged",
             happened!("merges_unlogged", "10m"),

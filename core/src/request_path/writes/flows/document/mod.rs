@@ -17,7 +17,7 @@ mod successor;
 use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
 use crate::base::id::Millis;
 use crate::base::mutant::mutant;
-use crate::cluster::conflict::{EntryId, LogEntry};
+use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, WriteMerge};
 use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
@@ -41,8 +41,8 @@ enum Stage {
         has_read: bool,
     },
     Calling(Call, Box<Work>),
-    /// It waits for the conflict log. These entries are still to be written, the last one first.
-    Logging(Vec<LogEntry>),
+    /// It waits for the conflict log.
+    Logging(Box<Work>),
     /// It is stored as it now is.
     Ready,
 }
@@ -89,7 +89,8 @@ impl Document {
                 }
                 self.run_stage(cx, work, |merger, ctx| merger.answered(ctx, call, answer))
             }
-            (Stage::Logging(unlogged), Input::Logged(id)) => Ok(self.logged(cx, unlogged, id)),
+            (Stage::Logging(work), Input::Logged(Some(id))) => Ok(self.logged(cx, work, id)),
+            (Stage::Logging(work), Input::Logged(None)) => self.not_logged(cx, *work),
             // Before and after its merge, this is a plain write.
             (stage, input) => {
                 self.stage = stage;
@@ -114,39 +115,53 @@ impl Document {
                 for report in work.unlogged.iter().filter_map(|entry| entry.report.as_ref()) {
                     count_report(cx.ctx, report);
                 }
-                cx.ctx.counters.merged_puts += u64::from(cx.write.details.merge.is_some());
-                Ok(self.log_next(cx, work.unlogged))
+                Ok(self.log_next(cx, work))
+            }
+            // Even as a sibling, this put makes the discards of the join final.
+            Next::Sibling if work.unmerged.is_none() && !work.unlogged.is_empty() => {
+                cx.ctx.counters.unmerged_puts += 1;
+                Ok(self.log_next(cx, work))
             }
             Next::Sibling => self.store_unmerged(cx),
         }
     }
 
     /// Writes the next log entry or, if none is left, stores the result.
-    fn log_next(&mut self, cx: &mut FlowContext, mut unlogged: Vec<LogEntry>) -> Step {
-        let Some(entry) = unlogged.pop().filter(|_| !mutant!(cx.ctx, MergeNotLogged)) else {
-            return self.store();
-        };
-        if cx.write.target.entry.settings.conflict_log_ms.is_none() {
-            return self.logged(cx, unlogged, None);
+    fn log_next(&mut self, cx: &mut FlowContext, mut work: Box<Work>) -> Step {
+        let has_log = cx.write.target.entry.settings.conflict_log_ms.is_some();
+        if has_log
+            && !mutant!(cx.ctx, MergeNotLogged)
+            && let Some(entry) = work.unlogged.pop()
+        {
+            self.stage = Stage::Logging(work);
+            return Step::Log(Box::new(entry), step_deadline(cx));
         }
-        self.stage = Stage::Logging(unlogged);
-        Step::Log(Box::new(entry), step_deadline(cx))
+        cx.ctx.counters.merged_puts += u64::from(cx.write.details.merge.is_some());
+        if !has_log && !work.unlogged.is_empty() {
+            cx.ctx.counters.merges_unlogged += work.unlogged.len() as u64;
+            cx.write.details.merge.get_or_insert_default().is_unlogged = true;
+        }
+        self.store()
     }
 
-    /// Continues once an entry is in the log under this id, or could not be written. That refuses no put.
-    fn logged(&mut self, cx: &mut FlowContext, unlogged: Vec<LogEntry>, id: Option<EntryId>) -> Step {
-        let merge = &mut cx.write.details.merge;
-        let Some(id) = id else {
-            // A further entry would most likely fail too, and use up the time that is left for the put.
-            cx.ctx.counters.merges_unlogged += 1 + unlogged.len() as u64;
-            merge.get_or_insert_default().is_unlogged = true;
-            return self.store();
-        };
+    /// Continues once an entry is in the log under this id.
+    fn logged(&mut self, cx: &mut FlowContext, work: Box<Work>, id: EntryId) -> Step {
         // The entry of the put's own merge is written before that of the join.
-        if let Some(merge) = merge.as_mut().filter(|merge| merge.report.may_have_discarded()) {
+        if let Some(merge) = cx.write.details.merge.as_mut().filter(|merge| merge.report.may_have_discarded())
+        {
             merge.log_entry.get_or_insert(id.0);
         }
-        self.log_next(cx, unlogged)
+        self.log_next(cx, work)
+    }
+
+    /// Gives up a merge whose entry could not be written, because what it discards would exist nowhere else. The edits
+    /// stay as siblings until a later put or a write-back can log their join.
+    fn not_logged(&mut self, cx: &mut FlowContext, work: Work) -> Result<Step, Problem> {
+        let Some((change, context)) = work.unmerged else {
+            return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        };
+        (cx.write.change, cx.write.context, cx.write.details.merge) = (change, context, None);
+        self.store_unmerged(cx)
     }
 
     /// Stores a put as a sibling. It must keep its base, so that it can be replayed later.

@@ -28,6 +28,9 @@ pub(super) struct Work {
     current: Option<SiblingView>,
     /// The entries that must be logged before the result is stored. The last is next.
     pub(super) unlogged: Vec<LogEntry>,
+    /// The put as it was before its merge, which is stored instead if the entries cannot be. It is `None` if even that
+    /// would lose an edit, because it replaces a version whose join must be logged.
+    pub(super) unmerged: Option<(Change, Option<Context>)>,
 }
 
 /// What a stage leads to.
@@ -64,6 +67,7 @@ impl Work {
             current: versions.into_iter().find(|version| version.content.is_some()),
             conflict,
             unlogged: Vec::new(),
+            unmerged: None,
         }
     }
 
@@ -193,6 +197,9 @@ impl Merger<'_> {
 
     /// Merges the client's value with the current one.
     fn merge(&mut self) -> Result<Next, Problem> {
+        if self.work.unlogged.is_empty() || !self.replaces_joined_version() {
+            self.work.unmerged = Some((self.write.change.clone(), self.write.context.clone()));
+        }
         if self.work.has_seen_all {
             if !self.work.is_behind && self.write.parent().is_some_and(|it| it.shown == self.work.shown()) {
                 // The put also follows the versions that its client was not shown: deletes and redundant ones.
@@ -236,6 +243,17 @@ impl Merger<'_> {
         let call = self.resolve(&conflict);
         self.work.conflict = Some(conflict);
         Ok(Next::call(Call::Merge, call))
+    }
+
+    /// Returns whether the put replaces a version that its client has seen only as part of a join.
+    fn replaces_joined_version(&self) -> bool {
+        let KeyState::Causal(siblings) = &self.work.state else { return false };
+        let (seen, parent) = (self.write.seen(), self.write.parent());
+        let mut replaced = siblings.iter().filter(|(dot, _)| seen.contains(*dot));
+        self.work.has_seen_all
+            || replaced.any(|(dot, version)| {
+                parent.is_none_or(|parent| parent.lineage != Lineage::of_version(*dot, version))
+            })
     }
 
     /// Makes the write a put of the merged value.
