@@ -2,7 +2,7 @@
 
 use crate::base::id::{Dot, Millis, RequestId};
 use crate::model::request::Request;
-use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_MAX, Stamp};
+use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_MAX, Stamp, rank_of_retry};
 use crate::runtime::draft::Issued;
 
 /// What identifies a client's write, and what its client knows of earlier attempts.
@@ -50,6 +50,11 @@ impl Attempt {
         self.retry_of_ms_ago.is_some()
     }
 
+    /// Returns a number that grows with each attempt of a write, if its client says when it sent the first.
+    pub(crate) fn rank(&self) -> u32 {
+        self.retry_of_ms_ago.map_or(0, rank_of_retry)
+    }
+
     /// For a retry that was sent at the wall-clock time `sent_at`, returns the time of the first attempt.
     pub(crate) fn first_sent_at(&self, sent_at: Millis) -> Option<Millis> {
         Some(Millis(sent_at.0.saturating_sub(self.retry_of_ms_ago?)))
@@ -62,7 +67,7 @@ impl Attempt {
                 let Some(Done { stamp, dot, request }) = siblings.of_request(self.id) else {
                     return Found::New;
                 };
-                if request == self.mark() || request == self.mark().of_retry() {
+                if request.request() == self.mark().request() {
                     Found::Applied(of_sibling(dot, stamp))
                 } else {
                     Found::Reused(of_sibling(dot, stamp))

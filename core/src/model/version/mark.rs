@@ -2,8 +2,11 @@
 //! with the same id (R19).
 //!
 //! ```text
-//!   12 bytes of the id's hash │ 4 bytes of the request's fingerprint
+//!   12 bytes of the id's hash                              │ 4 bytes of the request's fingerprint
+//!    8 bytes of the id's hash │ a tag, 20 bits │ rank, 12 bits │ the same
 //! ```
+//!
+//! Since protocol 9, siblings have the second form, whose *rank* orders the attempts of a request.
 //!
 //! Both hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
 //! The id itself is not stored, because a lookup always supplies it.
@@ -11,9 +14,14 @@
 use crate::base::id::RequestId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-const ID_BYTES: usize = 12;
+const ID_BYTES: usize = 8;
+const FINGERPRINT_AT: usize = 12;
+pub(super) const RANK_BITS: u32 = 12;
+pub(super) const RANK_MAX: u32 = (1 << RANK_BITS) - 1;
+/// Tells the two forms apart. One in a million marks of the first form has it too, and passes for a later attempt.
+const RANK_TAG: u32 = 0xa77e9;
 
-/// Identifies a request and its retries. Marks with the same request id differ only in their last four bytes.
+/// Identifies a request and its retries. Marks with the same request id begin with the same eight bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestMark(pub [u8; 16]);
 
@@ -21,13 +29,27 @@ impl RequestMark {
     /// Returns the mark of the request with this id and fingerprint.
     pub fn new(id: RequestId, fingerprint: u64) -> RequestMark {
         let mut mark = xxh3_128(&id.0).to_be_bytes();
-        mark[ID_BYTES..].copy_from_slice(&(fingerprint as u32).to_be_bytes());
+        mark[FINGERPRINT_AT..].copy_from_slice(&(fingerprint as u32).to_be_bytes());
         RequestMark(mark)
     }
 
     /// Returns a hash of the whole mark. A lattice key stores this instead, because it remembers many requests.
     pub fn short(&self) -> u64 {
         xxh3_64(&self.0)
+    }
+
+    /// Returns the mark of the request's attempt with this rank.
+    #[must_use]
+    pub fn with_rank(mut self, rank: u32) -> RequestMark {
+        let field = (RANK_TAG << RANK_BITS) | rank.min(RANK_MAX);
+        self.0[ID_BYTES..FINGERPRINT_AT].copy_from_slice(&field.to_be_bytes());
+        self
+    }
+
+    /// Returns the rank of the attempt, if the mark has one.
+    pub fn rank(&self) -> Option<u32> {
+        let field = (u128::from_be_bytes(self.0) >> u32::BITS) as u32;
+        (field >> RANK_BITS == RANK_TAG).then_some(field & RANK_MAX)
     }
 
     /// Returns the part that depends only on the request id.

@@ -47,6 +47,7 @@ pub(crate) use edits::{AppliedEdit, Edits};
 pub use edits::{EDITS_MAX, EditId};
 pub(crate) use fill::{filled, squeezed};
 pub use first_attempts::FIRST_ATTEMPTS;
+pub(crate) use first_attempts::rank_of_retry;
 pub use fragments::{Fragment, FragmentValue, Fragments};
 pub use lineage::{Era, Lineage, Parent, Shown};
 pub use mark::RequestMark;

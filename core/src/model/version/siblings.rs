@@ -125,11 +125,10 @@ impl Siblings {
     pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {
         assert!(!self.seen.contains(dot), "{dot} was issued before");
         assert!(!context.contains(dot), "a client has seen {dot} before it was issued");
-        for (dot, gone) in self.versions.iter().filter(|(dot, _)| context.contains(*dot)) {
-            self.done.note(*dot, gone);
-        }
+        let replaced =
+            self.iter().filter(|(dot, live)| context.contains(*dot) || self.has_shown_attempt(context, live));
+        self.remove(&Vec::from_iter(replaced.map(|(dot, _)| *dot)));
         self.done.forget_older(version.stamp);
-        self.versions.retain(|(dot, _)| !context.contains(*dot));
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
@@ -144,6 +143,8 @@ impl Siblings {
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
         let mut reused = Vec::new();
+        let mut duplicates = self.replaced_attempts_in(other);
+        duplicates.extend(other.replaced_attempts_in(self));
         self.done.join(&other.done);
         if self.seen == other.seen && self.same_dots(other) {
             for ((dot, mine), (_, theirs)) in self.versions.iter_mut().zip(&other.versions) {
@@ -194,6 +195,7 @@ impl Siblings {
         }
         self.versions = joined;
         self.seen.join(&other.seen);
+        self.remove(&duplicates);
         self.drop_first_attempts();
         self.check();
         reused
@@ -202,7 +204,15 @@ impl Siblings {
     /// Drops the versions that a retry of their request has replaced.
     fn drop_first_attempts(&mut self) {
         if self.seen.last(FIRST_ATTEMPTS) > 0 {
-            self.versions.retain(|(_, version)| !self.seen.covers_first_attempt(version));
+            let covered = self.iter().filter(|(_, version)| self.seen.covers_first_attempt(version));
+            self.remove(&Vec::from_iter(covered.map(|(dot, _)| *dot)));
+        }
+    }
+
+    /// Removes versions, and remembers their requests.
+    fn remove(&mut self, dots: &[Dot]) {
+        for (dot, gone) in self.versions.extract_if(.., |(dot, _)| dots.contains(dot)) {
+            self.done.note(dot, &gone);
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let Some(KeyState::Causal(siblings)) = draft.state_mut() else { unreachable!("a keyspace has one kind") };
     let may_cover = write.target.entry.settings.ancestors == 0 || lists_requests(&issuer.cluster_view());
     let mark = if may_cover {
-        cover_first_attempt(write, ctx, &issuer.cluster_view(), &known, &mut seen)
+        cover_earlier_attempts(write, ctx, &issuer.cluster_view(), &known, &mut seen)
     } else {
         write.mark()
     };
@@ -88,8 +88,11 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
 pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &mut AppliedWrite) {
     let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
     if let Some(earlier) = cx.write.earlier {
-        if let Some(mark) = cx.write.mark().filter(|mark| siblings.seen().contains(mark.dot())) {
-            applied_write.seen.add_first_attempt(mark);
+        if let Some(stored) = cx.write.attempt.and_then(|attempt| siblings.of_request(attempt.id))
+            && stored.dot == earlier.dot
+            && stored.request.earlier_attempts().within(siblings.seen())
+        {
+            applied_write.seen.join(&stored.request.earlier_attempts());
         }
         applied_write.parent =
             cx.write.target.if_ancestors(|| written_earlier(siblings, earlier.dot)).flatten();
@@ -97,28 +100,34 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
     applied_write.seen = filled(&applied_write.seen, siblings);
 }
 
-/// Adds the write's first attempt to `seen`, if this is a retry, or the key or the client knows of one. Returns
+/// Adds the write's earlier attempts to `seen`, if this is a retry, or the key or the client knows of one. Returns
 /// the mark to store the write under.
-fn cover_first_attempt(
+fn cover_earlier_attempts(
     write: &Write,
     ctx: &StepContext,
     cluster_view: &ClusterView,
     known: &DotSet,
     seen: &mut DotSet,
 ) -> Option<RequestMark> {
-    let mark = write.mark()?;
-    let is_covered = known.contains(mark.dot()) || seen.contains(mark.dot());
-    // Nodes of earlier protocols would keep the first attempt, and take the retry's mark for another request's.
-    let may_cover = write.is_retry()
-        && known.has_room_for_first_attempt()
-        && cluster_view.metadata_service.catalog().protocol() >= Protocol::V8;
-    if !is_covered && !may_cover {
+    let (attempt, protocol) = (write.attempt?, cluster_view.metadata_service.catalog().protocol());
+    let mark = attempt.mark();
+    let may_cover = attempt.is_retry() && known.has_room_for_first_attempt();
+    let stored = if protocol >= Protocol::V9 {
+        // An attempt that arrives after a later one must not be covered at once.
+        let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
+        mark.with_rank(if may_cover { attempt.rank().max(lowest) } else { lowest })
+    } else if known.contains(mark.dot())
+        || seen.contains(mark.dot())
+        || (may_cover && protocol >= Protocol::V8)
+    {
+        mark.of_retry()
+    } else {
         return Some(mark);
-    }
+    };
     if !mutant!(ctx, RetryKeepsFirstAttempt) {
-        seen.add_first_attempt(mark);
+        seen.join(&stored.earlier_attempts());
     }
-    Some(mark.of_retry())
+    Some(stored)
 }
 
 /// Returns the parent for the reply to a retry, if the version of the first attempt is live or kept as an
