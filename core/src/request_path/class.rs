@@ -2,7 +2,7 @@
 
 use crate::base::mutant::mutant;
 use crate::model::catalog::KeyspaceEntry;
-use crate::model::request::{Basis, OPERATION_BYTES_MAX, Operation};
+use crate::model::request::{Basis, OPERATION_BYTES_MAX, Operation, Request};
 use crate::model::version::Kind;
 use crate::request_path::cluster_view::ClusterView;
 
@@ -32,8 +32,8 @@ pub(crate) enum Coordinators {
 }
 
 impl Class {
-    pub(crate) fn of(cluster_view: &ClusterView, entry: &KeyspaceEntry, operation: &Operation) -> Class {
-        let policy = &entry.settings.policy;
+    pub(crate) fn of(cluster_view: &ClusterView, entry: &KeyspaceEntry, request: &Request) -> Class {
+        let (policy, operation) = (&entry.settings.policy, &request.operation);
         let (flow, is_ordered) = match (policy.kind(), operation) {
             // The rounds of several proposers would outbid each other.
             (Kind::Atomic, _) => return Class { flow: None, coordinators: Coordinators::One },
@@ -60,7 +60,10 @@ impl Class {
             operation,
             Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
         );
-        let must_meet = is_ordered || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere));
+        // A write with a saved id may not say when it was first sent, so it must find the node that remembers that id.
+        let must_meet = is_ordered
+            || request.may_be_retry
+            || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere));
         Class {
             flow: Some(flow),
             coordinators: if must_meet { Coordinators::OnePerDatacenter } else { Coordinators::Any },

@@ -4,7 +4,7 @@
 //! by a node that has a newer plan (riak_kv#1046). Retrying is left to the client.
 
 use super::Coordinator;
-use super::ranking::{Peer, Routing, SlowNodes, avoids_slow_nodes};
+use super::ranking::{Peer, Routing, SlowNodes};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::record::Durability;
@@ -26,8 +26,8 @@ pub(super) struct Forwarding {
     origin: Origin,
     /// The node, if the key has one coordinator. Another then takes over as soon as the link to it breaks.
     sole_coordinator: Option<NodeId>,
-    /// Set if the request avoids slow nodes. A failure from this time on shows that its coordinator is slow.
-    slow_from: Option<Millis>,
+    /// A failure from this time on shows that the sole coordinator is slow.
+    slow_from: Millis,
     deadline: Millis,
     is_write: bool,
     needed: u32,
@@ -54,7 +54,7 @@ fn is_fault_of_node(outcome: &Outcome) -> bool {
 impl Forwarding {
     /// Records that the request has failed. Returns whether that took so long that its coordinator is avoided.
     fn note_failure(&self, now: Millis, slow_nodes: &mut SlowNodes) -> bool {
-        let is_slow = self.slow_from.is_some_and(|from| from <= now);
+        let is_slow = self.slow_from <= now;
         if let Some(node) = self.sole_coordinator.filter(|_| is_slow) {
             slow_nodes.avoid(node, now);
         }
@@ -95,7 +95,7 @@ impl Coordinator {
         }
         let durability = admitted.target.entry.settings.durability;
         let sole_coordinator = (class.coordinators != Coordinators::Any).then_some(peer.node);
-        let slow_from = avoids_slow_nodes(class).then(|| ctx.now.after(deadline.since(ctx.now) / 2));
+        let slow_from = ctx.now.after(deadline.since(ctx.now) / 2);
         let forwarding = Forwarding {
             origin,
             sole_coordinator,
@@ -149,12 +149,12 @@ impl Coordinator {
             "nothing is forwarded twice under one plan"
         );
         ctx.clear_timer(forwarding.deadline, Timer::Forward(op));
-        let was_slow =
-            matches!(outcome, Outcome::Failed(_)) && forwarding.note_failure(ctx.now, &mut self.slow_nodes);
+        // A condition that does not hold is an answer, however long it took.
+        let has_failed =
+            matches!(&outcome, Outcome::Failed(problem) if !matches!(problem, Problem::Changed { .. }));
+        let was_slow = has_failed && forwarding.note_failure(ctx.now, &mut self.slow_nodes);
         // This node's plugin may work, for example if the other is still compiling the module.
-        let is_fault_of_plugin = forwarding.slow_from.is_some()
-            && !was_slow
-            && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));
+        let is_fault_of_plugin = !was_slow && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));
         if let Some(request) =
             forwarding.fallback.filter(|_| is_fault_of_node(&outcome) || is_fault_of_plugin)
         {

@@ -173,9 +173,6 @@ impl Coordinator {
         let mut need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if entry.settings.policy == Policy::Atomic {
             need = atomic::need(&entry.settings, &request, need)?;
-        } else {
-            // The request may be forwarded to an earlier release, which does not know this flag.
-            request.may_be_retry = false;
         }
         if matches!(origin, Origin::Peer { node, .. } if cluster_view.is_remote(node))
             && need.scope == Scope::Local
@@ -227,12 +224,13 @@ impl Coordinator {
             Operation::Import { record } => return self.import(ctx, cluster_view, admitted, record),
             _ => {}
         }
-        let class = Class::of(cluster_view, &admitted.target.entry, &request.operation);
-        match best_coordinator(ctx, cluster_view, &mut self.slow_nodes, &admitted, &request, class, routing)?
-        {
+        let class = Class::of(cluster_view, &admitted.target.entry, &request);
+        match best_coordinator(ctx, cluster_view, &self.slow_nodes, &admitted, &request, class, routing)? {
             Some(peer)
                 if !peer.is_optional || request.operation.is_write() || routing == Routing::ToProposer =>
             {
+                // Earlier releases cannot decode this flag.
+                request.may_be_retry &= cluster_view.speaks(peer.node, Protocol::V8);
                 self.forward(ctx, &admitted, request, class, peer);
                 Ok(())
             }

@@ -6,7 +6,7 @@ use crate::cluster::membership::MemberState;
 use crate::model::quorum::Requirement;
 use crate::model::request::{Problem, Request};
 use crate::request_path::admitted::Admitted;
-use crate::request_path::class::{Class, Coordinators, FlowKind};
+use crate::request_path::class::{Class, Coordinators};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::StepContext;
@@ -24,16 +24,17 @@ pub(super) struct SlowNodes(BTreeMap<NodeId, Millis>);
 
 impl SlowNodes {
     pub(super) fn avoid(&mut self, node: NodeId, now: Millis) {
+        self.0.retain(|_, failed_at| is_recent(*failed_at, now));
         self.0.insert(node, now);
     }
 
-    fn forget_old(&mut self, now: Millis) {
-        self.0.retain(|_, failed_at| (*failed_at..failed_at.after(AVOIDED_MS)).contains(&now));
+    fn avoided_at(&self, now: Millis) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(move |(_, failed_at)| is_recent(**failed_at, now)).map(|(node, _)| *node)
     }
 }
 
-pub(super) fn avoids_slow_nodes(class: Class) -> bool {
-    class.flow == Some(FlowKind::Lattice) && class.coordinators != Coordinators::Any
+fn is_recent(failed_at: Millis, now: Millis) -> bool {
+    (failed_at..failed_at.after(AVOIDED_MS)).contains(&now)
 }
 
 /// Which primary coordinates a request whose key has one coordinator.
@@ -59,10 +60,10 @@ pub(super) struct Peer {
 /// The reasons not to choose a primary, gravest first. Among equals, the order on the ring decides.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Drawbacks {
-    is_slow: bool,
     /// It may be dead, or paused for longer than the client's timeout.
     is_suspected: bool,
     is_far: bool,
+    is_slow: bool,
     /// It refuses puts, which the others may still have a quorum for.
     is_full: bool,
 }
@@ -71,7 +72,7 @@ struct Drawbacks {
 pub(super) fn best_coordinator(
     ctx: &StepContext,
     cluster_view: &ClusterView,
-    slow_nodes: &mut SlowNodes,
+    slow_nodes: &SlowNodes,
     admitted: &Admitted,
     request: &Request,
     class: Class,
@@ -79,9 +80,6 @@ pub(super) fn best_coordinator(
 ) -> Result<Option<Peer>, Problem> {
     let (own, membership, is_write) =
         (ctx.config.node, cluster_view.membership, request.operation.is_write());
-    if avoids_slow_nodes(class) {
-        slow_nodes.forget_old(ctx.now);
-    }
     let (is_able, fallbacks) = own_role(cluster_view, admitted, is_write)?;
     let is_for_client = matches!(
         admitted.origin,
@@ -100,7 +98,14 @@ pub(super) fn best_coordinator(
     {
         return Err(nobody);
     }
-    let ranked = ranked_primaries(cluster_view, slow_nodes, admitted, class, is_write && !is_able);
+    let mut avoided = Vec::new();
+    if class.coordinators != Coordinators::Any {
+        avoided.extend(slow_nodes.avoided_at(ctx.now));
+    }
+    if has_timed_out {
+        avoided.extend(admitted.required.primaries.first());
+    }
+    let ranked = ranked_primaries(cluster_view, &avoided, admitted, class, is_write && !is_able);
     let until_ms = membership.running_ms_at(ctx.now, admitted.deadline);
     for node in ranked.into_iter().chain(fallbacks) {
         if node == own && is_able {
@@ -124,7 +129,7 @@ pub(super) fn best_coordinator(
 /// Returns a key's primaries, the best coordinator first. This node sees no drawback in itself.
 pub(super) fn ranked_primaries(
     cluster_view: &ClusterView,
-    slow_nodes: &SlowNodes,
+    avoided: &[NodeId],
     admitted: &Admitted,
     class: Class,
     needs_space: bool,
@@ -135,7 +140,7 @@ pub(super) fn ranked_primaries(
             return Drawbacks::default();
         }
         Drawbacks {
-            is_slow: avoids_slow_nodes(class) && slow_nodes.0.contains_key(node),
+            is_slow: avoided.contains(node),
             is_suspected: cluster_view.membership.state_of(*node) != MemberState::Up,
             is_far: cluster_view.is_remote(*node) && class.coordinators != Coordinators::One,
             is_full: needs_space && cluster_view.membership.full_disks.contains(node),

@@ -29,8 +29,10 @@ fn send_retry(
     request_id: RequestId,
     ago_ms: u64,
 ) -> Outcome {
-    let ticket = ClientTicket(cluster.next_ticket);
-    cluster.next_ticket += 1;
+    send(cluster, node, Request { retry_of_ms_ago: Some(ago_ms), ..blind_put(level, value, request_id) })
+}
+
+fn blind_put(level: Level, value: &str, request_id: RequestId) -> Request {
     let value = Bytes::copy_from_slice(value.as_bytes());
     let operation = Operation::Put {
         value,
@@ -41,17 +43,13 @@ fn send_retry(
         base: None,
         merge: Default::default(),
     };
-    let request = Request {
-        keyspace: "k".to_owned(),
-        key: Bytes::from_static(b"key"),
-        level,
-        sloppiness: Sloppiness::Keyspace,
-        timeout_ms: None,
-        until: None,
-        retry_of_ms_ago: Some(ago_ms),
-        may_be_retry: false,
-        operation,
-    };
+    let request = Request::strict("k".to_owned(), Bytes::from_static(b"key"), level, operation);
+    Request { sloppiness: Sloppiness::Keyspace, ..request }
+}
+
+fn send(cluster: &mut Cluster, node: usize, request: Request) -> Outcome {
+    let ticket = ClientTicket(cluster.next_ticket);
+    cluster.next_ticket += 1;
     cluster.queue.push_back((node, Event::Client { ticket, request }));
     cluster.run();
     cluster.outcomes.remove(&ticket).expect("it is answered")
@@ -180,6 +178,81 @@ fn a_third_attempt_finds_the_retry() {
     let of_v1 = read.siblings.iter().find(|sibling| sibling.content.as_deref() == Some(b"v1"));
     assert_eq!(of_v1.map(|sibling| &sibling.dots[..]), Some(&[third.dot][..]));
     assert_eq!(retry(&mut cluster, 0, Level::All, "v3", ID), Outcome::Failed(Problem::RequestIdReused));
+}
+
+fn isolated_nodes() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.isolate(0);
+    cluster.isolate(1);
+    cluster
+}
+
+fn heal(cluster: &mut Cluster) {
+    cluster.blocked_links.clear();
+    for node in 0..3 {
+        cluster.boot(node);
+    }
+    cluster.run_for(300);
+}
+
+fn context_of(outcome: Outcome) -> Basis {
+    let Outcome::Wrote(reply) = outcome else { panic!("{outcome:?}") };
+    Basis::Context(reply.context)
+}
+
+#[test]
+fn a_retry_replaces_earlier_retries() {
+    let mut cluster = isolated_nodes();
+    context_of(cluster.put_as(0, Level::One, "v1", Basis::Blind, ID));
+    context_of(send_retry(&mut cluster, 1, Level::One, "v1", ID, 3_000));
+    let mut basis = context_of(send_retry(&mut cluster, 2, Level::One, "v1", ID, 6_000));
+    for _ in 0..20 {
+        basis = context_of(cluster.put(2, Level::One, "v2", basis));
+    }
+    heal(&mut cluster);
+    assert_eq!(values(&cluster.get(0, Level::All)), ["v2"]);
+}
+
+#[test]
+fn replacing_any_attempt_replaces_all() {
+    for (is_marked, heals_first) in [(true, false), (true, true), (false, false), (false, true)] {
+        for node in [0, 1] {
+            let mut cluster = isolated_nodes();
+            let first = cluster.put_as(0, Level::One, "v1", Basis::Blind, ID);
+            let second = match is_marked {
+                true => retry(&mut cluster, 1, Level::One, "v1", ID),
+                false => cluster.put_as(1, Level::One, "v1", Basis::Blind, ID),
+            };
+            if heals_first {
+                heal(&mut cluster);
+                assert_eq!(values(&cluster.get(node, Level::All)), ["v1"]);
+            }
+            cluster.wrote(node, Level::One, "v2", context_of(if node == 0 { first } else { second }));
+            heal(&mut cluster);
+            assert_eq!(values(&cluster.get(2, Level::All)), ["v2"], "{is_marked} {heals_first} {node}");
+        }
+    }
+}
+
+#[test]
+fn a_saved_id_is_recognized_at_any_node() {
+    for policy in [Policy::Siblings, Policy::Lww, Policy::Resolver(crate::scenario::named("union"))] {
+        let mut cluster = Cluster::new(5);
+        cluster.keyspace("k", policy);
+        cluster.run_for(3_000);
+        let saved = Request { may_be_retry: true, ..blind_put(Level::All, "v1", ID) };
+        let mut basis = context_of(send(&mut cluster, 0, saved.clone()));
+        for _ in 0..40 {
+            cluster.advance(10);
+            basis = context_of(cluster.put(1, Level::All, "v2", basis));
+        }
+        for node in 0..5 {
+            cluster.advance(10);
+            context_of(send(&mut cluster, node, saved.clone()));
+            assert_eq!(values(&cluster.get(node, Level::All)), ["v2"]);
+        }
+    }
 }
 
 #[test]

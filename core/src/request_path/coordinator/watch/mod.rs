@@ -19,7 +19,7 @@ mod subscriptions;
 #[cfg(test)]
 mod watch_test;
 
-use super::ranking::{SlowNodes, own_role, ranked_primaries};
+use super::ranking::{own_role, ranked_primaries};
 use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
@@ -157,21 +157,20 @@ fn overloaded() -> Problem {
 /// so that a load balancer does not cause a listing with each request.
 fn serving_node(
     cluster_view: &ClusterView,
-    slow_nodes: &SlowNodes,
     admitted: &Admitted,
     cursor: Option<&Cursor>,
-    operation: &Operation,
+    request: &Request,
 ) -> Result<Option<NodeId>, Problem> {
     let (is_able, _) = own_role(cluster_view, admitted, false)?;
-    let class = Class::of(cluster_view, &admitted.target.entry, operation);
-    let candidates = (!is_able).then(|| ranked_primaries(cluster_view, slow_nodes, admitted, class, false));
+    let class = Class::of(cluster_view, &admitted.target.entry, request);
+    let candidates = (!is_able).then(|| ranked_primaries(cluster_view, &[], admitted, class, false));
     let own = cluster_view.config.node;
     let can_serve = |node: &NodeId| {
         matches!(admitted.origin, Origin::Client { .. })
             && *node != own
             && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
-            && cluster_view.speaks(*node, operation.protocol())
+            && cluster_view.speaks(*node, request.operation.protocol())
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
     {
@@ -200,8 +199,7 @@ impl Coordinator {
             admitted.target.entry.id,
             &watch.cursor,
         );
-        let other =
-            serving_node(cluster_view, &self.slow_nodes, &admitted, cursor.as_ref(), &request.operation)?;
+        let other = serving_node(cluster_view, &admitted, cursor.as_ref(), &request)?;
         let (op, wait_ms) = (ctx.op(), u64::from(watch.wait_ms));
         let mut poll = Box::new(Poll {
             watched: Watched::new(&admitted.target.storage_key, &watch.sort),
