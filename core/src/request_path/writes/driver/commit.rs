@@ -6,6 +6,7 @@ use crate::cluster::view::distinct;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::version::{DotSet, KeyState, Siblings};
+use crate::request_path::attempt::Found;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::flows::{Commit, CommitContext, Lattice, release_dot, value_of};
 use crate::request_path::writes::{Change, DotIssuer, mutants};
@@ -69,7 +70,7 @@ impl Writes {
                     return Ok(next);
                 }
             },
-            Step::Resend(issued) if state.covers(issued.dot, issued.stamp) => {
+            Step::Resend(issued) if write.is_in(cluster_view, state, issued) => {
                 write.earlier = Some(issued);
                 let mut seen = write.seen();
                 seen.join(&issued.claim());
@@ -104,7 +105,7 @@ impl Writes {
             self.writes.get_mut(&op).and_then(|it| it.preparing()).expect("a write has one dot");
         let state = draft.state().expect("a write is applied to a loaded draft");
         debug_assert!(
-            state.covers(applied_write.issued.dot, applied_write.issued.stamp),
+            write.is_in(cluster_view, state, applied_write.issued),
             "the state that replicas acknowledge covers the write's dot"
         );
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
@@ -206,6 +207,18 @@ impl Writes {
 }
 
 impl Write {
+    /// Returns whether a state has, or has replaced, the attempt that got this dot. The dot may have left its context
+    /// with a retired actor, which happens only once all replicas have seen it.
+    fn is_in(&self, cluster_view: &ClusterView, state: &KeyState, issued: Issued) -> bool {
+        if state.covers(issued.dot, issued.stamp)
+            || matches!(self.find_in(state), Found::Applied(found) if found.dot == issued.dot)
+        {
+            return true;
+        }
+        let retired = cluster_view.gc_markers.collected_dots(&self.target.storage_key);
+        !state.is_empty() && retired.is_some_and(|dots| dots.contains(issued.dot))
+    }
+
     /// Returns the dot of an earlier attempt of this write, or `None` if the write is new and may take effect.
     fn find_earlier(
         &mut self,
