@@ -166,6 +166,9 @@ impl Coordinator {
             }
             *merge = MergeOptions::default();
         }
+        if let Operation::Apply { options, .. } = &mut request.operation {
+            options.restrict_to(cluster_view.metadata_service.catalog().protocol())?;
+        }
         if cluster_view.metadata_service.catalog().protocol() < Protocol::V7 {
             request.level = request.level.in_one_datacenter();
         }
