@@ -222,6 +222,14 @@ pub enum Mutant {
     RaceUnreported,
     /// An operation without a context is applied to its coordinator's copy, without a read of other replicas.
     OperationOnOwnCopy,
+    /// An operation gets its dot although no other node has answered.
+    OperationStoredAlone,
+    /// A plugin is not told that an operation is a retry.
+    OperationRetryUnmarked,
+    /// A plugin may forget ids although some replicas have not been read.
+    ForgetsIdsWhileApart,
+    /// A lattice key does not remember the requests of its writes.
+    LatticeKeepsNoMarks,
     /// An outdated data directory is set aside whatever the other replicas hold.
     SetsAsideLastCopy,
     /// An older common ancestor serves as the base if the latest is no longer kept.
@@ -398,7 +406,8 @@ impl Mutant {
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
-    /// `OperationOnOwnCopy` in `writes/lattice_test`, and
+    /// `OperationOnOwnCopy` in `writes/lattice_test`, `OperationStoredAlone` and `ForgetsIdsWhileApart` in
+    /// `lattice/retries_test`,
     /// the unlisted mutants of documents in `writes/partitions_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not

@@ -262,6 +262,11 @@ impl Node {
                     component.on_copy(ctx, cluster_view, (op, from), answer)
                 }),
             Message::ReadReply { op, answer, .. } => {
+                if self.writes.wants_read_reply(op) {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.on_read_reply(ctx, cluster_view, from, op, &answer)
+                    });
+                }
                 self.enter_reads(now, effects, |component, ctx, cluster_view| {
                     component.on_reply(ctx, cluster_view, from, op, answer)
                 })

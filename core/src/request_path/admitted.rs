@@ -49,6 +49,8 @@ pub(crate) struct PreReadResult {
     pub(crate) quorum: Result<(), Problem>,
     /// The nodes whose states were joined.
     pub(crate) replied: Vec<NodeId>,
+    /// How many of them are primaries that are not being rebuilt.
+    pub(crate) complete_copies: u32,
     /// Whether the state covers the context that the read was required to reach.
     pub(crate) caught_up: Result<(), Problem>,
 }

@@ -79,8 +79,16 @@ impl Attempt {
                 }
                 _ => Found::New,
             },
-            // A replicated type keeps its ids in its value, and a proposer searches the history of an atomic key.
-            KeyState::Lattice(_) | KeyState::Atomic(_) => Found::New,
+            KeyState::Lattice(fragments) => match fragments.attempt_of(self.mark()) {
+                Some(earlier) => Found::Applied(Issued {
+                    dot: earlier.dot,
+                    previous: earlier.previous,
+                    stamp: fragments.stamp,
+                }),
+                None => Found::New,
+            },
+            // A proposer searches the history of an atomic key.
+            KeyState::Atomic(_) => Found::New,
         }
     }
 

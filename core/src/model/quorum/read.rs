@@ -38,8 +38,8 @@ pub(crate) struct ReadQuorum {
     answers: Vec<(NodeId, Digest)>,
     /// Replicas that refused. Tracked because a refusal may be delivered twice.
     refused: Vec<NodeId>,
-    /// Whether a primary that is not being rebuilt has replied.
-    pub(crate) has_complete_copy: bool,
+    /// How many primaries that are not being rebuilt have replied.
+    pub(crate) complete_copies: u32,
 }
 
 impl ReadQuorum {
@@ -47,7 +47,7 @@ impl ReadQuorum {
     pub(crate) fn new(own: NodeId, primaries: Primaries, tracker: QuorumTracker) -> ReadQuorum {
         let answers = Vec::with_capacity(tracker.needed() as usize);
         let (unasked, asked, refused) = Default::default();
-        ReadQuorum { own, primaries, tracker, unasked, asked, answers, refused, has_complete_copy: false }
+        ReadQuorum { own, primaries, tracker, unasked, asked, answers, refused, complete_copies: 0 }
     }
 
     /// Sets the other replicas that may be contacted, best last.
@@ -113,7 +113,7 @@ impl ReadQuorum {
             Answer::Rebuilding(digest) => (digest, Role::Rebuilding),
             Answer::Refused => return,
         };
-        self.has_complete_copy |= matches!(role, Role::Primary);
+        self.complete_copies += u32::from(role == Role::Primary);
         self.answers.push((node, digest));
         self.tracker.add(Ack { node, place: node, role });
     }

@@ -322,7 +322,7 @@ impl Read {
     fn exclude_collected(&mut self, gc_markers: &GcMarkers) {
         let is_for_write = matches!(self.goal, Goal::PreRead { .. });
         if !self.at_least.is_empty()
-            && (self.quorum.has_complete_copy || is_for_write || gc_markers.is_reaped(&self.target))
+            && (self.quorum.complete_copies > 0 || is_for_write || gc_markers.is_reaped(&self.target))
             && let Some(left) = gc_markers.collected_dots(&self.target.storage_key)
         {
             self.at_least.seen = self.at_least.seen.minus(&left);

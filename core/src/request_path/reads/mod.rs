@@ -204,6 +204,7 @@ impl Read {
             viewed_at: self.viewed_at,
             replied: self.quorum.replied().collect(),
             quorum,
+            complete_copies: self.quorum.complete_copies,
             caught_up,
         }
     }

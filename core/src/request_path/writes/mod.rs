@@ -27,6 +27,7 @@ mod lattice_test;
 mod mutants;
 #[cfg(test)]
 mod partitions_test;
+mod peer_reads;
 mod pins;
 mod relay;
 mod replication;
@@ -53,9 +54,10 @@ use crate::runtime::step::{Actions, Numbered, Tasks};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
-use driver::{Running, SharedReads, Task};
+use driver::{Probe, Running, SharedReads, Task};
 use flows::Shared;
 use replication::Replication;
+use std::collections::BTreeMap;
 use write_back::WriteBacks;
 
 /// The retry delay for a write that is shed.
@@ -92,6 +94,7 @@ pub(crate) struct Writes {
     replications: Numbered<OpId, Box<Replication>>,
     recent: Recent,
     shared_reads: SharedReads,
+    probes: BTreeMap<OpId, Probe>,
     tasks: Tasks<Task>,
     pub(crate) shared: Shared,
     pub(crate) write_backs: WriteBacks,
@@ -139,6 +142,8 @@ struct ReplyDetails {
     unvalidated: Option<String>,
     /// The answer to an operation's query.
     answer: Option<Box<QueryAnswer>>,
+    /// Whether an operation was applied without having read R primaries.
+    missed_read_quorum: bool,
     /// How a put was merged.
     merge: Option<Box<WriteMerge>>,
 }

@@ -80,7 +80,9 @@ impl Writes {
                     // meanwhile.
                     draft.store_again();
                 }
-                self.attach(ctx, cluster_view, draft, op, AppliedWrite::new(issued, seen, siblings));
+                let mut applied_write = AppliedWrite::new(issued, seen, siblings);
+                preparing.flow.resend(write, draft, &mut applied_write);
+                self.attach(ctx, cluster_view, draft, op, applied_write);
             }
             Step::Resend(issued) => {
                 // The first attempt was replicated but not stored here, so its outcome is unknown.

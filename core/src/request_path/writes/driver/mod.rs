@@ -5,10 +5,12 @@
 mod begin;
 mod commit;
 mod outcome;
+mod probes;
 mod reads;
 mod turns;
 
 pub(super) use begin::at_majority;
+pub(super) use probes::Probe;
 pub(super) use reads::{Read, SharedReads};
 pub(super) use turns::Turns;
 
@@ -54,6 +56,8 @@ enum Pending {
     Validation(Ticket),
     Call(Ticket),
     Log,
+    /// Answers from enough nodes to store it.
+    Probe,
     /// Its turn. Earlier puts of the key had finished this many merges when it arrived.
     Turn {
         finished: u64,
@@ -135,6 +139,14 @@ impl Writes {
                 }
                 (Pending::Key, None)
             }
+            Step::Probe(probe, state) => {
+                if let Some(state) = state {
+                    let (target, destination) = (write.target.clone(), write.destination(ctx.config.node));
+                    self.actions.push(Action::Learn { target, destination, state: *state });
+                }
+                self.probes.insert(op, probe);
+                return self.send_probes(ctx, cluster_view, op);
+            }
             Step::Log(entry, until) => {
                 // A put that one replica can acknowledge may have no more within reach.
                 let level = if write.needed == 1 { Level::One } else { Level::Keyspace };
@@ -206,6 +218,7 @@ impl Writes {
             },
             // The write has got its turn (see `pass_turn`).
             Pending::Key => return self.perform(ctx, cluster_view, op, Step::Load),
+            Pending::Probe => return self.send_probes(ctx, cluster_view, op),
             Pending::Operation => unreachable!("the replica times an operation's calls"),
         };
         self.advance(ctx, cluster_view, op, input);

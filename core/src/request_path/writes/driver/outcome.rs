@@ -51,6 +51,7 @@ impl Writes {
 
     fn remove(&mut self, op: OpId) -> Option<Running> {
         let running = self.writes.remove(&op)?;
+        self.probes.remove(&op);
         self.shared.local_registers.release(&running.write);
         Some(*running)
     }
@@ -87,6 +88,10 @@ impl Writes {
         let problem = match self.pending(op) {
             None => return self.leave_uncertain(ctx, cluster_view, op),
             Some(Pending::Operation) => Problem::plugin_timed_out(),
+            Some(Pending::Probe) => {
+                let running = self.writes.get(&op).expect("a probe ends with its write");
+                self.probes[&op].unmet(cluster_view, &running.write)
+            }
             Some(_) => Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS },
         };
         self.refuse(ctx, cluster_view, op, problem);
@@ -172,7 +177,8 @@ impl Writes {
             let (keyspace, key) = (write.target.entry.name.clone(), write.target.key.clone());
             ctx.effects.push(Effect::Notice(Notice::WroteBack { keyspace, key }));
         }
-        let ReplyDetails { unvalidated, answer, merge } = std::mem::take(&mut write.details);
+        let ReplyDetails { unvalidated, missed_read_quorum, answer, merge } =
+            std::mem::take(&mut write.details);
         let reply = WriteReply {
             dot: applied_write.issued.dot,
             context: write.context_token(cluster_view, &applied_write),
@@ -182,7 +188,7 @@ impl Writes {
             durability: write.target.entry.settings.durability,
             merge,
             answer,
-            missed_read_quorum: false,
+            missed_read_quorum,
         };
         write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
     }

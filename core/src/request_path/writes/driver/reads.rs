@@ -37,7 +37,8 @@ impl Read {
     /// Returns a read of R primaries in this datacenter, or of as many as can be reached.
     pub(crate) fn of_reachable(ctx: &StepContext, cluster_view: &ClusterView, write: &Write) -> Read {
         let required = cluster_view.requirement(&write.target, Read::of_quorum(write, write.deadline).need);
-        Read::best_effort(ctx, write, required.needed.min(cluster_view.count_reachable(&required.primaries)))
+        let count = required.needed.min(cluster_view.count_reachable(&required.primaries));
+        Read { sloppy: false, ..Read::best_effort(ctx, write, count) }
     }
 
     /// Fails unless this node is a primary, and can reach enough others.

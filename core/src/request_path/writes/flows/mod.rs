@@ -11,7 +11,7 @@ mod validation;
 
 pub(super) use lattice::{Lattice, release_dot, value_of};
 
-use super::driver::{Read, Turns};
+use super::driver::{Probe, Read, Turns};
 use super::issue::{LastDots, seen_after};
 use super::shown_values::ShownValues;
 use super::{AppliedWrite, Change, DotIssuer, Write};
@@ -42,6 +42,8 @@ pub(super) enum Step {
     Read(Read),
     /// Reads the reachable primaries, together with the key's other writes.
     ShareRead,
+    /// Merges the state into the key's draft, waits until enough nodes have answered, and then loads the key.
+    Probe(Probe, Option<Box<KeyState>>),
     /// Writes to the keyspace's conflict log.
     Log(Box<LogEntry>, Millis),
     /// Waits for the earlier puts in the key's queue, and then loads the key again.
@@ -86,6 +88,7 @@ pub(super) enum Commit<Next> {
 #[derive(Default)]
 pub(crate) struct Shared {
     last_dots: LastDots,
+    pub(super) full_reads: lattice::FullReads,
     pub(super) local_registers: LocalRegisters,
     pub(super) turns: Turns,
     pub(crate) shown_values: ShownValues,
@@ -158,6 +161,13 @@ impl Flow {
             Flow::Plain | Flow::Document(_) => plain::commit(cx),
             Flow::Register => register::commit(cx).map(Commit::Done),
             Flow::Lattice(_) => lattice::commit(cx, applying),
+        }
+    }
+
+    /// Prepares to replicate a draft again, for a retry whose earlier attempt it has.
+    pub(super) fn resend(&self, write: &mut Write, draft: &mut Draft, applied_write: &mut AppliedWrite) {
+        if let Flow::Lattice(_) = self {
+            lattice::resend(write, draft, applied_write);
         }
     }
 

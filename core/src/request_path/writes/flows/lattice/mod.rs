@@ -2,31 +2,35 @@
 //!
 //! ```text
 //!   a put or delete:  (validate) ─▶ load ─▶ commit: add or remove operands
-//!   an operation:     read ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
+//!   an operation:     `read` ─▶ (probe) ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
 //! ```
 //!
-//! An operation reads R primaries, or as many as it can reach, because this node may have missed writes. Removing an
-//! element that its copy lacks would be acknowledged and have no effect. With a context, it also reads until the
-//! replicas together cover that context, and fails as `Stale` if the reachable ones do not.
+//! Each write leaves its request mark in the state, by which any coordinator recognizes a retry.
 //!
 //! A new operation is stored only once its query has been answered, so a bad query changes nothing, and the answer
 //! shows no later operation. A retry queries the value that contains the first attempt, as it is now.
 
+mod full_reads;
 mod operation;
+mod read;
+#[cfg(test)]
+mod retries_test;
 
+pub(crate) use full_reads::FullReads;
 pub(crate) use operation::{release_dot, value_of};
 
 use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Read, Step, Write, seen_after};
 use crate::base::id::Millis;
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::model::catalog::DeleteSemantics;
+use crate::model::catalog::{DeleteSemantics, Protocol};
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{ANSWER_BYTES_MAX, Presence, Problem, QueryAnswer};
+use crate::model::request::{ANSWER_BYTES_MAX, ApplyOptions, Operation, Presence, Problem, QueryAnswer};
+use crate::model::version::fragments::StoredAttempt;
 use crate::model::version::{Context, DotSet, FragmentValue, Fragments, KeyState, ValidationStatus};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::change::check_clock;
-use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
+use crate::runtime::draft::{Applied, Applying, Draft, Issued};
 use crate::runtime::plugin_calls::{key_info, plugin_failed, result_of_query};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -41,25 +45,9 @@ pub(in crate::request_path::writes) struct Lattice {
 impl Lattice {
     pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
         match input {
-            Input::Start if !matches!(cx.write.change, Change::Op { .. }) => Ok(Step::Load),
-            Input::Start if !cx.write.seen().is_empty() => {
-                let read = Read::of_reachable(cx.ctx, cx.cluster_view, cx.write);
-                Ok(Step::Read(Read { at_least: cx.write.seen(), ..read }))
-            }
-            Input::Start if cx.write.target.entry.settings.r <= 1 || mutant!(cx.ctx, OperationOnOwnCopy) => {
-                Ok(Step::Load)
-            }
-            Input::Start => Ok(Step::ShareRead),
-            Input::Read(read) => {
-                read.caught_up.clone()?;
-                // A read repairs only the copy of a primary, and only if enough replicas have replied.
-                let is_repaired =
-                    cx.write.destination(cx.ctx.config.node) == Destination::Object && read.quorum.is_ok();
-                if is_repaired || read.state.is_empty() {
-                    return Ok(Step::Load);
-                }
-                Ok(Step::LoadWith(Box::new(read.state.clone())))
-            }
+            Input::Start if matches!(cx.write.change, Change::Op { .. }) => Ok(read::start(cx)),
+            Input::Start => Ok(Step::Load),
+            Input::Read(result) => read::finish(cx, result),
             Input::Loaded(_) => Ok(Step::Commit),
             Input::Repeated(KeyState::Lattice(fragments), issued) => Ok(self.repeat(cx, fragments, issued)),
             Input::Answered(answer) => {
@@ -116,7 +104,7 @@ pub(super) fn commit(
         unreachable!("a keyspace has one kind")
     };
     let Issued { dot, previous, stamp } = issued;
-    match &mut write.change {
+    let expires_at = match &mut write.change {
         Change::Put { value, expires_at, .. } => {
             let expires_at = put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
             let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
@@ -125,20 +113,73 @@ pub(super) fn commit(
             } else {
                 fragments.put(dot, previous, stamp, value);
             }
+            expires_at
         }
         _ => {
             // Deleting only unvalidated or quarantined operands does not reset the rest.
             let reset = delete_wins && !fragments.is_of_unjoined(&seen);
             let widened = issuer.gc_markers.widened(&write.target.storage_key, &seen);
             fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
+            None
         }
-    }
+    };
+    write.leave_mark(&issuer.cluster_view(), fragments, issued, expires_at);
     let applied_write = AppliedWrite::new(issued, seen_after(ctx, seen, &known, issued), fragments.len());
     draft.changed(None);
     Ok(Commit::Done(applied_write))
 }
 
+/// Completes the reply to a retry whose earlier attempt is in the draft.
+pub(super) fn resend(write: &mut Write, draft: &mut Draft, applied_write: &mut AppliedWrite) {
+    let Some(KeyState::Lattice(fragments)) = draft.state_mut() else {
+        unreachable!("a keyspace has one kind")
+    };
+    if let Change::Op { .. } = write.change {
+        // As after a first attempt, the context covers the whole value. A delete with less would remove nothing.
+        applied_write.seen.join(&fragments.seen());
+    }
+    let dot = applied_write.issued.dot;
+    let Some(earlier) = fragments.attempts().iter().find(|attempt| attempt.dot == dot).copied() else {
+        return;
+    };
+    write.details.missed_read_quorum = earlier.missed_read_quorum;
+    if !earlier.is_retry {
+        // An attempt between the two may be on a node that is cut off, so the mark must last as long as a retry's.
+        fragments.remember(StoredAttempt { is_retry: true, ..earlier });
+        draft.changed(None);
+    }
+}
+
 impl Write {
+    fn apply_options(&self) -> Option<&ApplyOptions> {
+        let Operation::Apply { options, .. } = &self.request.as_ref()?.operation else { return None };
+        Some(options)
+    }
+
+    /// Records the request of a write that has just been added to `fragments`. An assigned id has no retries.
+    fn leave_mark(
+        &self,
+        cluster_view: &ClusterView,
+        fragments: &mut Fragments,
+        issued: Issued,
+        expires_at: Option<Millis>,
+    ) {
+        let Some(attempt) = self.attempt.filter(|attempt| !attempt.id.is_assigned()) else { return };
+        if cluster_view.metadata_service.catalog().protocol() < Protocol::V9
+            || mutant!(cluster_view.config, LatticeKeepsNoMarks)
+        {
+            return;
+        }
+        fragments.remember(StoredAttempt {
+            dot: issued.dot,
+            previous: issued.previous,
+            request: attempt.mark().short(),
+            expires_at,
+            is_retry: attempt.may_be_retry,
+            missed_read_quorum: self.details.missed_read_quorum,
+        });
+    }
+
     /// Checks a write against a lattice's state. Returns whether it must wait for the plugin.
     fn needs_plugin(
         &self,

@@ -13,6 +13,7 @@
 
 use super::{AppliedWrite, Change, Commit, CommitContext, Lattice, Write, check_operand_limit};
 use crate::base::id::{Millis, OpId};
+use crate::base::mutant::mutant;
 use crate::cluster::metadata::MetadataService;
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation, World};
 use crate::model::request::{MERGED_BYTES_MAX, Problem};
@@ -21,6 +22,7 @@ use crate::model::version::expiry::later_expiry;
 use crate::model::version::{
     DotSet, EffectiveStatus, Fragment, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus,
 };
+use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::DotIssuer;
 use crate::runtime::draft::{Applying, Draft, Issued, OperationStep};
 use crate::runtime::plugin_calls::{cause, key_info, plugin_failed, reason, within_limit};
@@ -85,7 +87,15 @@ impl Lattice {
         let call = match (&write.change, shown.map(|fragment| fragment.value.clone())) {
             (Change::Op { body, .. }, state) => {
                 let is_built_in = is_built_in(issuer.metadata_service, &draft.target);
-                PluginCall::Apply { key, state, operation: write.operation(body, issued, shown, is_built_in) }
+                let operation = PluginOperation {
+                    missing: write.missing(&issuer.cluster_view(), &known),
+                    is_retry: write.attempt.is_some_and(|attempt| attempt.may_be_retry)
+                        && !mutant!(ctx, OperationRetryUnmarked),
+                    may_forget: shared.full_reads.take(&draft.target.storage_key, &live)
+                        || mutant!(ctx, ForgetsIdsWhileApart),
+                    ..write.operation(body, issued, shown, is_built_in)
+                };
+                PluginCall::Apply { key, state, operation }
             }
             (Change::Put { value, .. }, _) if write.details.unvalidated.is_some() => {
                 PluginCall::Validate { key, value: value.clone() }
@@ -122,7 +132,7 @@ impl Lattice {
         epoch: u64,
         answer: PluginAnswer,
     ) -> Result<Commit<OperationStep>, Problem> {
-        let CommitContext { ctx, issuer, write, draft, .. } = cx;
+        let CommitContext { ctx, issuer, shared, write, draft } = cx;
         if matches!(answer, PluginAnswer::Valid) && write.details.unvalidated.take().is_some() {
             return Ok(Commit::Needs(OperationStep::Again));
         }
@@ -154,7 +164,11 @@ impl Lattice {
             let applying = Applying { result: Some(result), ..applying.clone() };
             return Ok(Commit::Needs(OperationStep::Call(Box::new(applying), Box::new(call))));
         }
-        Ok(Commit::Done(write.put_result(issuer, draft, applying, result)))
+        let applied_write = write.put_result(issuer, draft, applying, result);
+        if let Change::Op { .. } = write.change {
+            shared.full_reads.start_if_due(ctx, &issuer.cluster_view(), draft, applying.issued.dot);
+        }
+        Ok(Commit::Done(applied_write))
     }
 }
 
@@ -222,6 +236,18 @@ impl Write {
         PluginOperation { body, dot, previous, stamp, op_id, seen, unseen, missing, is_retry, may_forget }
     }
 
+    /// Returns the writes that precede an operation according to its client, and that have not reached this node.
+    fn missing(&self, cluster_view: &ClusterView, known: &DotSet) -> DotSet {
+        let mut preceding = DotSet::new();
+        for dot in self.apply_options().iter().flat_map(|options| &options.observed) {
+            if dot.counter > 0 {
+                preceding.join(&DotSet::single(*dot, 0));
+            }
+        }
+        let collected = cluster_view.gc_markers.collected_dots(&self.target.storage_key).unwrap_or_default();
+        preceding.minus(known).minus(&collected)
+    }
+
     /// Replaces the fragment that the plugin received with its result.
     fn put_result(
         &mut self,
@@ -244,6 +270,7 @@ impl Write {
             }
             (_, base) => fragments.applied(base, dot, previous, stamp, value),
         }
+        self.leave_mark(&issuer.cluster_view(), fragments, issued, applying.expires_at);
         let siblings = fragments.len();
         draft.changed(None);
         AppliedWrite::new(issued, seen, siblings)

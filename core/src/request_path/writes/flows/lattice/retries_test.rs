@@ -1,0 +1,291 @@
+//! Scenario tests of lattice writes that are retried across a network partition.
+
+use crate::base::id::RequestId;
+use crate::base::mutant::Mutant;
+use crate::model::catalog::{DeleteSemantics, Policy, Settings};
+use crate::model::plugin::{PluginCall, PluginOperation};
+use crate::model::request::{
+    ApplyOptions, Basis, Level, MergeOptions, Operation, Outcome, Problem, Request, Sloppiness, WriteReply,
+};
+use crate::model::target::Target;
+use crate::model::version::fragments::LATEST_WRITES_MAX;
+use crate::protocol::event::Effect;
+use crate::protocol::message::Message;
+use crate::scenario::*;
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+const TIMEOUT_MS: u64 = 900;
+
+/// Returns a cluster, the primaries of its key in their order, and its fallback replica.
+fn cluster_with(delete_semantics: DeleteSemantics) -> (Cluster, [usize; 3], usize) {
+    let mut cluster = Cluster::new(4);
+    cluster
+        .keyspace_with("k", Settings { delete_semantics, ..Settings::new(Policy::Lattice(named("join"))) });
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    let primaries = [0, 1, 2].map(|place| cluster.index(cluster_view.primaries(&target)[place]));
+    let fallback = (0..4).find(|node| !primaries.contains(node)).unwrap();
+    (cluster, primaries, fallback)
+}
+
+fn cluster() -> (Cluster, [usize; 3], usize) {
+    cluster_with(DeleteSemantics::UpdateWins)
+}
+
+fn id(number: usize) -> RequestId {
+    RequestId((number as u128).to_be_bytes())
+}
+
+fn add_with(number: usize, options: ApplyOptions) -> Operation {
+    Operation::Apply { op: format!("w{number}").into(), context: None, request_id: id(number), options }
+}
+
+fn add(number: usize) -> Operation {
+    add_with(number, ApplyOptions::default())
+}
+
+fn put(number: usize) -> Operation {
+    let (value, merge) = (format!("w{number}").into(), MergeOptions::default());
+    Operation::Put {
+        value,
+        content_type: None,
+        basis: Basis::Blind,
+        request_id: id(number),
+        ttl_ms: None,
+        base: None,
+        merge,
+    }
+}
+
+fn delete(context: Bytes) -> Operation {
+    Operation::Delete { basis: Basis::Context(context), request_id: id(9_999) }
+}
+
+fn request(cluster: &Cluster, operation: Operation) -> Request {
+    let strict = Request::strict("k".into(), cluster.key.clone(), Level::Keyspace, operation);
+    Request { sloppiness: Sloppiness::Keyspace, timeout_ms: Some(TIMEOUT_MS), ..strict }
+}
+
+fn finish(cluster: &mut Cluster, node: usize, request: Request) -> Outcome {
+    let ticket = cluster.send(node, request);
+    loop {
+        match cluster.outcomes.remove(&ticket) {
+            Some(outcome) => return outcome,
+            None => cluster.advance(10),
+        }
+    }
+}
+
+fn attempt(cluster: &mut Cluster, node: usize, operation: Operation) -> Outcome {
+    finish(cluster, node, request(cluster, operation))
+}
+
+fn retry(cluster: &mut Cluster, node: usize, operation: Operation) -> WriteReply {
+    wrote(finish(cluster, node, Request { retry_of_ms_ago: LATE_RETRY, ..request(cluster, operation) }))
+}
+
+fn wrote(outcome: Outcome) -> WriteReply {
+    match outcome {
+        Outcome::Wrote(reply) => reply,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Lets a node store a write, and cuts it off before it can replicate that.
+fn abandon(cluster: &mut Cluster, node: usize, operation: Operation) {
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. } | Message::Hint { .. });
+    assert!(matches!(attempt(cluster, node, operation), Outcome::Failed(Problem::Uncertain { .. })));
+    cluster.held.clear();
+    cluster.isolate(node);
+    cluster.release();
+}
+
+fn healed(cluster: &mut Cluster) -> Vec<String> {
+    cluster.blocked_links.clear();
+    cluster.run_for(3_000);
+    values(&cluster.get(0, Level::All))
+}
+
+/// Records the operations that plugins receive from now on.
+fn operations(cluster: &mut Cluster) -> Rc<RefCell<Vec<PluginOperation>>> {
+    let operations = Rc::new(RefCell::new(Vec::new()));
+    let recorded = Rc::clone(&operations);
+    cluster.watcher = Box::new(move |_, effect| {
+        if let Effect::Plugin { call: PluginCall::Apply { operation, .. }, .. } = effect {
+            recorded.borrow_mut().push(operation.clone());
+        }
+    });
+    operations
+}
+
+#[test]
+fn an_abandoned_attempt_stays_deleted() {
+    for write in [put, add] {
+        for mutant in [None, Some(Mutant::LatticeKeepsNoMarks)] {
+            let (mut cluster, [first, second, _], _) = cluster();
+            cluster.set_mutant(mutant);
+            wrote(attempt(&mut cluster, first, write(1)));
+            abandon(&mut cluster, first, write(2));
+            retry(&mut cluster, second, write(2));
+            let context = cluster.get(second, Level::One).context;
+            wrote(attempt(&mut cluster, second, delete(context)));
+            retry(&mut cluster, second, write(3));
+            assert_eq!(healed(&mut cluster), [if mutant.is_none() { "w3" } else { "w1 w2 w3" }]);
+        }
+    }
+}
+
+#[test]
+fn an_abandoned_retry_stays_deleted() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    cluster.blocked_links.insert((first, second));
+    cluster.holds = |_, message| matches!(message, Message::Hint { .. });
+    wrote(attempt(&mut cluster, first, put(1)));
+    abandon(&mut cluster, second, put(1));
+    retry(&mut cluster, first, put(1));
+    for number in 0..LATEST_WRITES_MAX {
+        wrote(attempt(&mut cluster, first, put(2 + number)));
+    }
+    let context = cluster.get(first, Level::One).context;
+    wrote(attempt(&mut cluster, first, delete(context)));
+    assert!(healed(&mut cluster).is_empty());
+}
+
+#[test]
+fn a_retry_after_collection_changes_nothing() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    let stored = wrote(attempt(&mut cluster, first, add(1)));
+    wrote(attempt(&mut cluster, first, delete(stored.context)));
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    cluster.run_for(30_000);
+    assert!(!cluster.disks[second].contains_key(&target.storage_key));
+    assert_eq!(retry(&mut cluster, second, add(1)).dot, stored.dot);
+    assert!(healed(&mut cluster).is_empty());
+}
+
+#[test]
+fn a_retried_delete_resets_once() {
+    let (mut cluster, [first, second, _], _) = cluster_with(DeleteSemantics::DeleteWins);
+    let context = wrote(attempt(&mut cluster, first, put(1))).context;
+    wrote(attempt(&mut cluster, first, delete(context.clone())));
+    wrote(attempt(&mut cluster, first, put(2)));
+    retry(&mut cluster, second, delete(context));
+    assert_eq!(healed(&mut cluster), ["w2"]);
+}
+
+#[test]
+fn the_context_of_a_retry_covers_the_value() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    wrote(attempt(&mut cluster, first, add(1)));
+    wrote(attempt(&mut cluster, first, add(2)));
+    let context = retry(&mut cluster, second, add(2)).context;
+    assert_eq!(wrote(attempt(&mut cluster, second, delete(context))).siblings, 0);
+}
+
+#[test]
+fn an_isolated_node_stores_no_operation() {
+    for mutant in [None, Some(Mutant::OperationStoredAlone)] {
+        let (mut cluster, [first, ..], _) = cluster();
+        cluster.set_mutant(mutant);
+        cluster.isolate(first);
+        let outcome = attempt(&mut cluster, first, add(1));
+        let is_refused =
+            matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, .. }));
+        assert_eq!(is_refused, mutant.is_none(), "{outcome:?}");
+        assert_eq!(healed(&mut cluster).is_empty(), mutant.is_none());
+    }
+}
+
+#[test]
+fn an_isolated_node_accepts_level_one() {
+    let (mut cluster, [first, ..], _) = cluster();
+    cluster.isolate(first);
+    let alone = Request { level: Level::One, ..request(&cluster, add(1)) };
+    assert!(wrote(finish(&mut cluster, first, alone)).missed_read_quorum);
+}
+
+#[test]
+fn an_operation_goes_on_when_links_return() {
+    let (mut cluster, [first, ..], _) = cluster();
+    cluster.isolate(first);
+    let ticket = cluster.send(first, Request { timeout_ms: Some(3_000), ..request(&cluster, add(1)) });
+    cluster.run_for(1_200);
+    assert_eq!(healed(&mut cluster), ["w1"]);
+    wrote(cluster.outcomes.remove(&ticket).unwrap());
+}
+
+#[test]
+fn a_missed_read_quorum_is_reported() {
+    let strict =
+        |number| add_with(number, ApplyOptions { require_read_quorum: true, ..ApplyOptions::default() });
+    for is_noticed in [false, true] {
+        let (mut cluster, [first, second, third], _) = cluster();
+        assert!(!wrote(attempt(&mut cluster, first, strict(1))).missed_read_quorum);
+        cluster.crash(second, is_noticed);
+        cluster.crash(third, is_noticed);
+        assert!(
+            wrote(attempt(&mut cluster, first, add(2))).missed_read_quorum,
+            "a fallback replica is enough"
+        );
+        let refused = attempt(&mut cluster, first, strict(3));
+        assert!(matches!(
+            refused,
+            Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, .. })
+        ));
+        cluster.boot(second);
+        cluster.boot(third);
+        assert_eq!(healed(&mut cluster), ["w1 w2"]);
+        assert!(retry(&mut cluster, second, add(2)).missed_read_quorum, "the retry is not applied again");
+    }
+}
+
+#[test]
+fn plugins_learn_of_retries() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    let operations = operations(&mut cluster);
+    wrote(attempt(&mut cluster, first, add(1)));
+    retry(&mut cluster, first, add(2));
+    let with_saved_id = Request { may_be_retry: true, ..request(&cluster, add(3)) };
+    wrote(finish(&mut cluster, second, with_saved_id));
+    assert_eq!(Vec::from_iter(operations.take().iter().map(|it| it.is_retry)), [false, true, true]);
+}
+
+#[test]
+fn plugins_learn_of_missing_writes() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    let known = wrote(attempt(&mut cluster, first, add(1))).dot;
+    cluster.isolate(first);
+    let alone = Request { level: Level::One, ..request(&cluster, add(2)) };
+    let unknown = wrote(finish(&mut cluster, first, alone)).dot;
+    let operations = operations(&mut cluster);
+    retry(
+        &mut cluster,
+        second,
+        add_with(3, ApplyOptions { observed: vec![unknown], ..ApplyOptions::default() }),
+    );
+    let missing = &operations.take()[0].missing;
+    assert!(missing.contains(unknown) && !missing.contains(known));
+}
+
+#[test]
+fn ids_are_forgotten_only_after_a_full_read() {
+    let times_allowed = |silent: Option<usize>, mutant| {
+        let (mut cluster, [first, _, third], fallback) = cluster();
+        cluster.set_mutant(mutant);
+        if let Some(silent) = silent {
+            cluster.isolate([third, fallback][silent]);
+        }
+        let operations = operations(&mut cluster);
+        for number in 1..100 {
+            wrote(attempt(&mut cluster, first, add(number)));
+        }
+        operations.take().iter().filter(|operation| operation.may_forget).count()
+    };
+    assert_eq!(times_allowed(None, None), 1);
+    assert_eq!(times_allowed(Some(0), None), 0);
+    assert_eq!(times_allowed(Some(1), None), 0);
+    assert_ne!(times_allowed(Some(0), Some(Mutant::ForgetsIdsWhileApart)), 0);
+}
