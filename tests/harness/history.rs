@@ -10,8 +10,10 @@
 //! that claims too much is a bug to detect. Only deletes are taken from contexts, since they are never
 //! returned to clients.
 
+use crate::exemptions::Exemption;
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
+use crate::properties::c4_lattices::Attempts;
 use crate::properties::c46_edits::Ledger;
 use crate::properties::c53_expiry::Lifetimes;
 use crate::quorums::{Quorum, Replications};
@@ -20,7 +22,7 @@ use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::model::catalog::{DeleteSemantics, Policy};
 use merganser_core::model::request::ApplyOptions;
-use merganser_core::model::version::{Context, DotSet, KeyState, RequestMark, Stamp};
+use merganser_core::model::version::{Context, DotSet, Fragments, KeyState, RequestMark, Stamp};
 use merganser_core::protocol::event::Durability;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,6 +91,8 @@ pub struct Op {
     pub seen: Seen,
     /// Whether the request is a write with a condition.
     pub is_conditional: bool,
+    /// Whether an attempt was sent before every node knew that the cluster is finalized for protocol 9.
+    pub is_before_finalization: bool,
     /// The options of an operation.
     pub options: ApplyOptions,
     /// When the request was first sent.
@@ -117,6 +121,7 @@ impl Op {
             what,
             seen,
             is_conditional: false,
+            is_before_finalization: false,
             options: ApplyOptions::default(),
             begun_us,
             attempts,
@@ -239,6 +244,8 @@ pub struct History {
     pub dead_at: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
     pub superseders: BTreeMap<Dot, Vec<Dot>>,
+    /// The writes of each request in keyspaces that keep ancestors, where readers get only one of them.
+    pub attempts_with_ancestors: BTreeMap<OpIndex, Vec<Dot>>,
     /// For each write id, the requests that put a value containing it.
     pub writers: BTreeMap<u64, Vec<OpIndex>>,
     /// The op of each hash of a request id.
@@ -267,6 +274,10 @@ pub struct History {
     pub models: Models,
     /// When those states expire.
     pub lifetimes: Lifetimes,
+    /// The stored attempts of lattice writes, by key.
+    pub lattice_attempts: BTreeMap<KeyIndex, Attempts>,
+    /// The states of each lattice key under `delete-wins`, in the order in which they appeared.
+    pub reset_states: BTreeMap<KeyIndex, Vec<Fragments>>,
     /// The edits of documents.
     pub ledger: Ledger,
     /// Power and disk losses.
@@ -323,6 +334,11 @@ impl History {
         index
     }
 
+    /// Returns whether a write's reply has told a client that `dot` is superseded, but not by which write.
+    pub fn was_named_dead(&self, dot: Dot) -> bool {
+        self.named_dead.contains(&dot)
+    }
+
     /// Records a node's last dot after the node has handled an event.
     pub fn issued(&mut self, last: Dot, now_us: u64) {
         let issued = self.issued.entry(last.actor).or_default();
@@ -351,7 +367,7 @@ impl History {
             self.tombstones.entry(fact.key).or_default().push(dot);
         }
         if let Some(mark) = fact.mark {
-            self.marked_dots.entry(mark).or_default().push(dot);
+            self.marked_dots.entry(mark.request()).or_default().push(dot);
         }
         self.dots.insert(dot, fact);
     }
@@ -361,6 +377,7 @@ impl History {
     pub fn resolved_within(&mut self, key: KeyIndex, dot: Dot, state: &KeyState) {
         let live = state.live_dots();
         let mut gone = self.deletes_within(key, &state.seen(), END);
+        gone.extend(self.duplicates_within(key, &state.seen()));
         gone.retain(|gone| !live.contains(gone));
         self.passed_over.insert(dot, gone);
     }
@@ -371,6 +388,24 @@ impl History {
         let mut dead = self.writes_within(key, &state.seen());
         dead.retain(|dead| !live.contains(dead));
         self.dead_at.insert(dot, dead);
+    }
+
+    /// Returns the writes in `context` that a reader need not get, because it knows another attempt of their request.
+    pub fn duplicates_within(&self, key: KeyIndex, context: &DotSet) -> Vec<Dot> {
+        let attempts = self
+            .attempts_with_ancestors
+            .iter()
+            .filter(|(op, dots)| dots.len() > 1 && self.ops[**op].key == key);
+        let dots = attempts.flat_map(|(_, dots)| dots.iter().copied());
+        dots.filter(|dot| context.contains(*dot) && self.knows_duplicate(*dot, context)).collect()
+    }
+
+    /// Returns whether this is a write with ancestors, and `context` covers another attempt of its request.
+    pub fn knows_duplicate(&self, dot: Dot, context: &DotSet) -> bool {
+        let Some(DotFact { op: Some(op), key, .. }) = self.dots.get(&dot) else { return false };
+        let mut others =
+            self.attempts_with_ancestors.get(op).into_iter().flatten().filter(|other| **other != dot);
+        others.any(|other| context.contains(*other) || self.was_collected(*key, *other, Stamp::default()))
     }
 
     /// Returns the deletes of a key, and the values expired by `now`, that `context` covers.
@@ -396,35 +431,34 @@ impl History {
     ///
     /// A superseding write is known if `context` covers it, or if it was retired, which requires every
     /// replica to know it.
-    ///
-    /// Exemption: a reply may have told a client that the write is superseded, but not by which write, and the
-    /// client may have passed that on (limitations.md, "A session can miss a sibling").
     pub fn unexpired_within(&self, key: KeyIndex, context: &DotSet, now: Millis) -> Vec<Dot> {
         let expiring = self.tombstones.get(&key).map_or(&[][..], Vec::as_slice);
         let lives = |dot: &Dot| self.dots.get(dot).is_some_and(|fact| !fact.is_gone(now));
         let retired = self.retired.get(&key);
         let superseded = |dot: &Dot| {
             let later = self.superseders.get(dot).map_or(&[][..], Vec::as_slice);
-            let is_known = |later: &Dot| {
-                context.contains(*later)
-                    || retired.is_some_and(|dots| dots.contains(*later))
-                    || self.named_dead.contains(dot) && self.dots.contains_key(later)
-            };
-            later.iter().chain(self.retries_of(*dot)).any(is_known)
+            let is_known =
+                |later: &Dot| context.contains(*later) || retired.is_some_and(|dots| dots.contains(*later));
+            let of_attempts = self.attempts_of(*dot).iter().filter_map(|attempt| self.superseders.get(attempt));
+            later.iter().chain(of_attempts.flatten()).chain(self.retries_of(*dot)).any(is_known)
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
-        within.filter(|dot| lives(dot) && !superseded(dot)).collect()
+        within.filter(|dot| lives(dot) && !superseded(dot) && !self.knows_duplicate(*dot, context)).collect()
     }
 
-    /// Returns the retries that have replaced this write as their first attempt.
-    fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
-        self.other_attempts(dot).iter().filter(|retry| self.retries.contains(retry))
+    /// Returns the retries that replace this write as one of their earlier attempts.
+    pub fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
+        let mark_of = |dot: &Dot| self.dots.get(dot).and_then(|fact| fact.mark);
+        self.attempts_of(dot).iter().filter(move |retry| match (mark_of(&dot), mark_of(retry)) {
+            (Some(earlier), Some(later)) if later.rank().is_some() => earlier.rank().is_some() && earlier.rank() < later.rank(),
+            (earlier, later) => earlier != later && self.retries.contains(retry),
+        })
     }
 
-    /// Returns the writes of the same request under its other mark: the retries of a first attempt, or the reverse.
-    pub fn other_attempts(&self, dot: Dot) -> &[Dot] {
+    /// Returns all stored attempts of this write's request.
+    pub fn attempts_of(&self, dot: Dot) -> &[Dot] {
         let mark = self.dots.get(&dot).and_then(|fact| fact.mark);
-        mark.and_then(|mark| self.marked_dots.get(&mark.of_retry())).map_or(&[], Vec::as_slice)
+        mark.and_then(|mark| self.marked_dots.get(&mark.request())).map_or(&[], Vec::as_slice)
     }
 
     /// Records that a node garbage-collects a state with no live value.
@@ -484,12 +518,11 @@ impl History {
         after
     }
 
-    /// Returns whether recorded losses permit this acknowledged write to be lost.
-    ///
-    /// Exemption: limitations.md, P1, "A node is declared lost", and those of `Losses`.
+    /// Returns whether recorded losses permit this acknowledged write to be lost. Like `may_miss`, it counts an
+    /// exemption, so call it only for a write that is missing.
     pub fn is_excused(&self, ack: &Acknowledgement) -> bool {
         let op = &self.ops[ack.op];
-        ack.is_disk_abandoned
+        Exemption::DiskDeclaredLost.applies_if(ack.is_disk_abandoned)
             || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed, &ack.holders)
     }
 
@@ -498,16 +531,31 @@ impl History {
     pub fn may_miss(&self, ack: &Acknowledgement, read_us: u64, readers: Option<&[usize]>) -> bool {
         let op = &self.ops[ack.op];
         let mut shared = ack.holders.iter().filter(|node| readers.is_none_or(|it| it.contains(node)));
-        shared.any(|node| self.losses.may_have_forgotten(*node, &self.keys[op.key], op.begun_us, read_us))
+        let has_forgotten =
+            |node: &usize| self.losses.may_have_forgotten(*node, &self.keys[op.key], op.begun_us, read_us);
+        Exemption::ReplicaForgot.applies_if(shared.any(has_forgotten))
     }
 
     /// Returns whether every strict read at this quorum includes a replica that has an acknowledged write.
-    ///
-    /// Exemption: limitations.md, P6, "The write or the read counted a fallback replica".
     pub fn overlaps(&self, ack: &Acknowledgement, read: Quorum) -> bool {
         let op = &self.ops[ack.op];
         let keyspace = self.keys[op.key].keyspace_id;
-        !ack.sloppy && self.replications.overlap(keyspace, op.begun_us, ack.asked, read)
+        self.replications.overlap(keyspace, op.begun_us, ack.asked, read)
+            && !Exemption::SloppyQuorum.applies_if(ack.sloppy)
+    }
+
+    /// Returns whether it is a violation that a read which began at `read_us` has missed a write.
+    pub fn must_be_read(
+        &self,
+        ack: &Acknowledgement,
+        read: Quorum,
+        read_us: u64,
+        readers: Option<&[usize]>,
+    ) -> bool {
+        ack.at_us < read_us
+            && self.overlaps(ack, read)
+            && !self.is_excused(ack)
+            && !self.may_miss(ack, read_us, readers)
     }
 
     /// Returns `roots` and all writes that they had seen, transitively.
@@ -518,9 +566,8 @@ impl History {
             if reached.insert(dot) {
                 open.extend_from_slice(self.seen_by(dot));
                 open.extend_from_slice(self.passed_over.get(&dot).map_or(&[], Vec::as_slice));
-                if self.retries.contains(&dot) {
-                    open.extend_from_slice(self.other_attempts(dot));
-                }
+                // The attempts of a request are one write, which any of them keeps or hands on.
+                open.extend_from_slice(self.attempts_of(dot));
             }
         }
         reached

@@ -7,6 +7,7 @@
 //!
 //! The losses are injected in `sim/faults.rs`.
 
+use crate::exemptions::Exemption;
 use crate::history::Key;
 use merganser_core::protocol::event::Durability;
 use std::collections::BTreeSet;
@@ -18,8 +19,10 @@ pub struct Losses {
     power: Vec<(u64, usize)>,
     /// Time and machine of each disk that was wiped or restored from an old copy.
     disks: Vec<(u64, usize)>,
-    /// The times at which a process stopped, with or without data loss.
-    stops: Vec<u64>,
+    /// Time and machine of each stop of a process, with or without data loss.
+    stops: Vec<(u64, usize)>,
+    /// Time and machine of each disk that a decree declared lost.
+    declared: Vec<(u64, usize)>,
     /// When all replicas were seen to be equal after the last disk loss.
     repaired_at_us: Option<u64>,
     /// Whether the cluster may forget an offline disk, which its node would then abandon.
@@ -45,8 +48,13 @@ impl Aged {
 
 impl Losses {
     /// Records that a process stopped.
-    pub fn stopped(&mut self, at_us: u64) {
-        self.stops.push(at_us);
+    pub fn stopped(&mut self, at_us: u64, node: usize) {
+        self.stops.push((at_us, node));
+    }
+
+    /// Records that a decree declared a disk lost.
+    pub fn declared_lost(&mut self, at_us: u64, node: usize) {
+        self.declared.push((at_us, node));
     }
 
     /// Records that a machine lost power.
@@ -79,7 +87,7 @@ impl Losses {
 
     /// Returns whether a write that began at `begun_us` may have reached only machines that a disaster destroyed.
     ///
-    /// Exemption: limitations.md, P1, "Because every copy is lost". C47 checks that what survived is kept.
+    /// C47 checks that what survived is kept.
     pub fn precedes_disaster(&self, begun_us: u64) -> bool {
         self.disaster_us.is_some_and(|at_us| begun_us <= at_us)
     }
@@ -115,10 +123,8 @@ impl Losses {
 
     /// Returns whether a write may be lost that began at `begun_us`, and that `needed` of the machines `holders`
     /// acknowledged.
-    ///
-    /// Exemption: limitations.md, P1, "All disks that hold the write fail" and "It was not synced".
     pub fn may_lose_write(&self, key: &Key, begun_us: u64, needed: u32, holders: &[usize]) -> bool {
-        if self.precedes_disaster(begun_us) {
+        if Exemption::Disaster.applies_if(self.precedes_disaster(begun_us)) {
             return true;
         }
         let since = |losses: &[(u64, usize)]| -> BTreeSet<usize> {
@@ -127,18 +133,15 @@ impl Losses {
         };
         let mut gone = since(&self.disks);
         if key.durability == Durability::Sync {
-            return needed < 2 && !gone.is_empty();
+            return Exemption::AllCopiesLost.applies_if(needed < 2 && !gone.is_empty());
         }
         gone.extend(since(&self.power));
-        gone.len() >= needed as usize
+        Exemption::AllCopiesLost.applies_if(gone.len() >= needed as usize)
     }
 
     /// Returns whether a read at `read_us` may find that the machine `node` lacks a write which it has
     /// acknowledged, and which began at `written_us`: the write was not synced, or the disk is stale and not
     /// repaired yet.
-    ///
-    /// Exemption: limitations.md, P6, "A replica has lost data without knowing it" and "A node starts from an old
-    /// disk".
     pub fn may_have_forgotten(&self, node: usize, key: &Key, written_us: u64, read_us: u64) -> bool {
         let mut losses = self.power.iter().chain(&self.disks);
         self.aged.iter().any(|aged| aged.node == node && aged.is_unrepaired_at(read_us))
@@ -153,14 +156,22 @@ impl Losses {
             || key.durability != Durability::Sync && self.any_power_loss_since(0)
     }
 
-    /// Returns whether a disk has been stale or corrupted at some time since `at_us`.
-    pub fn has_aged_disk(&self, at_us: u64) -> bool {
-        self.aged.iter().any(|aged| aged.is_unrepaired_at(at_us))
+    /// Returns how many machines may lack a copy of `key` that they have acknowledged since `at_us`.
+    pub fn copies_lost_since(&self, key: &Key, at_us: u64) -> u32 {
+        let stops = self.stops.iter().filter(|_| key.durability != Durability::Sync);
+        let lost = self.disks.iter().chain(stops).filter(|(at, _)| *at >= at_us).map(|(_, node)| *node);
+        let aged = self.aged.iter().filter(|aged| aged.is_unrepaired_at(at_us)).map(|aged| aged.node);
+        BTreeSet::from_iter(lost.chain(aged)).len() as u32
     }
 
-    /// Returns whether a disk was lost since `at_us`.
-    pub fn any_disk_loss_since(&self, at_us: u64) -> bool {
-        self.disks.iter().any(|(at, _)| *at >= at_us)
+    /// Returns the time and machine of each disk that was lost, damaged, rolled back or declared lost.
+    pub fn disk_losses(&self) -> impl Iterator<Item = (u64, usize)> {
+        self.disks.iter().chain(&self.declared).copied()
+    }
+
+    /// Returns whether a machine has had a stale or corrupted disk.
+    pub fn has_aged(&self, node: usize) -> bool {
+        self.aged.iter().any(|aged| aged.node == node)
     }
 
     /// Returns whether a machine has lost power or its disk since `at_us`.
@@ -170,6 +181,6 @@ impl Losses {
 
     /// Returns whether a process has stopped since `at_us`.
     pub fn any_stop_since(&self, at_us: u64) -> bool {
-        self.stops.iter().any(|at| *at >= at_us)
+        self.stops.iter().any(|(at, _)| *at >= at_us)
     }
 }

@@ -109,6 +109,8 @@ pub struct Application {
     pub what: TypeOp,
     /// The contents of the previous state, limited to the client's context if it sent one.
     pub saw: Rc<Held>,
+    /// Whether the client had sent the request as a retry by then.
+    is_retry: bool,
 }
 
 /// The contents of every state of a built-in type that a plugin has produced.
@@ -144,7 +146,7 @@ impl Models {
     pub fn applied(
         &mut self,
         before: Option<&Bytes>,
-        (op, what): (OpIndex, TypeOp),
+        (op, what, is_retry): (OpIndex, TypeOp, bool),
         operation: &PluginOperation,
         after: &Bytes,
     ) -> Option<Rc<Held>> {
@@ -169,7 +171,7 @@ impl Models {
                 None => there.clone(),
             };
             let claim = DotSet::single(dot, operation.previous);
-            self.applications.push(Application { op, dot, claim, what, saw });
+            self.applications.push(Application { op, dot, claim, what, saw, is_retry });
         }
         let mut held = (*there).clone();
         held.insert(index);
@@ -254,35 +256,81 @@ impl Models {
         all.filter(move |(_, application)| application.what.place() == Some(place))
     }
 
-    /// Returns the elements that a set must contain, and those that it may contain. They differ because a
-    /// removal may have seen only one of two applications of an addition.
-    pub fn elements(&self, held: &Held, places: u8) -> (BTreeSet<u8>, BTreeSet<u8>) {
-        let (mut must, mut may) = (BTreeSet::new(), BTreeSet::new());
-        for place in 0..places {
-            let mut removed = Held::default();
-            let removals = |application: &Application| matches!(application.what, TypeOp::Remove(_));
-            for (_, removal) in self.of_place(held, place).filter(|(_, a)| removals(a)) {
-                removed.join(&removal.saw);
-            }
-            let removed_ops: BTreeSet<OpIndex> =
-                removed.iter().map(|index| self.applications[index].op).collect();
-            for (index, addition) in self.of_place(held, place).filter(|(_, a)| !removals(a)) {
-                if !removed.contains(index) {
-                    may.insert(place);
-                }
-                if !removed_ops.contains(&addition.op) {
-                    must.insert(place);
-                }
+    /// Returns the requests of these applications.
+    fn requests(&self, applications: &Held) -> BTreeSet<OpIndex> {
+        applications.iter().map(|index| self.applications[index].op).collect()
+    }
+
+    /// Returns `seen`, and the other attempts in `held` of its requests, if one attempt was sent as a retry.
+    fn with_duplicates(&self, held: &Held, seen: &Held) -> Held {
+        let retries = held.iter().map(|index| &self.applications[index]).filter(|it| it.is_retry);
+        let retried = BTreeSet::from_iter(retries.map(|retry| retry.op));
+        let mut all = seen.clone();
+        if !retried.is_empty() {
+            let requests = &retried & &self.requests(seen);
+            for index in held.iter().filter(|index| requests.contains(&self.applications[*index].op)) {
+                all.insert(index);
             }
         }
-        (must, may)
+        all
+    }
+
+    /// Returns what the operations in `held` say of an element of a set.
+    pub fn membership(&self, held: &Held, place: u8) -> Membership {
+        let (removals, additions): (Vec<_>, Vec<_>) =
+            self.of_place(held, place).partition(|(_, it)| matches!(it.what, TypeOp::Remove(_)));
+        let mut seen = Held::default();
+        for (_, removal) in removals {
+            seen.join(&removal.saw);
+        }
+        let removed = self.with_duplicates(held, &seen);
+        if additions.iter().all(|(index, _)| removed.contains(*index)) {
+            return Membership::Absent;
+        }
+        let mut requests = self.requests(&seen);
+        if additions.iter().all(|(_, addition)| requests.contains(&addition.op)) {
+            return Membership::AddedTwice;
+        }
+        // A removal that follows a request also follows the additions that its first attempt had replaced.
+        for (index, addition) in additions.iter().rev() {
+            if requests.contains(&addition.op) && !seen.contains(*index) {
+                requests.extend(self.requests(&addition.saw));
+            }
+        }
+        if additions.iter().all(|(_, addition)| requests.contains(&addition.op)) {
+            Membership::Either
+        } else {
+            Membership::Present
+        }
     }
 
     /// Returns the values that a map may show for a field: the writes that no other write in `held` had seen.
     pub fn candidates<'a>(&'a self, held: &'a Held, place: u8) -> Vec<&'a TypeOp> {
         let writes: Vec<(usize, &Application)> = self.of_place(held, place).collect();
+        let is_retried_set = |write: &Application| write.is_retry && matches!(write.what, TypeOp::Set(..));
         let mut seen = Held::default();
-        writes.iter().for_each(|(_, write)| seen.join(&write.saw));
-        writes.iter().filter(|(index, _)| !seen.contains(*index)).map(|(_, write)| &write.what).collect()
+        for (_, write) in writes.iter().filter(|(_, write)| !is_retried_set(write)) {
+            seen.join(&write.saw);
+        }
+        let replaced = self.with_duplicates(held, &seen);
+        // A retry wins over what it saw, unless another attempt of it came earlier and has been replaced.
+        let mut hidden = replaced.clone();
+        for (_, write) in writes.iter().filter(|(index, _)| !replaced.contains(*index)) {
+            hidden.join(&write.saw);
+        }
+        writes.iter().filter(|(index, _)| !hidden.contains(*index)).map(|(_, write)| &write.what).collect()
     }
+}
+
+/// Whether a set has an element.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Membership {
+    /// No removal follows one of its additions.
+    Present,
+    /// Removals have seen all of its additions.
+    Absent,
+    /// Like `Absent`, but an addition was stored twice, and its client did not mark the retry.
+    AddedTwice,
+    /// The answer depends on which attempt of a retried addition counts, and either may.
+    Either,
 }

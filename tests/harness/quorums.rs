@@ -78,7 +78,7 @@ impl Quorum {
     /// Returns whether the manual promises that the two quorums overlap if they are large enough. Across
     /// datacenters, both must count replicas in the same way. `ALL` and backups suit either way.
     ///
-    /// Exemption: limitations.md, P6, "The two levels do not overlap across datacenters".
+    /// See limitations.md, P6, "The two levels do not overlap across datacenters".
     fn is_promised_with(self, other: Quorum, replication: &Replication) -> bool {
         let suits_either = |quorum| matches!(quorum, Quorum::All | Quorum::Backup);
         replication.factor.iter().count() == 1

@@ -36,6 +36,7 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    administration (all operators at once, with two datacenters, full disks and losses),
                    atomic (clients use atomic keys, whose histories must be linearizable),
                    expiry (the values of built-in types expire, on nodes whose clocks differ),
+                   lattices (lattice writes are retried across network partitions, and then folded, removed or deleted),
                    feed (consumers follow change feeds, in every policy and with all faults),
                    isolations (coordinators are cut off while they store writes, and clients retry elsewhere),
                    json (clients edit, delete and recreate json-merge documents, through isolations and partitions)

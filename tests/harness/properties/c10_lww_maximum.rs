@@ -33,7 +33,8 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
                 let stamp = history.dots.get(dot).map(|fact| fact.stamp);
                 stamp.is_some_and(|stamp| history.was_collected(end.key, *dot, stamp))
             };
-            let binding = acknowledged.filter(|ack| !history.is_excused(ack) && !gone(&ack.dot));
+            let binding = acknowledged
+                .filter(|ack| stamp(&ack.dot) > winner && !gone(&ack.dot) && !history.is_excused(ack));
             let highest = binding.filter_map(|ack| stamp(&ack.dot)).max();
             if highest > winner {
                 return violated(

@@ -5,6 +5,7 @@
 //! every crash point against a plain map; this property tests storage under whole node histories.
 
 use super::{Check, violated};
+use crate::exemptions::Exemption;
 use bytes::Bytes;
 use merganser_core::cluster::membership::RejoinReason;
 use merganser_core::model::storage_key;
@@ -100,8 +101,6 @@ impl DurableWrites {
 
     /// Records that a corrupted range was discarded and restored from other replicas. It may now hold less,
     /// if tombstone GC has retired or collected what the unreadable copy still held.
-    ///
-    /// Exemption: limitations.md, P1, "The repair of a damaged block".
     pub fn range_discarded(
         &mut self,
         is_within: impl Fn(&Bytes) -> bool,
@@ -109,6 +108,7 @@ impl DurableWrites {
     ) {
         let within: Vec<Bytes> = self.held.keys().filter(|key| is_within(key)).cloned().collect();
         for key in within {
+            Exemption::DamagedRange.count();
             match read(&key) {
                 Some(record) => drop(self.held.insert(key.clone(), vec![record])),
                 None => drop(self.held.remove(&key)),

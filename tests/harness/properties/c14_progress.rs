@@ -4,6 +4,7 @@
 //! bounds are generous, because they detect runs that never end rather than slow ones.
 
 use super::{Check, violated};
+use crate::exemptions::Exemption;
 use merganser_core::model::request::Problem;
 
 /// The number of events above which a run counts as livelocked. The longest run known to end has 441,640
@@ -37,9 +38,11 @@ pub fn on_unreached_in_health(node: &str, member: &str) -> Check {
 /// no trace of a write that the request's session has seen.
 pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool, may_be_stale: bool) -> Check {
     match problem {
-        // Exemption: a node cannot use a corrupted copy until it is repaired (errors.md, "The write may have been
-        // applied": "The node's disk failed").
-        Problem::Storage { .. } | Problem::Uncertain { .. } if is_rotten => Ok(()),
+        Problem::Storage { .. } | Problem::Uncertain { .. }
+            if Exemption::DamagedCopy.applies_if(is_rotten) =>
+        {
+            Ok(())
+        }
         Problem::Stale { .. } if may_be_stale => Ok(()),
         Problem::NotEnoughReplicas { .. }
         | Problem::Stale { .. }

@@ -6,6 +6,7 @@
 //! appear.
 
 use super::{Check, c1_no_lost_ack::ids_of, c15_counter, c15_map, c15_set, violated};
+use crate::exemptions::Exemption;
 use crate::history::{History, KeyIndex, What};
 use crate::models::Held;
 use crate::sim::plugins::Plugin;
@@ -36,11 +37,16 @@ pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer:
                     format!("op {index} is not a type operation, but {op:?} is applied for it"),
                 );
             };
-            history.models.applied(state.as_ref(), (index, what), operation, after).map(|held| (held, after))
+            let is_retry = history.ops[index].retried_us.is_some();
+            history
+                .models
+                .applied(state.as_ref(), (index, what, is_retry), operation, after)
+                .map(|held| (held, after))
         }
-        // Exemption: a removal is refused if its context cannot tell what it saw (plugins.md, "Built-in plugins").
         (PluginCall::Apply { state: Some(state), operation, .. }, PluginAnswer::Rejected { kind, .. })
-            if kind == "forbidden" && history.models.missed_more_than_operations(state, operation) =>
+            if kind == "forbidden"
+                && Exemption::RemovalUndecidable
+                    .applies_if(history.models.missed_more_than_operations(state, operation)) =>
         {
             return Ok(());
         }

@@ -4,13 +4,11 @@
 //! value was acknowledged. In an `lww` keyspace, it is a request that gets another, winning dot after a later
 //! write began and was acknowledged. Nor may a first attempt outlive a retry that was stored without knowing it.
 //!
-//! Exemption: unless majorities of primaries stored both writes and kept them, the retry may reach no replica
-//! that knows the first attempt (api.md, "Retries": "Outside these cases the retry is applied again"). The same goes for
-//! a first attempt that is no longer "one of the key's last eight versions that were replaced" (the same section).
 //! C15 covers operations on built-in types.
 
 use super::{Check, Final, violated};
-use crate::history::{Acknowledgement, DotFact, History, OpIndex};
+use crate::exemptions::Exemption;
+use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::{DotSet, KeyState};
 
@@ -18,6 +16,9 @@ use merganser_core::model::version::{DotSet, KeyState};
 const REPLACED_MAX: usize = 8;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
+    if let KeyState::Causal(siblings) = &*end.joined.live_at(END) {
+        siblings.values().try_for_each(|(dot, _)| check_not_abandoned(history, siblings.seen(), *dot))?;
+    }
     let live = match &end.joined {
         KeyState::Causal(siblings) => siblings.values().map(|(dot, _)| *dot).collect(),
         KeyState::Lww(register) => register.winner.iter().map(|(dot, _)| *dot).collect(),
@@ -28,22 +29,46 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
-    siblings.iter().try_for_each(|(dot, _)| check_not_retried(history, siblings.seen(), *dot))
+    // An attempt with ancestors stays in the state, and is only hidden from readers.
+    siblings
+        .iter()
+        .filter(|(_, version)| version.ancestry.is_none())
+        .try_for_each(|(dot, _)| check_not_retried(history, siblings.seen(), *dot))
 }
 
-/// Checks that a live version is not the first attempt of a retry that the key has seen.
+/// Checks that a live version is not an earlier attempt of a retry that the key has seen.
 fn check_not_retried(history: &History, seen: &DotSet, dot: Dot) -> Check {
     let Some(DotFact { op: Some(op), .. }) = history.dots.get(&dot) else { return Ok(()) };
-    let times = history.issued_us(dot).zip(history.ops[*op].retried_us);
-    if times.is_none_or(|(issued_us, retried_us)| issued_us >= retried_us) {
-        return Ok(());
-    }
-    match history.other_attempts(dot).iter().find(|retry| seen.contains(**retry)) {
+    match history.retries_of(dot).find(|retry| seen.contains(**retry)) {
         Some(retry) => {
-            violated("C16", format!("op {op} was retried as {retry}, but its first attempt {dot} is live"))
+            violated("C16", format!("op {op} was retried as {retry}, but its earlier attempt {dot} is live"))
         }
         None => Ok(()),
     }
+}
+
+/// Checks that a value which readers get is not an earlier attempt of a write that a client has replaced or deleted.
+fn check_not_abandoned(history: &History, seen: &DotSet, dot: Dot) -> Check {
+    let (Some(op), issued_us) = (history.dots[&dot].op, history.issued_us(dot)) else { return Ok(()) };
+    let retried_us = history.ops[op].retried_us;
+    let is_replaced = |retry: Dot| {
+        let mut later = history.superseders.get(&retry).into_iter().flatten();
+        later.any(|later| seen.contains(*later) && history.dots[later].op.is_some())
+    };
+    for retry in history.acknowledgements.iter().filter(|ack| ack.op == op) {
+        let is_covered = issued_us < retried_us && retried_us <= history.issued_us(retry.dot);
+        if issued_us < history.issued_us(retry.dot)
+            && is_replaced(retry.dot)
+            && !Exemption::AttemptNotReplaced.applies_if(!is_covered)
+            && !history.is_excused(retry)
+        {
+            return violated(
+                "C16",
+                format!("the retry {} of op {op} was replaced, but {dot} is back", retry.dot),
+            );
+        }
+    }
+    Ok(())
 }
 
 fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
@@ -52,21 +77,19 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
     else {
         return Ok(());
     };
-    let strict = |ack: &&Acknowledgement| {
+    let is_findable = |ack: &Acknowledgement| {
         let (keyspace, begun_us) = (history.keys[end.key].keyspace_id, history.ops[ack.op].begun_us);
         // A retry may arrive in any datacenter, and looks for the first attempt only there.
         let is_everywhere = history.replications.since(keyspace, begun_us).all(|replication| {
             let has_majority = |(it, copies)| ack.asked.needed_in(replication, it) * 2 > copies;
             ack.needed * 2 > replication.factor.total() && replication.factor.iter().all(has_majority)
         });
-        !ack.sloppy && is_everywhere && !history.is_excused(ack) && !history.may_miss(ack, ack.at_us, None)
+        !Exemption::FirstAttemptUnreachable.applies_if(ack.sloppy || !is_everywhere)
+            && !history.is_excused(ack)
+            && !history.may_miss(ack, ack.at_us, None)
     };
-    let of_op =
-        |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted).filter(strict);
+    let of_op = |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted);
     for first in of_op(op).filter(|ack| ack.dot != dot && ack.at_us < issued_us) {
-        if matches!(end.joined, KeyState::Causal(_)) && is_forgotten(history, first.dot, issued_us) {
-            continue;
-        }
         let supersedes = |ack: &&Acknowledgement| {
             let later = &history.ops[ack.op];
             let knew = later.seen.dots.contains(&first.dot);
@@ -76,7 +99,12 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
                 && ack.at_us < issued_us
                 && (knew || is_register && later.begun_us > first.at_us)
         };
-        if let Some(ack) = history.acknowledgements.iter().filter(strict).find(supersedes) {
+        if let Some(ack) = history.acknowledgements.iter().filter(supersedes).find(|ack| is_findable(ack))
+            && is_findable(first)
+            && !Exemption::FirstAttemptForgotten.applies_if(
+                matches!(end.joined, KeyState::Causal(_)) && is_forgotten(history, first.dot, issued_us),
+            )
+        {
             let text = format!("op {op} was acknowledged as {}, then {} superseded it", first.dot, ack.dot);
             return violated(
                 "C16",

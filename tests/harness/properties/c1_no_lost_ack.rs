@@ -4,15 +4,16 @@
 //! - Causal: every acknowledged dot is reachable from the live versions and effective deletes, through what
 //!   their writers had seen.
 //! - `lww`: the winner is the write itself or a version with a higher (timestamp, dot).
-//! - Lattice: the merged value contains the write, unless a delete saw it or, where deletes win, may have
-//!   been concurrent with it.
+//! - Lattice: the merged value contains the write, unless a delete saw it or, where deletes win, was
+//!   concurrent with it.
 //!
 //! A write may be lost if all machines that held it lost data (`losses.rs`). A write with an unknown outcome
 //! may be present or absent.
 
 use super::{Check, Final, violated};
 use crate::document::Document;
-use crate::history::{END, History, KeyIndex, Op, What};
+use crate::exemptions::Exemption;
+use crate::history::{Acknowledgement, END, History, KeyIndex, Op, What};
 use crate::sim::plugins;
 use merganser_core::base::id::Dot;
 use merganser_core::model::catalog::DeleteSemantics;
@@ -20,9 +21,14 @@ use merganser_core::model::plugin::World;
 use merganser_core::model::version::KeyState;
 use std::collections::BTreeSet;
 
+pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) {
+    if let (KeyState::Lattice(fragments), DeleteSemantics::DeleteWins) = (state, history.keys[key].deletes) {
+        history.reset_states.entry(key).or_default().push(fragments.clone());
+    }
+}
+
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let acknowledged = history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == end.key);
-    let binding = |ack: &&crate::history::Acknowledgement| !history.is_excused(ack);
     match &end.joined {
         KeyState::Causal(siblings) => {
             let deletes = history.deletes_within(end.key, siblings.seen(), END);
@@ -32,10 +38,10 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
                 retired.into_iter().flatten().filter(|delete| is_retired_delete(history, end, *delete));
             let live = siblings.iter().map(|(dot, _)| *dot);
             let reached = history.reach(live.chain(deletes).chain(retired));
-            for ack in acknowledged.filter(binding) {
+            for ack in acknowledged {
                 let collected = history.collected.get(&end.key);
                 let was_collected = collected.is_some_and(|collected| collected.reached.contains(&ack.dot));
-                if !reached.contains(&ack.dot) && !was_collected {
+                if !reached.contains(&ack.dot) && !was_collected && !history.is_excused(ack) {
                     let live: Vec<String> = siblings.iter().map(|(dot, _)| history.name(*dot)).collect();
                     let text = format!("{} was acknowledged to op {}; ", history.name(ack.dot), ack.op);
                     return violated("C1", text + &format!("only {live:?} are left, and none has seen it"));
@@ -44,11 +50,11 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
         }
         KeyState::Atomic(_) => {}
         KeyState::Lww(register) => {
-            for ack in acknowledged.filter(binding) {
+            for ack in acknowledged {
                 let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp);
                 let held =
                     |stamp| register.covers(ack.dot, stamp) || history.was_collected(end.key, ack.dot, stamp);
-                if stamp.is_none_or(|stamp| !held(stamp)) {
+                if stamp.is_none_or(|stamp| !held(stamp)) && !history.is_excused(ack) {
                     let winner = register.order();
                     return violated(
                         "C1",
@@ -62,11 +68,14 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
             for fragment in fragments.iter() {
                 held.extend(ids_of(history, end.key, &fragment.value).unwrap_or_default());
             }
-            // Exemption: limitations.md, P1, an expired value.
-            for ack in acknowledged.filter(binding).filter(|ack| !history.lifetimes.may_have_expired(ack.dot))
-            {
+            for ack in acknowledged {
                 let missing = written(&history.ops[ack.op], ack.op).into_iter().find(|id| !held.contains(id));
-                if let Some(id) = missing.filter(|id| !deleted(history, end.key, *id)) {
+                if let Some(id) =
+                    missing.filter(|id| !deletes(history, end.key).any(|it| it.seen.ids.contains(id)))
+                    && !Exemption::HiddenByDelete.applies_if(is_hidden_by_delete(history, ack))
+                    && !Exemption::ValueExpired.applies_if(history.lifetimes.may_have_expired(ack.dot))
+                    && !history.is_excused(ack)
+                {
                     return violated(
                         "C1",
                         format!("write {id} ({} of op {}) is in no fragment of {held:?}", ack.dot, ack.op),
@@ -115,10 +124,24 @@ pub(super) fn written(op: &Op, index: usize) -> Vec<u64> {
     }
 }
 
-fn deleted(history: &History, key: KeyIndex, id: u64) -> bool {
-    // Exemption: limitations.md, P1, "A tombstone hides it under `delete-wins`".
-    let wins = history.keys[key].deletes == DeleteSemantics::DeleteWins;
-    history.ops.iter().any(|op| {
-        op.key == key && op.what == What::Delete && !op.was_refused() && (wins || op.seen.ids.contains(&id))
-    })
+fn deletes(history: &History, key: KeyIndex) -> impl Iterator<Item = &Op> {
+    history.ops.iter().filter(move |op| op.key == key && op.what == What::Delete && !op.was_refused())
+}
+
+/// Returns whether a lattice was reset by a delete that the coordinator of a write had not received.
+fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
+    let write = &history.ops[ack.op];
+    let Some(states) = history.reset_states.get(&write.key) else { return false };
+    let Some(first) = states.iter().find(|state| state.seen().contains(ack.dot)) else { return false };
+    if first.removed.contains(ack.dot) {
+        // The write and a delete may have been stored in one batch.
+        return deletes(history, write.key)
+            .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
+    }
+    let was_received = |delete: &Op| {
+        delete.acknowledged
+            && delete.attempts == 1
+            && delete.dots.iter().all(|dot| first.removed.contains(*dot))
+    };
+    states.iter().any(|state| state.epoch > first.epoch) && !deletes(history, write.key).all(was_received)
 }

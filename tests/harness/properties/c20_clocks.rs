@@ -6,6 +6,7 @@
 //! about the other clocks.
 
 use super::{Check, violated};
+use crate::exemptions::Exemption;
 use crate::history::{History, OpIndex};
 use merganser_core::base::id::Dot;
 use merganser_core::model::version::SKEW_MS_MAX;
@@ -60,15 +61,14 @@ pub fn on_refusal(node: &str, own_ms: i64, others: Vec<i64>, error_ms: i64) -> C
 pub fn on_ack_in_health(history: &History, op: OpIndex, dot: Dot) -> Check {
     let order = |dot: &Dot| history.dots.get(dot).map(|fact| (fact.stamp, *dot));
     let (request, own) = (&history.ops[op], order(&dot));
-    // Exemptions: correct clocks may differ by 500 ms (conflicts.md, `lww`), and a write that counted a
-    // fallback replica may not have reached the primaries (limitations.md, P6).
+    // Correct clocks may differ by 500 ms (conflicts.md, `lww`).
     let is_before = |ack: &&crate::history::Acknowledgement| {
         history.ops[ack.op].key == request.key
             && ack.at_us.saturating_add(AT_ONCE_US) < request.begun_us
-            && !ack.sloppy
+            && !Exemption::SloppyQuorum.applies_if(ack.sloppy)
             && !history.is_excused(ack)
     };
-    let beaten_by = history.acknowledgements.iter().filter(is_before).find(|ack| order(&ack.dot) > own);
+    let beaten_by = history.acknowledgements.iter().filter(|ack| order(&ack.dot) > own).find(is_before);
     match beaten_by {
         Some(ack) => {
             let (mine, theirs) = (history.name(dot), history.name(ack.dot));

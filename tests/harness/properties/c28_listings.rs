@@ -94,11 +94,8 @@ pub(super) fn must_hold(
         let op = &history.ops[ack.op];
         op.key == index
             && writes_value(&op.what)
-            && ack.at_us < begun_us
-            && history.overlaps(ack, read)
-            && !history.is_excused(ack)
-            && !history.may_miss(ack, begun_us, None)
             && !may_be_gone(history, key, index, ack)
+            && history.must_be_read(ack, read, begun_us, None)
     })
 }
 

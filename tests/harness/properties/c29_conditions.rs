@@ -5,11 +5,9 @@
 //! - For any R and W, an if-unchanged write covers the writes that its own coordinator acknowledged earlier,
 //!   so one of two racing writes at one coordinator is rejected.
 //! - If two conditional writes succeed without seeing each other, at least one reply reports a sibling.
-//!
-//! Exemptions (api.md, "Conditional writes"): writes whose quorums included fallback replicas and, for the second rule,
-//! a coordinator whose disk refused a write between the two.
 
 use super::{Check, c8_freshness, c28_listings, violated};
+use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, END, History, KeyIndex, OpIndex};
 use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
@@ -34,6 +32,7 @@ pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Cont
 fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
     has_seen_successor
+        || history.knows_duplicate(dot, &context.seen)
         || history.dead_at.iter().any(|(later, dead)| context.seen.contains(*later) && dead.contains(&dot))
 }
 
@@ -62,7 +61,6 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
             && ack.op != op
             && ack.dot.actor == dot.actor
             && ack.dot.counter < dot.counter
-            && history.refused_after.range(ack.dot..dot).next().is_none()
     });
     // The manual promises this for writes that "race on one condition" (api.md, "Conditional writes"). Only `lww`
     // can miss another kind, because it writes without a read; `on_unchanged` checks those if R + W > N.
@@ -74,7 +72,12 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
         // Another write may have replaced it, which the context need not cover if that was a delete.
         let is_dead = history.dead_at.get(&dot).is_some_and(|dead| dead.contains(&ack.dot))
             && history.came_after(ack.dot).iter().any(|later| *later != dot);
-        if is_missed && !is_dead && !is_replaced(history, ack.dot, context) {
+        if is_missed
+            && !is_dead
+            && !is_replaced(history, ack.dot, context)
+            && !Exemption::RefusedByDisk
+                .applies_if(history.refused_after.range(ack.dot..dot).next().is_some())
+        {
             let earlier = history.name(ack.dot);
             return violated(
                 "C29",
@@ -94,9 +97,11 @@ pub fn on_sole_winner(history: &History) -> Check {
     // Every later read for the condition of `to` finds such a write.
     let is_visible = |ack: &Acknowledgement, to: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
-        let may_be_stale = history.may_miss(ack, last.at_us, None);
         let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot);
-        is_live && history.overlaps(ack, to.condition_read) && !may_be_stale && !history.is_excused(ack)
+        is_live
+            && history.overlaps(ack, to.condition_read)
+            && !history.may_miss(ack, last.at_us, None)
+            && !history.is_excused(ack)
     };
     for ack in earlier.iter().filter(|ack| ack.op != last.op && history.ops[ack.op].key == key) {
         let is_concurrent = |seen: &DotSet| !seen.contains(last.dot) && !seen_by_last.contains(ack.dot);

@@ -33,7 +33,11 @@ pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Conte
             }
         };
     }
-    let missing = required.seen.minus(&shown.seen).minus(&removed.seen);
+    let mut missing = required.seen.minus(&shown.seen).minus(&removed.seen);
+    if let Some(parent) = &shown.parent {
+        // A document can contain a write whose own version has yet to arrive.
+        missing = missing.minus(&parent.lineage.dots);
+    }
     match missing.is_empty() {
         true => Ok(()),
         false => violated("C30", format!("op {op} does not see {missing:?}, which its session had seen")),

@@ -7,6 +7,7 @@
 //! gone. C18 checks the replies to operators.
 
 use super::{Check, violated};
+use crate::exemptions::Exemption;
 use merganser_core::base::id::{DiskId, NodeId};
 use merganser_core::model::layout::{
     Ballot, ChangeId, Head, Layout, Ledger, Metadata, Relation, Vote, VoteRequest,
@@ -105,7 +106,6 @@ impl MetadataLog {
             );
         }
         if let Some((first, _)) = self.versions.iter().find(|(head, _)| head.version == version) {
-            // Exemptions: limitations.md, "A confirmed metadata change can be lost".
             if self.a_copy_took_part {
                 self.is_forked = true;
             } else if self.is_beyond_recovery(*first, metadata) {
@@ -113,6 +113,7 @@ impl MetadataLog {
             } else {
                 return violated("C31", format!("{name} has a second value for metadata version {version}"));
             }
+            Exemption::MetadataLost.count();
         }
         self.versions.push((metadata.head, metadata.layout.clone()));
         Ok(())

@@ -1,7 +1,8 @@
 //! C34: the base of a three-way merge is the true common ancestor, or `lost`.
 //!
 //! The checker keeps its own record of descent, as plain sets of dots built from the versions that each client
-//! was given. Only the deletes and expired values of a read, which replies omit, are taken from its token.
+//! was given. Only the deletes, expired values and duplicate attempts of a read, which replies omit, are taken from
+//! its token.
 //! `on_version` checks each new lineage and each kept ancestor against that record, and `on_bases` each base.
 
 use super::{Check, violated};
@@ -41,6 +42,7 @@ impl Descents {
     /// Returns the descent of a read that returned `shown`, and whose token has this lineage.
     fn of_read(&self, history: &History, key: KeyIndex, shown: &[Dot], lineage: &Lineage) -> Descent {
         let mut read = history.deletes_within(key, &lineage.dots, END);
+        read.extend(history.duplicates_within(key, &lineage.dots));
         read.extend(shown);
         let descent = self.of(&read).filter(|descent| descent.era == lineage.era);
         descent.unwrap_or(Descent { era: lineage.era, dots: BTreeSet::new() })
@@ -124,8 +126,8 @@ impl Descents {
         for (right, base) in siblings[1..].iter().zip(bases) {
             let sides =
                 self.of(&merged).zip(self.of(&right.dots)).filter(|(left, right)| left.era == right.era);
-            let common = sides.map(|(left, right)| Descent { era: left.era, dots: &left.dots & &right.dots });
-            if *base != Base::Lost && !common.as_ref().is_some_and(|common| self.is_base(key, common, base)) {
+            let common = sides.map_or(Vec::new(), |(left, right)| shared(history, &left, &right));
+            if *base != Base::Lost && !common.iter().any(|common| self.is_base(key, common, base)) {
                 return violated(
                     "C34",
                     format!("{merged:?} and {:?} share {common:?}, but get {base:?}", right.dots),
@@ -160,6 +162,20 @@ impl Descents {
             Base::Replay { .. } => false,
         }
     }
+}
+
+/// Returns the writes that two values share: as they are, and with each side's attempts of the requests that both have.
+fn shared(history: &History, left: &Descent, right: &Descent) -> Vec<Descent> {
+    let common = Descent { era: left.era, dots: &left.dots & &right.dots };
+    let (mut of_left, mut of_right) = (common.clone(), common.clone());
+    for attempts in history.attempts_with_ancestors.values().filter(|attempts| attempts.len() > 1) {
+        let has_one = |descent: &Descent| attempts.iter().any(|dot| descent.dots.contains(dot));
+        if has_one(left) && has_one(right) && !has_one(&common) {
+            of_left.dots.extend(attempts.iter().filter(|dot| left.dots.contains(dot)));
+            of_right.dots.extend(attempts.iter().filter(|dot| right.dots.contains(dot)));
+        }
+    }
+    vec![common, of_left, of_right]
 }
 
 /// Returns the writes of a key that a lineage covers.

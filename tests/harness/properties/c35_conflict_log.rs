@@ -2,8 +2,10 @@
 //! restarted or counted a miss, so has every resolution that a reader was shown.
 
 use super::{Check, Violation, violated};
+use crate::exemptions::Exemption;
+use crate::losses::Losses;
 use bytes::Bytes;
-use merganser_core::base::id::Dot;
+use merganser_core::base::id::{Dot, Millis};
 use merganser_core::base::key;
 use merganser_core::cluster::conflict::{EntryId, INDEX, LogEntry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,10 @@ pub struct Log {
     /// The storage keys of part 0 of the complete entries, by their inputs.
     complete: BTreeMap<BTreeSet<Dot>, BTreeSet<Bytes>>,
     stored: BTreeSet<BTreeSet<Dot>>,
-    shown: BTreeSet<BTreeSet<Dot>>,
+    /// When the first read that showed each resolution began.
+    shown: BTreeMap<BTreeSet<Dot>, u64>,
+    /// The earliest expiry time of each row, by its storage key.
+    expiries: BTreeMap<Bytes, Millis>,
 }
 
 impl Log {
@@ -56,23 +61,46 @@ impl Log {
         Ok(())
     }
 
-    /// Records that a reader got a resolution of these versions.
-    pub fn on_shown(&mut self, inputs: &[Dot]) {
-        self.shown.insert(inputs.iter().copied().collect());
+    /// Records when the retention of a row ends.
+    pub fn on_expiry(&mut self, storage_key: Bytes, at: Millis) {
+        let earliest = self.expiries.entry(storage_key).or_insert(at);
+        *earliest = at.min(*earliest);
     }
 
-    /// Checks that every shown resolution has an entry. The entry may also have deletes, which readers do not see.
-    pub fn check_shown(&self) -> Check {
-        let unlogged =
-            self.shown.iter().find(|shown| !self.complete.keys().any(|inputs| shown.is_subset(inputs)));
-        unlogged.map_or(Ok(()), |shown| {
-            violated("C35", format!("a resolution of {shown:?} was shown but not logged"))
-        })
+    /// Records that a read got a resolution of these versions.
+    pub fn on_shown(&mut self, inputs: &[Dot], begun_us: u64) {
+        self.shown.entry(inputs.iter().copied().collect()).or_insert(begun_us);
+    }
+
+    /// Returns the shown resolutions that have no entry. An entry may also have deletes, which readers do not see.
+    pub fn unlogged(&self) -> impl Iterator<Item = (&BTreeSet<Dot>, &u64)> {
+        self.shown.iter().filter(|(shown, _)| !self.complete.keys().any(|inputs| shown.is_subset(inputs)))
+    }
+
+    /// Checks that every shown resolution has an entry. Each of the `misses` that the running nodes have counted
+    /// excuses one.
+    pub fn check_shown(&self, losses: &Losses, misses: u64) -> Check {
+        let mut unexplained = 0;
+        for (shown, begun_us) in self.unlogged() {
+            unexplained += u64::from(!losses.any_stop_since(*begun_us));
+            if !Exemption::MergeNotLogged.applies_if(unexplained <= misses) {
+                return violated("C35", format!("a resolution of {shown:?} was shown but not logged"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the entry of every stored resolution is still on some disk.
-    pub fn check_kept(&self, on_disks: &BTreeSet<Bytes>) -> Check {
-        let lost = self.stored.iter().find(|inputs| self.complete[*inputs].is_disjoint(on_disks));
-        lost.map_or(Ok(()), |inputs| violated("C35", format!("the log entry for {inputs:?} was lost")))
+    pub fn check_kept(&self, on_disks: &BTreeSet<Bytes>, latest_clock: Millis) -> Check {
+        let has_expired = |row: &Bytes| self.expiries.get(row).is_some_and(|at| *at <= latest_clock);
+        for inputs in &self.stored {
+            let rows = &self.complete[inputs];
+            if rows.is_disjoint(on_disks)
+                && !Exemption::ExpiredByWrongClock.applies_if(rows.iter().any(has_expired))
+            {
+                return violated("C35", format!("the log entry for {inputs:?} was lost"));
+            }
+        }
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// Checks one such key, which lies in the page's range and has no expiring version.
 pub fn on_page(key: &[u8], siblings: &Siblings, page: &[OpenConflict]) -> Check {
-    let different: BTreeSet<_> = siblings.iter().map(|(_, version)| version.content.value()).collect();
+    let different: BTreeSet<_> = siblings.visible().map(|(_, version)| version.content.value()).collect();
     let listed: Vec<usize> = page.iter().filter(|it| it.key == key).map(|it| it.versions as usize).collect();
     if listed != Vec::from_iter(Some(different.len()).filter(|versions| *versions > 1)) {
         return violated(

@@ -16,8 +16,6 @@ use merganser_core::model::version::{Acceptor, KeyState};
 use std::collections::BTreeSet;
 
 /// Checks what a backup that began at `begun_us` holds of a key. It promises as much as a `read`.
-///
-/// Exemption: writes that counted fallback replicas (limitations.md, P6).
 pub fn on_saved(
     history: &History,
     index: KeyIndex,
@@ -33,18 +31,13 @@ pub fn on_saved(
             )
         });
     };
-    for ack in
-        history.acknowledgements.iter().filter(|ack| ack.at_us < begun_us && history.overlaps(ack, read))
-    {
+    for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == index) {
         let op = &history.ops[ack.op];
-        // The same losses of disks excuse a backup as excuse a read (C8).
-        if op.key != index || history.is_excused(ack) || history.may_miss(ack, begun_us, None) {
-            continue;
-        }
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
         let keeps_replaced =
             matches!(state, KeyState::Causal(it) if it.values().any(|(dot, _)| op.seen.dots.contains(dot)));
-        if keeps_replaced || !(state.covers(ack.dot, stamp) || history.was_collected(index, ack.dot, stamp)) {
+        let is_covered = state.covers(ack.dot, stamp) || history.was_collected(index, ack.dot, stamp);
+        if (keeps_replaced || !is_covered) && history.must_be_read(ack, read, begun_us, None) {
             return violated(
                 "C38",
                 format!("{} was acknowledged, but key {index} is saved as {state:?}", history.name(ack.dot)),

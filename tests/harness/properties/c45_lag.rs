@@ -1,8 +1,5 @@
 //! C45, replication lag is never too low: a datacenter has every write that a node stored longer ago than the
 //! lag that the node reports for it.
-//!
-//! Exemptions: a disk or unsynced data has been lost since the write (limitations.md, P1), or the members or copies
-//! have changed (use-several-datacenters.md, "Watch the replication lag").
 
 use super::{Check, c32_moves, violated};
 use crate::history::{History, KeyIndex};

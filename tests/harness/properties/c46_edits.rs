@@ -64,8 +64,8 @@ pub struct Ledger {
     pub unreceived: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
-    /// The edits that the plugin has reported as discarded.
-    pub reported: BTreeSet<EditId>,
+    /// The edits that the plugin has reported as discarded, and when it first did.
+    pub reported: BTreeMap<EditId, u64>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
     logged: BTreeSet<EditId>,
     /// The value that a field showed, by all its edits that the document had.
@@ -192,24 +192,28 @@ pub fn on_session(ledger: &Ledger, op: OpIndex, had: &[Document], shown: &[Docum
     Ok(())
 }
 
-/// Checks the documents that a read returns once the replicas are equal. `may_miss_entries` says that a node has
-/// counted a merge which it could not log, or has lost that count in a restart.
-pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], may_miss_entries: bool) -> Check {
+/// Checks the documents that a read returns once the replicas are equal. `misses` is the number of merges
+/// that the running nodes have failed to log.
+pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], misses: u64) -> Check {
     let ledger = &history.ledger;
     let is_present = |edit| ledger.deleted.contains(&edit) || shown.iter().any(|document| document.has(edit));
     for ack in &history.acknowledgements {
         let Some(edit) = ledger.sent.get(&ack.op).copied() else { continue };
-        if history.ops[ack.op].key != key || history.is_excused(ack) || ledger.deleted.contains(&edit) {
+        if history.ops[ack.op].key != key || ledger.deleted.contains(&edit) {
             continue;
         }
         if !is_present(edit) {
+            if history.is_excused(ack) {
+                continue;
+            }
             return violated("C46", format!("edit {edit} was acknowledged, and is not in {shown:?}"));
         }
+        let may_be_unlogged = |at_us: &u64| misses > 0 || history.losses.any_stop_since(*at_us);
         let is_accounted_for = shown.iter().any(|document| document.shows(edit))
             || ledger.is_replaced(edit, is_present)
             || ledger.patched_over.contains(&edit)
             || ledger.logged.contains(&edit)
-            || (may_miss_entries && ledger.reported.contains(&edit));
+            || Exemption::MergeNotLogged.applies_if(ledger.reported.get(&edit).is_some_and(may_be_unlogged));
         if !is_accounted_for {
             return violated("C46", format!("edit {edit} was discarded in silence; the key has {shown:?}"));
         }

@@ -54,7 +54,7 @@ pub fn at_end(history: &History, key: KeyIndex, survived: &KeyState, primaries: 
 /// Checks that the primaries of a key together have the acknowledged writes whose loss nothing excuses.
 pub fn on_acknowledged(history: &History, key: KeyIndex, primaries: &KeyState) -> Check {
     for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
-        if !history.is_excused(ack) && !covers(history, key, Some(primaries), ack.dot) {
+        if !covers(history, key, Some(primaries), ack.dot) && !history.is_excused(ack) {
             let dot = history.name(ack.dot);
             return violated(
                 "C47",

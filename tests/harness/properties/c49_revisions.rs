@@ -3,10 +3,11 @@
 
 use super::{Check, violated};
 use crate::atomic_history::{Answer, AtomicHistory, Condition, Write};
+use crate::exemptions::Exemption;
 
 /// Returns whether a retry is sure to notice an earlier attempt that took effect.
 ///
-/// Exemption: without a base revision, that depends on clocks (limitations.md, P9).
+/// Without a base revision, that depends on clocks (limitations.md, P9).
 pub(super) fn retry_finds_first_attempt(history: &AtomicHistory, write: &Write) -> bool {
     matches!(write.condition, Condition::Revision(_)) || history.tolerated_skew_ms().is_some()
 }
@@ -22,7 +23,7 @@ pub(super) fn effects_max(history: &AtomicHistory, write: &Write) -> usize {
     }
     match attempts[..] {
         [] => 0,
-        // Exemption: an abandoned blind or `if_absent` attempt can apply after its retry (limitations.md, P9).
+        // An abandoned blind or `if_absent` attempt can apply after its retry (limitations.md, P9).
         [first, retry, ..]
             if retry.begun_us <= first.ended_us && !matches!(write.condition, Condition::Revision(_)) =>
         {
@@ -39,6 +40,9 @@ pub fn on_history(history: &AtomicHistory, key: usize) -> Check {
         let revisions = history.revisions_of(index);
         if revisions.len() > effects_max(history, write) {
             return violated("C49", format!("write {index} took effect as {revisions:?}: {write:?}"));
+        }
+        if revisions.len() > 1 {
+            Exemption::AtomicWriteRepeated.count();
         }
         applied.extend(revisions.into_iter().map(|revision| (index, write.attempts[0].begun_us, revision)));
         for attempt in &write.attempts {

@@ -1,19 +1,16 @@
 //! C4, no resurrection: wherever a write that had seen X is known, X is not live.
 //!
 //! A state knows the writes that its context covers, and a write has seen the versions returned to its
-//! client. In a lattice, a value survives a delete whole if it contains one unseen write (R8), so nothing may
-//! remain once an acknowledged delete has seen every remaining write. A garbage-collected value is never
-//! written again.
+//! client. A garbage-collected value is never written again. `c4_lattices` checks the deletes of lattices.
 
-use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
-use crate::history::{History, KeyIndex, What};
+use super::{Check, Final, c4_lattices, violated};
+use crate::history::{History, KeyIndex};
 use merganser_core::base::id::{Dot, Millis};
 use merganser_core::model::version::{DotSet, KeyState, Stamp};
-use std::collections::BTreeSet;
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
-    for (dot, _) in siblings.iter() {
+    for (dot, _) in siblings.visible() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
         if let Some(later) = seen_by.iter().find(|later| siblings.seen().contains(**later)) {
             let live = siblings.iter().any(|(other, _)| other == later);
@@ -80,27 +77,5 @@ pub fn on_retired(history: &mut History, key: KeyIndex, before: &DotSet, state: 
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
     on_state(history, &end.joined)?;
-    let KeyState::Lattice(fragments) = &end.joined else { return Ok(()) };
-    let mut held: BTreeSet<u64> = BTreeSet::new();
-    for fragment in fragments.iter() {
-        held.extend(ids_of(history, end.key, &fragment.value).unwrap_or_default());
-    }
-    // Exemptions: a write that was sent twice may have a second dot that the delete did not see, and a delete may
-    // be older than a checkpoint (limitations.md, P4, "A put is retried too late" and "A lattice delete has a
-    // context from before a retirement of actors").
-    let once = |id: &u64| {
-        let writers = history.writers.get(id).map_or(&[][..], Vec::as_slice);
-        writers.len() == 1 && writers.iter().all(|op| history.ops[*op].attempts == 1)
-    };
-    for ack in &history.acknowledgements {
-        let (index, op) = (ack.op, &history.ops[ack.op]);
-        let deletes = op.key == end.key
-            && op.what == What::Delete
-            && !history.is_excused(ack)
-            && !ack.is_behind_checkpoint;
-        if deletes && !held.is_empty() && held.iter().all(|id| once(id) && op.seen.ids.contains(id)) {
-            return violated("C4", format!("op {index} deleted what it saw, and {held:?} is back"));
-        }
-    }
-    Ok(())
+    c4_lattices::at_end(history, end)
 }

@@ -2,6 +2,7 @@
 //! of a key become equal, and a deleted or expired key leaves no record.
 
 use super::{Check, Violation, c14_progress, violated};
+use crate::exemptions::Exemption;
 use merganser_core::base::id::Millis;
 use merganser_core::model::request::Problem;
 use merganser_core::model::version::KeyState;
@@ -28,9 +29,8 @@ pub fn on_idle(key: usize, records: &[(String, KeyState)]) -> Check {
 
 /// Checks the records of a key long after its value was deleted or has expired.
 pub fn on_deleted(key: usize, records: &[(String, KeyState)], now: Millis) -> Check {
-    // Exemption: a key that was written with a clock far ahead is collected by that clock (limitations.md, P9).
     let is_from_future = |(_, state): &(String, KeyState)| matches!(state, KeyState::Atomic(it) if it.promised.time().max(it.history.kept_until) > now.after(FAR_MS));
-    if records.iter().all(is_from_future) {
+    if records.is_empty() || Exemption::WrittenInFuture.applies_if(records.iter().all(is_from_future)) {
         return Ok(());
     }
     violated("C51", format!("atomic key {key} is not collected: {records:?}"))

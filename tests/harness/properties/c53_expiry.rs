@@ -4,7 +4,7 @@
 //! timestamps and TTLs of the operations, never from what `core` stored.
 
 use super::{Check, violated};
-use crate::history::{END, History, KeyIndex};
+use crate::history::{END, History, KeyIndex, What};
 use bytes::Bytes;
 use merganser_core::base::id::{Dot, Millis, RequestId};
 use merganser_core::model::plugin::{PluginAnswer, PluginCall, PluginOperation};
@@ -113,7 +113,6 @@ fn on_apply(
 }
 
 /// Checks that each fragment has the deadline of its value, and that no acknowledged operation was removed early.
-/// Clients never delete the keys of built-in types.
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     let KeyState::Lattice(fragments) = state else { return Ok(()) };
     let lifetimes = &mut history.lifetimes;
@@ -133,6 +132,10 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
         if lifetimes.dots.contains_key(&ack.dot)
             && fragments.removed.contains(ack.dot)
             && !lifetimes.may_have_expired(ack.dot)
+            && !history
+                .ops
+                .iter()
+                .any(|op| op.what == What::Delete && op.seen.ids.contains(&History::write_id(ack.op)))
         {
             return violated("C53", format!("op {} ({}) is removed before it expires", ack.op, ack.dot));
         }

@@ -5,10 +5,11 @@
 //! - C56: replacing disks one at a time delivers no unchanged key again.
 
 use super::{Check, violated};
+use crate::exemptions::Exemption;
 use bytes::Bytes;
 use merganser_core::model::request::ResetCause;
 
-/// The events of a run that allow resets.
+/// The events that allow a consumer to be reset.
 #[derive(Debug, Default)]
 pub struct Causes {
     /// The consumer sent no cursor.
@@ -17,8 +18,10 @@ pub struct Causes {
     pub has_moved: bool,
     /// The cluster was recovered.
     pub is_recovered: bool,
-    /// The retention is shorter than the run, or a disk was damaged.
-    pub may_trim: bool,
+    /// The consumer may not have read every log within the retention.
+    pub is_behind: bool,
+    /// A disk of its datacenter was damaged, rolled back or duplicated.
+    pub is_damaged: bool,
     /// The logs of some keys may be gone with their disks, or were never in the consumer's datacenter.
     pub may_lose_logs: bool,
 }
@@ -34,14 +37,21 @@ pub fn at_end(consumer: usize, has_caught_up: bool, differences: &[String]) -> C
 
 /// Checks C55 for the reset of a reply, or its absence.
 pub fn on_reply(consumer: usize, reset: Option<ResetCause>, causes: &Causes) -> Check {
-    // Exemption: limitations.md, "The change feed", lists these causes.
     let is_right = match reset {
         None => !causes.is_new && !causes.has_moved,
         Some(ResetCause::NoCursor) => causes.is_new,
         Some(ResetCause::OtherDatacenter) => causes.has_moved,
         Some(ResetCause::Recovered) => causes.is_recovered,
-        Some(ResetCause::Trimmed) => causes.may_trim,
-        Some(ResetCause::Lost) => causes.may_trim || causes.may_lose_logs,
+        // A copy of a trimmed log has a gap, which is reported as `Lost`.
+        Some(ResetCause::Trimmed | ResetCause::Lost)
+            if Exemption::BehindRetention.applies_if(causes.is_behind) =>
+        {
+            true
+        }
+        Some(ResetCause::Trimmed) => Exemption::ChangeLogLost.applies_if(causes.is_damaged),
+        Some(ResetCause::Lost) => {
+            Exemption::ChangeLogLost.applies_if(causes.is_damaged || causes.may_lose_logs)
+        }
         Some(ResetCause::OtherEpoch | ResetCause::Unverifiable) => false,
     };
     match is_right {

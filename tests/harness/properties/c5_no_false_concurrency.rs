@@ -17,8 +17,7 @@ pub(super) fn on_state(_history: &History, state: &KeyState) -> Check {
     }
     let versions: Vec<_> = siblings.iter().collect();
     for (index, (dot, version)) in versions.iter().enumerate() {
-        // Exemption: another coordinator may store a retry again (limitations.md, P5, "A retry that is not
-        // recognized").
+        // C16 checks the attempts that different coordinators stored.
         let twin = versions[..index].iter().find(|(other, earlier)| {
             other.actor == dot.actor && version.request.is_some() && earlier.request == version.request
         });

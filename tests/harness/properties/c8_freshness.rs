@@ -38,17 +38,17 @@ pub(super) fn on_read_except(
 ) -> Check {
     let key = history.ops[op].key;
     for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
-        let may_be_stale = history.is_excused(ack) || history.may_miss(ack, begun_us, readers);
-        if ack.at_us >= begun_us || may_be_stale || !history.overlaps(ack, read) {
-            continue;
-        }
         let fact = history.dots.get(&ack.dot);
         let covered = match context.stamp {
             Some(stamp) => fact.is_none_or(|fact| fact.stamp <= stamp),
             None => context.seen.contains(ack.dot),
         };
         let stamp = fact.map_or(Stamp::default(), |fact| fact.stamp);
-        if !covered && !history.was_collected(key, ack.dot, stamp) && !is_excused(ack.dot) {
+        if !covered
+            && !history.was_collected(key, ack.dot, stamp)
+            && !is_excused(ack.dot)
+            && history.must_be_read(ack, read, begun_us, readers)
+        {
             let text = format!(
                 "op {op} read at {read:?} and did not see {} {stamp:?}, acknowledged at {:?} before it began",
                 history.name(ack.dot),

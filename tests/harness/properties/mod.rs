@@ -1,7 +1,7 @@
 //! The properties that the simulator checks, one per file, independent of the code under test.
 //!
 //! ```text
-//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34 c46 c53
+//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24 c34 c46 c53 c57
 //!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33 c41 c43 c46 c55 c56
 //!   on_call      every plugin call                                  c11 c15 c34 c53
 //!   on_crossing  every state that is sent to another datacenter     c44
@@ -17,13 +17,12 @@
 //!   on_unserved, on_vote   an atomic key fails, or gets a vote      c51 c52
 //!   on_boot      a disk is reopened                                 c12
 //!   healthy      faults have stopped                                c14
-//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46 c54
+//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28 c35 c37 c46 c54 c57
 //! ```
 //!
 //! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
 //!
-//! A comment that begins with "Exemption" marks each case that a checker excuses, and cites the page of the manual
-//! that states the limit.
+//! `exemptions` lists the cases that a checker may excuse.
 
 pub mod c10_lww_maximum;
 pub mod c11_plugins;
@@ -67,6 +66,7 @@ pub mod c46_edits;
 pub mod c47_way_out;
 pub mod c48_linearizable;
 pub mod c49_revisions;
+pub mod c4_lattices;
 pub mod c4_no_resurrection;
 pub mod c50_chosen_values;
 pub mod c51_atomic_progress;
@@ -103,7 +103,9 @@ pub fn violated(property: &'static str, text: String) -> Check {
 
 /// Checks the properties of any state of a key that a node writes or sends.
 pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
+    c1_no_lost_ack::on_state(history, key, state);
     c3_dot_uniqueness::on_state(history, key, state)?;
+    c4_lattices::on_state(history, key, state);
     c4_no_resurrection::on_state(history, state)?;
     c5_no_false_concurrency::on_state(history, state)?;
     c9_no_phantom::on_state(history, key, state)?;

@@ -8,6 +8,7 @@
 use super::faults::{FaultKind, Undo};
 use super::machine::{Machine, Process};
 use super::world::{Due, World};
+use crate::exemptions::Exemption;
 use crate::properties::{Check, c12_disk};
 use merganser_core::base::id::NodeId;
 use merganser_core::cluster::membership::RejoinReason;
@@ -51,8 +52,6 @@ impl World {
     /// Returns whether all `replicas` were declared lost, keys have moved since, and none of them has learned
     /// that. Membership changes do not wait for such nodes, so freshness (P6) does not hold for reads that
     /// only they answer.
-    ///
-    /// Exemption: limitations.md, P6, "Nodes that were declared lost still run".
     pub(super) fn are_unknowingly_lost(&self, replicas: &[NodeId]) -> bool {
         let is_unaware = |machine: &Machine| {
             let lags = |process: &Process| process.node.metadata().layout.plan < self.moves.layout.plan;
@@ -69,6 +68,9 @@ impl World {
         let is_new = |node| before.lost.get(&node) != after.lost.get(&node) && after.lost.contains_key(&node);
         let Some(lost) = before.members.iter().find(|member| is_new(member.ring.id)) else { return Ok(()) };
         self.check_forgotten(&lost.name)?;
+        for node in (0..self.machines.len()).filter(|node| is_new(self.machines[*node].id)) {
+            self.history.losses.declared_lost(self.now_us, node);
+        }
         self.history
             .acknowledgements
             .iter_mut()
@@ -108,8 +110,9 @@ impl World {
                     .is_some_and(|boot_info| node.metadata().layout.lost.get(&id) == Some(&boot_info.disk))
             }),
             RejoinReason::OldDisk => {
-                // Exemption: limitations.md, P1, "Two processes run under one name".
-                machine.is_rolled_back || is_said && (machine.displaced || node == self.machines.spare())
+                machine.is_rolled_back
+                    || Exemption::DuplicateProcess
+                        .applies_if(is_said && (machine.displaced || node == self.machines.spare()))
             }
         };
         c12_disk::on_disk_abandoned(&machine.name, reason, is_right)?;

@@ -13,6 +13,7 @@ use super::watchers::WATCH_TICKET_BIT;
 use super::workload::Memory;
 use super::world::World;
 use crate::document::Document;
+use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
     Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
@@ -87,7 +88,8 @@ impl World {
         let is_patch = self.attempts[ticket.0 as usize].request.operation.is_patch();
         let may_fail = match outcome {
             Outcome::Failed(Problem::Unresolved { .. }) => is_patch,
-            Outcome::Failed(Problem::Overloaded { .. }) => self.has_waited_behind_edits(ticket.0 as usize),
+            Outcome::Failed(Problem::Overloaded { .. }) => Exemption::BusyDocument
+                .applies_if(self.options.calm == 1 && self.has_waited_behind_edits(ticket.0 as usize)),
             _ => false,
         };
         if !may_fail {
@@ -102,7 +104,7 @@ impl World {
             });
             acks.map_or(Ok(()), |acks| c33_unnoticed::on_acks(op, acks))?;
             if let Outcome::Failed(problem) = &outcome {
-                c33_unnoticed::on_problem(op, problem, self.may_be_stale(ticket.0 as usize))?;
+                c33_unnoticed::on_problem(op, problem, self.may_be_stale(ticket.0 as usize, problem))?;
             }
         }
         if let Some(acks) = acks {
@@ -142,7 +144,7 @@ impl World {
                 let attempt = &self.attempts[ticket.0 as usize];
                 if attempt.begun_in_health && !self.exceeds_survivors(attempt.op, attempt.request.level) {
                     let is_rotten = self.attempts[ticket.0 as usize].begun_with_rot;
-                    let may_be_stale = self.may_be_stale_in_health(ticket.0 as usize);
+                    let may_be_stale = self.may_be_stale(ticket.0 as usize, &problem);
                     c14_progress::on_problem_in_health(op, &problem, is_rotten, may_be_stale)?;
                     if matches!(problem, Problem::Stale { .. }) {
                         self.count("stale in a healthy cluster");
@@ -238,7 +240,7 @@ impl World {
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
         let (is_put, is_conditional) = (matches!(facts.what, What::Put(..)), facts.is_conditional);
-        // Exemption: in `lww`, "both can succeed unnoticed" (api.md, "Conditional writes").
+        // In `lww`, "both can succeed unnoticed" (api.md, "Conditional writes").
         let is_sole_winner = is_put && is_conditional && policy != Policy::Lww && reply.siblings <= 1;
         let may_be_passed_on = reply.acks.is_sloppy() || self.options.move_period_us > 0;
         let is_holder =
@@ -327,18 +329,14 @@ impl World {
         reply: &WriteReply,
         stamp: Stamp,
     ) -> Check {
-        let losses = &self.history.losses;
         let unsynced = self.history.keys[key].durability != Durability::Sync;
-        // Exemption: a copy that was counted may have been lost since (limitations.md, P1).
-        let is_disk_lost = losses.any_disk_loss_since(begun_us) || losses.has_aged_disk(begun_us);
-        if is_disk_lost || (unsynced && losses.any_stop_since(begun_us)) {
-            return Ok(());
-        }
+        let lost = self.history.losses.copies_lost_since(&self.history.keys[key], begun_us);
         if self.history.was_collected(key, reply.dot, stamp) {
             // A retry of what has been deleted and collected since.
             return Ok(());
         }
-        self.check_copies_in_each((key, begun_us), asked, reply.dot, stamp)?;
+        let check = self.check_copies_in_each((key, begun_us), asked, reply.dot, stamp);
+        Exemption::CopyLost.excuse(check, lost > 0)?;
         let storage_key = self.history.keys[key].storage_key.clone();
         let ids: Vec<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
         let of = |machine: &Machine, state| (machine.name.clone(), state);
@@ -351,13 +349,14 @@ impl World {
             // Copies on machines that have died since they acknowledged count as well.
             let dead = self.machines.all().filter(|machine| machine.process.is_none());
             holders.extend(dead.map(|m| of(m, m.kept_state(&self.options, &storage_key, &ids))));
-            c2_durable_at_ack::on_ack(reply.dot, stamp, needed, &holders, "all")?;
+            let check = |needed| c2_durable_at_ack::on_ack(reply.dot, stamp, needed, &holders, "all");
+            Exemption::CopyLost.excuse(check(needed), check(needed.saturating_sub(lost)).is_ok())?;
         }
         if unsynced {
             self.count("acknowledged before a sync");
             return Ok(());
         }
-        if self.options.image_one_in > 0 && self.rng.below(self.options.image_one_in) == 0 {
+        if lost == 0 && self.options.image_one_in > 0 && self.rng.below(self.options.image_one_in) == 0 {
             let seed = self.rng.next();
             let images: Vec<_> = self
                 .machines
@@ -408,7 +407,7 @@ impl World {
             Resolution::Resolved { .. } => {
                 self.count("view resolved");
                 if !seen.dots.is_empty() && !self.history.is_document(key) {
-                    self.conflict_log.on_shown(&seen.dots);
+                    self.conflict_log.on_shown(&seen.dots, begun_us);
                 }
             }
             Resolution::Unresolved { .. } => self.count("view unresolved"),
@@ -419,8 +418,9 @@ impl World {
             let values = reply.siblings.iter().filter(|sibling| sibling.content.is_some()).count();
             // After a stale read, the client's next write is truly concurrent with its previous one.
             let may_have_read_stale = self.history.losses.may_any_have_forgotten(&self.history.keys[key]);
-            if owner == self.history.ops[op].client && !may_have_read_stale {
-                c5_no_false_concurrency::on_solo_read(op, values)?;
+            if owner == self.history.ops[op].client {
+                Exemption::ReplicaForgot
+                    .excuse(c5_no_false_concurrency::on_solo_read(op, values), may_have_read_stale)?;
             }
         }
         // If a plugin let a delete win, the reply is empty but covers all writes.
@@ -429,8 +429,11 @@ impl World {
         // A version that a read omits must be superseded, or expired by some coordinator's clock.
         let now = self.latest_clock;
         let hidden = self.history.unexpired_within(key, &context.seen, now);
-        let hidden = hidden.iter().find(|dot| !seen.dots.contains(dot));
-        if let Some(dot) = hidden.filter(|_| !plugin_deleted && policy != Policy::Lww) {
+        let mut hidden =
+            hidden.iter().filter(|dot| !seen.dots.contains(dot) && !plugin_deleted && policy != Policy::Lww);
+        let is_excused =
+            |dot: Dot| Exemption::SessionMissedSibling.applies_if(self.history.was_named_dead(dot));
+        if let Some(dot) = hidden.find(|dot| !is_excused(**dot)) {
             violated(
                 "C4",
                 format!("op {op} does not return {}, which has not expired", self.history.name(*dot)),
@@ -440,7 +443,7 @@ impl World {
             true => self.history.writes_within(key, &context.seen),
             false => self.history.deletes_within(key, &context.seen, now),
         };
-        for dot in unshown {
+        for dot in unshown.into_iter().chain(self.history.duplicates_within(key, &context.seen)) {
             if !seen.dots.contains(&dot) {
                 seen.dots.push(dot);
             }
@@ -465,14 +468,15 @@ impl World {
         acks: &Acks,
         context: &Context,
     ) -> Check {
-        if acks.is_sloppy() || self.are_unknowingly_lost(&acks.replicas) {
+        if acks.is_sloppy() {
             return Ok(());
         }
         let readers: Vec<usize> = acks.replicas.iter().filter_map(|id| self.node_of(*id)).collect();
         // A scan does not name its replicas, and a new replica may have copied the key from a stale one.
         let are_known = !readers.is_empty() && self.moves.is_still_since(0);
         let read = c8_freshness::Read { op, begun_us, quorum, readers: are_known.then_some(&readers) };
-        c8_freshness::on_read(&self.history, read, context)
+        let check = c8_freshness::on_read(&self.history, read, context);
+        Exemption::LostNodeAnswered.excuse(check, self.are_unknowingly_lost(&acks.replicas))
     }
 
     /// Checks that a reply's presence matches its siblings.
@@ -507,6 +511,13 @@ impl World {
         Ok(Memory { token: reply.context.clone(), seen: Seen::default(), base: None, documents: Vec::new() })
     }
 
+    /// Returns whether a new signing key was confirmed by a disk that is gone, or by a duplicate process.
+    fn may_lack_signing_key(&self) -> bool {
+        let has_new_key = self.options.upgrade != 0;
+        has_new_key
+            && (self.history.losses.disks() > 0 || self.machines.iter().any(|machine| machine.displaced))
+    }
+
     /// Records a failed request. Returns whether the client may retry, because the outcome is unknown or the
     /// error is transient.
     fn on_failed(&mut self, op: OpIndex, problem: &Problem) -> Result<bool, crate::properties::Violation> {
@@ -518,12 +529,7 @@ impl World {
                 }
                 true
             }
-            // Exemption: a node may not know a new signing key yet (errors.md, `REASON_UNKNOWN_SEAL`). That happens
-            // if it has lost its disk, or a duplicate process has confirmed the key under its name.
-            Problem::UnknownSeal
-                if self.history.losses.disks() > 0
-                    || self.machines.iter().any(|machine| machine.displaced) =>
-            {
+            Problem::UnknownSeal if Exemption::SigningKeyUnknown.applies_if(self.may_lack_signing_key()) => {
                 false
             }
             Problem::InvalidContext { .. } | Problem::UnknownSeal | Problem::UnknownKeyspace { .. } => {

@@ -4,6 +4,7 @@
 //! The conditions are in `properties::c32_moves` and `properties::c42_level_pairs`.
 
 use super::world::World;
+use crate::exemptions::Exemption;
 use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves, c42_level_pairs};
 use merganser_core::base::id::NodeId;
@@ -65,21 +66,20 @@ impl World {
         else {
             return Ok(());
         };
-        // Exemption: a lost disk lowers the number of copies until it is repaired (limitations.md, P1).
-        if losses.is_at_risk() || !next.lost.is_empty() {
-            return Ok(());
-        }
         let (since_us, at_join) = std::mem::take(&mut self.moves.at_join);
         let stays = next.moving.as_ref().is_some_and(|next| next.joint() == moving.joint());
         for (key, read, other) in self.joint_keys(&self.moves.replicas) {
+            let holders = [&read[..], &other[..]].concat();
+            let may_lack_copy = self.lacks_copy_among(&holders) || losses.any_power_loss_since(since_us);
             match (moving.phase, next.phase()) {
-                (Phase::Join, Some(Phase::Switch | Phase::Back))
-                    if stays && !losses.any_power_loss_since(since_us) =>
-                {
+                (Phase::Join, Some(Phase::Switch | Phase::Back)) if stays => {
                     let after: Option<Vec<_>> = other.iter().map(|node| self.state_at(*node, key)).collect();
                     if let (Some(before), Some(after)) = (at_join.get(&key), after) {
-                        c32_moves::on_switched(&self.history, key, before, &after)?;
-                        self.check_switch_in_each(key, [(&read, before), (&other, &after)])?;
+                        let check =
+                            c32_moves::on_switched(&self.history, key, before, &after).and_then(|()| {
+                                self.check_switch_in_each(key, [(&read, before), (&other, &after)])
+                            });
+                        Exemption::CopyLost.excuse(check, may_lack_copy)?;
                     }
                 }
                 (Phase::Switch, Some(Phase::Copy | Phase::Join | Phase::Settled)) => {
@@ -87,10 +87,14 @@ impl World {
                         self.machines.iter().filter(|it| read.contains(&it.id) || other.contains(&it.id))
                     {
                         let Some(process) = &holder.process else { continue };
-                        c32_moves::on_arrived(
+                        let check = c32_moves::on_arrived(
                             &holder.name,
                             process.node.ring().version(),
                             self.moves.layout.plan,
+                        );
+                        Exemption::CopyLost.excuse(
+                            check,
+                            self.lacks_copy_among(&[holder.id]) || next.lost.contains_key(&holder.id),
                         )?;
                     }
                 }

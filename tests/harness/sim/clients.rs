@@ -70,7 +70,7 @@ pub(super) struct Attempt {
     pub(super) begun_in_health: bool,
     /// Whether a disk was corrupted when the attempt began.
     pub(super) begun_with_rot: bool,
-    /// Whether the attempt began in a healthy cluster whose replicas lacked a write that its session had seen.
+    /// Whether the attempt must succeed, but began while its replicas lacked a write that its session had seen.
     pub(super) begun_ahead: bool,
     pub(super) request: Request,
 }
@@ -294,6 +294,11 @@ impl World {
             facts.retried_us.get_or_insert(self.now_us);
         }
         facts.attempts += 1;
+        let may_be_behind = |machine: &Machine| match &machine.process {
+            Some(process) => process.node.catalog().protocol() < Protocol::V9,
+            None => self.options.upgrade == 1,
+        };
+        facts.is_before_finalization |= self.machines.iter().any(may_be_behind);
         facts.awaited_until_us = facts.awaited_until_us.max(until_us);
         let name = &self.machines[node].name;
         self.trace.note(self.now_us, "->", [client.unwrap_or(99) as u64, op as u64, node as u64], || {
@@ -309,7 +314,9 @@ impl World {
             outcome: None,
             begun_in_health: self.healthy,
             begun_with_rot: self.machines.iter().any(|machine| machine.rot.is_some()),
-            begun_ahead: self.healthy && self.is_session_ahead(op, entry, &request),
+            begun_ahead: (self.healthy
+                || (self.options.calm == 1 && self.local_datacenters(entry, request.level).is_some()))
+                && self.is_session_ahead(op, entry, &request),
             request: request.clone(),
         });
         if let (Some(client), Wait::ForReply) = (client, wait) {

@@ -1,10 +1,10 @@
 //! Feeds the checkers of conflict logs (C35) and conflict listings (C36).
 
-use super::faults::FaultKind;
+use super::workload::CONFLICT_LOG_MS;
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{Check, violated};
-use merganser_core::base::id::KeyspaceId;
+use merganser_core::base::id::{KeyspaceId, Millis};
 use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{KeyState, Register, Siblings, codec};
@@ -31,6 +31,9 @@ impl World {
         }
         match record.map(codec::state) {
             Some(Ok(KeyState::Lww(Register { winner }))) => {
+                if let Some(at) = winner.as_ref().map(|(_, row)| Millis(row.stamp.millis).after(CONFLICT_LOG_MS)) {
+                    self.conflict_log.on_expiry(storage_key::object(keyspace, key), at);
+                }
                 let Some(value) = winner.as_ref().and_then(|(_, row)| row.content.value()) else {
                     return Ok(());
                 };
@@ -51,35 +54,25 @@ impl World {
         if self.options.conflict_log == 0 {
             return Ok(());
         }
-        // Exemption: a wrong clock makes entries expire (limitations.md, P1, "A clock is more than an hour ahead").
-        if !self.options.allows(FaultKind::ClockJump) {
-            self.conflict_log
-                .check_kept(&self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect())?;
-        }
-        self.wait_until(5_000_000, |world| world.conflict_log.check_shown().is_ok())?;
-        if self.may_miss_log_entries() {
-            return Ok(());
-        }
-        self.count("all shown resolutions logged");
-        self.conflict_log.check_shown()
+        let on_disks = self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect();
+        self.conflict_log.check_kept(&on_disks, self.latest_clock)?;
+        self.wait_until(5_000_000, |world| world.conflict_log.unlogged().next().is_none())?;
+        self.conflict_log.check_shown(&self.history.losses, self.log_misses())
     }
 
-    /// Returns whether a node has counted an entry that it could not log, or may have lost that count in a restart.
-    ///
-    /// Exemption: shown resolutions are logged "on a best-effort basis" (inspect-conflicts.md; metrics.md).
-    pub(super) fn may_miss_log_entries(&self) -> bool {
-        let nodes: Vec<_> = self.machines.iter().filter_map(|machine| machine.process.as_ref()).collect();
-        let mut metrics = nodes.iter().flat_map(|process| process.node.status().metrics);
-        metrics
-            .any(|(name, _, count)| ["conflict_log_misses", "merges_unlogged"].contains(&name) && count > 0.0)
-            || self.coverage["boot"] > nodes.len() as u64
+    /// Returns how many entries the running nodes have failed to log.
+    pub(super) fn log_misses(&self) -> u64 {
+        let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let metrics = processes.flat_map(|process| process.node.status().metrics);
+        let misses = metrics.filter(|(name, ..)| ["conflict_log_misses", "merges_unlogged"].contains(name));
+        misses.map(|(_, _, count)| count as u64).sum()
     }
 
     /// Returns the keys of the same keyspace as `of` that all primaries hold alike, without expiring versions.
     pub(super) fn agreed_siblings(&self, of: KeyIndex) -> Vec<(KeyIndex, Siblings)> {
         // A node that is behind a membership change, or a second process of a member, reads other copies.
         let has_other_copies =
-            self.options.move_period_us > 0 || self.options.allows(FaultKind::SecondProcess);
+            self.options.move_period_us > 0 || self.coverage.contains_key("fault SecondProcess");
         if (has_other_copies && !self.healthy)
             || self.machines.inside().any(|machine| machine.process.is_none())
         {

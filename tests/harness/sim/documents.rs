@@ -116,6 +116,7 @@ impl Options {
 
     /// If the run has a mutant of merging at write, creates the conditions that trigger it.
     pub(super) fn tune_for_document_mutant(&mut self) {
+if let Some(Bug::Core(Mutant::ReplacesUnreceived|Mutant::ShowsAbandonedAttempt|Mutant::ReplaysFirstAttempt|Mutant::AwaitsCollectedWrites|Mutant::StepSpansJoin)) = self.bug { return self.tune_for_json(&mut SeededRng::new(self.seed).fork(9)); }
         let Some(Bug::Core(
             mutant @ (Mutant::ReplyCoversMerge
             | Mutant::SameBaseIsResend
@@ -396,7 +397,9 @@ impl World {
     /// Records what a call of the documents' plugin overwrote or discarded.
     pub(super) fn note_document_call(&mut self, call: &PluginCall, answer: &PluginAnswer) {
         let ledger = &mut self.history.ledger;
-        ledger.reported.extend(answer.report().into_iter().flat_map(document::discarded));
+        for edit in answer.report().into_iter().flat_map(document::discarded) {
+            ledger.reported.entry(edit).or_insert(self.now_us);
+        }
         if let PluginCall::Patch { document: Some(value), patch, .. } = call
             && let (Some(document), Some((field, _))) =
                 (Document::decode(value), document::decode_patch(patch))
@@ -411,7 +414,7 @@ impl World {
             if self.history.is_document(key) {
                 let shown = self.read_document(key)?;
                 self.run_for(LOGGED_US_MAX)?;
-                c46_edits::at_end(&self.history, key, &shown, self.may_miss_log_entries())?;
+                c46_edits::at_end(&self.history, key, &shown, self.log_misses())?;
                 if shown.len() > 1 {
                     let live = self.final_state(key).joined.live_dots();
                     c57_nothing_returns::on_unresolved_at_end(&self.history, key, &live)?;

@@ -221,6 +221,7 @@ impl World {
             FaultKind::ClockJump => {
                 let skew = self.fault_rng.below(6_000) as i64 - 3_000;
                 self.record_fault(kind, node, skew.unsigned_abs());
+                self.atomic.clock_jumped();
                 if skew % 4 == 0 {
                     let off = [3_600_000, -3_600_000, 9_000_000_000_000_000, -1_790_000_000_000];
                     self.count("fault ClockJump by far");
@@ -521,7 +522,7 @@ impl World {
         machine.tripwire = None;
         machine.durable_writes.process_died();
         machine.fs.heal();
-        self.history.losses.stopped(self.now_us);
+        self.history.losses.stopped(self.now_us, node);
         if let Some(seed) = power_loss {
             machine.fs.crash(seed);
             self.history.losses.power_lost(self.now_us, node);
@@ -572,7 +573,7 @@ impl World {
         }
         self.machines[node].paused_until_us = None;
         self.machines[node].durable_writes.process_died();
-        self.history.losses.stopped(self.now_us);
+        self.history.losses.stopped(self.now_us, node);
         self.links_down(node);
         Ok(())
     }

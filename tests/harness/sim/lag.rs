@@ -1,6 +1,7 @@
 //! Samples what each node has stored and the replication lag that it reports, for C45.
 
 use super::world::{Due, World};
+use crate::exemptions::Exemption;
 use crate::history::KeyIndex;
 use crate::properties::Check;
 use crate::properties::c45_lag::{self, Lag};
@@ -66,17 +67,19 @@ impl World {
         }
         let (losses, is_synced) =
             (&self.history.losses, self.history.keys[key].durability == Durability::Sync);
-        let is_binding = |at_us: u64| {
-            let may_be_lost = !(is_synced && losses.disks() == 0) && losses.any_power_loss_since(at_us);
-            !may_be_lost && !losses.is_short_of_a_copy() && self.moves.is_still_since(at_us)
+        let may_be_lost = |at_us: u64| {
+            losses.is_short_of_a_copy()
+                || (!is_synced && losses.any_power_loss_since(at_us))
+                || losses.disk_losses().any(|(lost_us, _)| lost_us >= at_us)
         };
         for &(node, datacenter, lag_ms) in reports.iter().filter(|(node, ..)| primaries.contains(node)) {
             let Some(Some(held)) = held.get(&datacenter) else { continue };
             let lag = Lag { node: &self.machines[node].name, datacenter, lag_ms };
-            for (dot, at_us) in
-                self.stored_writes[&(node, key)].iter().filter(|(_, at_us)| is_binding(**at_us))
-            {
-                c45_lag::on_lag(&self.history, &lag, (key, *dot), (self.now_us - at_us) / 1000, held)?;
+            for (dot, at_us) in &self.stored_writes[&(node, key)] {
+                let check =
+                    c45_lag::on_lag(&self.history, &lag, (key, *dot), (self.now_us - at_us) / 1000, held);
+                let check = Exemption::LagInMove.excuse(check, !self.moves.is_still_since(*at_us));
+                Exemption::CopyLost.excuse(check, may_be_lost(*at_us))?;
             }
         }
         Ok(())

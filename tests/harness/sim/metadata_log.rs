@@ -3,6 +3,7 @@
 //! Metadata changes are requested in `operators` and `moves`.
 
 use super::world::World;
+use crate::exemptions::Exemption;
 use crate::properties::{Check, c31_one_metadata_log};
 use merganser_core::base::id::DiskId;
 use merganser_core::model::layout::{Ledger, Metadata};
@@ -70,10 +71,7 @@ impl World {
         if self.options.stand_ins > 0 {
             self.check_scope_of_disk(node)?;
         }
-        // Exemption: limitations.md, "A confirmed metadata change can be lost".
-        if self.metadata_log.is_forked {
-            return Ok(());
-        }
-        self.kinds.on_catalog(&name, &metadata.catalog, self.options.copies_permille > 0)
+        let check = self.kinds.on_catalog(&name, &metadata.catalog, self.options.copies_permille > 0);
+        Exemption::MetadataLost.excuse(check, self.metadata_log.is_forked)
     }
 }

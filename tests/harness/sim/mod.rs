@@ -36,6 +36,7 @@ mod front;
 mod full_disks;
 mod isolation;
 mod lag;
+mod lattices;
 mod levels;
 mod listers;
 mod machine;

@@ -8,6 +8,7 @@ use super::faults::{FaultKind, Undo};
 use super::machine::Machine;
 use super::rng::SeededRng;
 use super::world::{Due, World};
+use crate::exemptions::Exemption;
 use crate::history::{Key, KeyIndex};
 use crate::properties::{Check, c32_moves, c33_unnoticed};
 use merganser_core::base::id::{ClientTicket, Dot, NodeId};
@@ -46,6 +47,8 @@ pub(super) struct Moves {
     replicas_before: Vec<ReplicaMap>,
     /// The copies of each keyspace, except for conflict logs.
     pub(super) factors: BTreeMap<String, ReplicationFactor>,
+    /// The former members whose disks were lost when they left. The layout lists only the lost disks of members.
+    pub(super) left_while_lost: BTreeSet<NodeId>,
     /// When the last change ended.
     ended_us: u64,
     generation: u64,
@@ -75,6 +78,7 @@ impl Moves {
             replicas_before: replicas.clone(),
             replicas,
             factors: BTreeMap::new(),
+            left_while_lost: BTreeSet::new(),
             ended_us: 0,
             linked_us: 0,
             placed_before: layout.placed,
@@ -340,6 +344,8 @@ impl World {
         }
         let primaries_before: Vec<_> = (0..replicas.len()).map(|key| self.primaries(key)).collect();
         let before = std::mem::replace(&mut self.moves.layout, layout.clone());
+        self.moves.left_while_lost.extend(before.lost.keys());
+        self.moves.left_while_lost.retain(|node| !layout.has(*node));
         self.moves.ring = ring;
         (self.moves.generation, self.moves.version) = (metadata.head.generation, metadata.head.version);
         for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
@@ -399,10 +405,6 @@ impl World {
         {
             self.moves.ended.entry(key).or_default().push(last);
         }
-        // Exemption: a primary whose disk was lost lacks keys until it is repaired (limitations.md, P1).
-        if self.history.losses.is_at_risk() {
-            return Ok(());
-        }
         let storage_key = &self.history.keys[key].storage_key;
         let present = self.machines.iter().filter(|machine| {
             primaries.contains(&machine.id) && !self.moves.layout.lost.contains_key(&machine.id)
@@ -410,19 +412,29 @@ impl World {
         let held: Vec<_> = present
             .map(|machine| (machine.name.clone(), machine.durable_state(&self.options, storage_key)))
             .collect();
-        c32_moves::on_dropped(&self.history, &self.machines[node].name, key, dropped, &held)
+        let check = c32_moves::on_dropped(&self.history, &self.machines[node].name, key, dropped, &held);
+        Exemption::CopyLost
+            .excuse(check, self.lacks_copy_among(primaries) || self.is_declared_lost(&self.machines[node]))
+    }
+
+    /// Returns whether one of these members has lost its disk, and may not be repaired yet.
+    pub(super) fn lacks_copy_among(&self, members: &[NodeId]) -> bool {
+        let losses = &self.history.losses;
+        (losses.is_at_risk() || !self.moves.layout.lost.is_empty())
+            && losses.disk_losses().any(|(_, node)| members.contains(&self.machines[node].id))
     }
 
     /// Handles a node that reports that it has left: kills its process and wipes its disk.
     pub(super) fn machine_leaves(&mut self, node: usize) -> Check {
         let machine = &self.machines[node];
-        // Exemption: limitations.md, P1, "A node is declared lost".
         let was_lost = self.is_declared_lost(machine);
         // The keys of a keyspace that is gone for good are not handed over.
         let mut keys = machine.keys_on_disk();
         keys.retain(|key| !machine.must_purge(key));
         match c32_moves::on_left(&machine.name, &keys) {
-            Err(_) if was_lost => self.history.losses.disk_lost(self.now_us, node),
+            Err(_) if Exemption::DiskDeclaredLost.applies_if(was_lost) => {
+                self.history.losses.disk_lost(self.now_us, node)
+            }
             checked => checked?,
         }
         self.count("member left");

@@ -6,6 +6,8 @@
 use merganser_core::model::plugin::{
     Base, KeyInfo, MergeReport, PluginAnswer, PluginCall, PluginOperation, PluginSibling,
 };
+use merganser_core::model::version::DotSet;
+use merganser_lattice::Attempt;
 use merganser_plugin_sdk::{
     Base as Ancestor, Content, Dot, Kept, KeyInfo as Key, Operation, Rejection, ReplicatedType, Report,
     Resolver, Sibling, Span, Stamp, ThreeWay, Verdict,
@@ -28,19 +30,27 @@ fn sibling(sibling: &PluginSibling) -> Sibling {
     }
 }
 
+fn spans(dots: &DotSet) -> Vec<Span> {
+    dots.spans().iter().map(|span| Span { actor: span.actor.0, after: span.after, upto: span.upto }).collect()
+}
+
+fn attempt(operation: &PluginOperation) -> Attempt {
+    Attempt {
+        unseen: spans(&operation.unseen),
+        missing: spans(&operation.missing),
+        is_retry: operation.is_retry,
+        may_forget: operation.may_forget,
+    }
+}
+
 fn operation(operation: &PluginOperation) -> Operation {
-    let span = |span: &merganser_core::model::version::Span| Span {
-        actor: span.actor.0,
-        after: span.after,
-        upto: span.upto,
-    };
     Operation {
         body: operation.body.to_vec(),
         dot: Dot { actor: operation.dot.actor.0, counter: operation.dot.counter },
         previous: operation.previous,
         at: Stamp { millis: operation.stamp.millis, logical: operation.stamp.logical },
         op_id: operation.op_id.to_vec(),
-        seen: operation.seen_spans().map(|seen| seen.iter().map(span).collect()),
+        seen: operation.seen.as_ref().map(spans),
     }
 }
 
@@ -116,7 +126,7 @@ pub(super) fn replicated_type<T: ReplicatedType>(call: &PluginCall) -> PluginAns
             to_answer(T::merge(&key(of), &states))
         }
         PluginCall::Apply { key: of, state, operation: applied } => {
-            to_answer(T::apply(&key(of), state.as_deref(), &operation(applied)))
+            to_answer(attempt(applied).run(|| T::apply(&key(of), state.as_deref(), &operation(applied))))
         }
         PluginCall::Retire { key: of, state, actors } => {
             let actors: Vec<u64> = actors.iter().map(|actor| actor.0).collect();

@@ -7,6 +7,7 @@ use super::rng::SeededRng;
 use super::settle::POLL_US;
 use super::world::{Due, World};
 use super::{moves, upgrade};
+use crate::exemptions::Exemption;
 use crate::properties::c18_operators::{ChangeKind, Outcome, RequestedChange, Setting, at_end};
 use crate::properties::{Check, Violation, violated};
 use merganser_core::base::id::ClientTicket;
@@ -165,10 +166,9 @@ impl World {
         self.wait_for("the nodes do not converge on one metadata version", |world| {
             world.survivors().all(|node| world.head(node) == world.head(world.first_survivor()))
         })?;
-        // Exemption: limitations.md, "A confirmed metadata change can be lost".
-        if self.metadata_log.is_forked || self.metadata_log.has_lost_version {
+        let is_lost = self.metadata_log.is_forked || self.metadata_log.has_lost_version;
+        if is_lost {
             self.count(if self.metadata_log.is_forked { "fork ended" } else { "version given up" });
-            return Ok(());
         }
         let Some(process) = &self.machines[self.first_survivor()].process else { return Ok(()) };
         let metadata = process.node.metadata();
@@ -177,7 +177,7 @@ impl World {
                 self.operators.requests[*index].outcome = Outcome::NotDone;
             }
         }
-        at_end(&self.operators.requests, &metadata.catalog)
+        Exemption::MetadataLost.excuse(at_end(&self.operators.requests, &metadata.catalog), is_lost)
     }
 
     /// Recovers the metadata log if too few voters still have the disks that it lists.

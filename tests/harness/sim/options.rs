@@ -221,6 +221,8 @@ options! {
     type_ttl_ms,
     /// The share of those operations that extend the life of an existing value.
     extend_permille,
+    /// The probability that a client deletes a lattice key whose value it has just read.
+    lattice_delete_permille,
     /// The number of consumers of change feeds.
     consumers,
     /// The retention of the keyspaces' change feeds; 0 means that they have none.

@@ -58,11 +58,13 @@ pub enum Profile {
     Isolations,
     /// Clients edit, delete and recreate `json-merge` documents, through isolations and long network partitions.
     Json,
+    /// Lattice writes are stored on both sides of network partitions, and then folded, removed or deleted.
+    Lattices,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 22] = [
+    pub const ALL: [Profile; 23] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -85,6 +87,7 @@ impl Profile {
         Profile::Feed,
         Profile::Isolations,
         Profile::Json,
+        Profile::Lattices,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -115,8 +118,12 @@ impl Profile {
             Profile::Atomic => options.tune_for_atomic(rng),
             Profile::Expiry => options.tune_for_expiry(rng),
             Profile::Feed => options.tune_for_feed(rng),
-            Profile::Isolations => options.tune_for_isolations(rng),
+            Profile::Isolations => {
+                options.tune_for_isolations(rng);
+                options.ancestors = rng.below(2) * 8;
+            }
             Profile::Json => options.tune_for_json(rng),
+            Profile::Lattices => options.tune_for_lattices(rng),
             Profile::Calm => options.tune_for_calm(rng),
             Profile::Stubs => {
                 options.tune_for_stubs(rng);

@@ -182,6 +182,9 @@ impl World {
 
     /// Stops the duplicate. The original reconnects to the members that were connected to it.
     pub(super) fn end_second(&mut self) {
+        if self.second.is_some() {
+            self.history.losses.stopped(self.now_us, self.machines.spare());
+        }
         let Some(second) = self.second.take() else { return };
         let spare = self.machines.spare();
         let ended = self.machines[spare].process.take();

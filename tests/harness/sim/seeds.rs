@@ -108,6 +108,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     options.tune_for_loss_mutant();
     options.tune_for_atomic_mutant();
     options.tune_for_feed_mutant();
+    options.tune_for_lattice_mutant();
     if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
         // Lattice puts wait for a merge while an earlier batch is being written, and every acknowledgement
         // counts.
@@ -129,7 +130,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     }
     if let Bug::Core(
         Mutant::ResolvesBeforeLog
-        | Mutant::FirstPartFirst
+        | Mutant::FirstPartFirst | Mutant::LogEntryExpiresEarly
         | Mutant::LogsOnlyWriteBack
         | Mutant::UnknownCountIsZero,
     ) = bug
@@ -286,6 +287,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(Mutant::ExpiryByClockAlone | Mutant::JoinExpiresEarly) = bug {
         options.tune_for_expiry(&mut SeededRng::new(options.seed).fork(9));
     }
+if bug == Bug::Core(Mutant::PutRepeatsReset) { (options.keyspaces, options.keys) = (1 << 5, 4); }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
     }

@@ -3,13 +3,14 @@
 use super::clients::Attempt;
 use super::levels::Entry;
 use super::world::World;
+use crate::exemptions::Exemption;
 use crate::history::{KeyIndex, OpIndex};
 use crate::properties::{Check, c30_sessions};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::base::ring::Datacenter;
 use merganser_core::model::catalog::Policy;
-use merganser_core::model::request::{Operation, Request};
+use merganser_core::model::request::{Operation, Problem, Request};
 use merganser_core::model::version::Context;
 
 /// How long the simulated nodes remember what they have collected.
@@ -39,24 +40,15 @@ impl World {
         c30_sessions::on_read(&self.history, op, &asked, &shown)
     }
 
-    /// Returns whether an attempt may fail as `Stale` in a run without faults.
-    ///
-    /// Exemption: limitations.md, "Datacenters": a local read may ask for writes of another datacenter.
-    pub(super) fn may_be_stale(&self, attempt: usize) -> bool {
-        let Attempt { entry, request, .. } = &self.attempts[attempt];
-        let is_local = self.local_datacenters(*entry, request.level).is_some();
-        is_local && session_token(request).is_some() || self.names_forgotten_write(attempt)
-    }
-
-    /// Returns whether an attempt may fail as `Stale` once the faults have ended.
-    pub(super) fn may_be_stale_in_health(&self, attempt: usize) -> bool {
-        self.attempts[attempt].begun_ahead || self.names_forgotten_write(attempt)
+    /// Returns whether an attempt has failed as `Stale`, and may do so although nothing fails.
+    pub(super) fn may_be_stale(&self, attempt: usize, problem: &Problem) -> bool {
+        matches!(problem, Problem::Stale { .. })
+            && (Exemption::SessionAhead.applies_if(self.attempts[attempt].begun_ahead)
+                || Exemption::SessionCollected.applies_if(self.names_forgotten_write(attempt)))
     }
 
     /// Returns whether a read's session has seen a write that none of the primaries which it may ask has now. The
     /// write may be lost, or still be in a hint or in another datacenter.
-    ///
-    /// Exemption: errors.md, `Stale`: "No reachable replica covers the given context".
     pub(super) fn is_session_ahead(&self, op: OpIndex, entry: Entry, request: &Request) -> bool {
         let Some(asked) = self.session_context(entry.key, request) else { return false };
         let is_ahead = |datacenter: Option<Datacenter>| {
@@ -86,8 +78,6 @@ impl World {
     }
 
     /// Returns whether a read's session names a collected write, of which a primary may know nothing.
-    ///
-    /// Exemption: api.md, "Sessions": "A context can cause `Stale` if what it names was garbage-collected".
     fn names_forgotten_write(&self, attempt: usize) -> bool {
         let Attempt { entry, request, .. } = &self.attempts[attempt];
         let (Some(asked), Some(&round_us)) =

@@ -1,7 +1,6 @@
 //! Passes every state that a node writes or sends to the checkers in `properties`, and records in the history
 //! what each node knew.
 
-use super::faults::FaultKind;
 use super::trace::hash_bytes;
 use super::world::World;
 use crate::history::KeyIndex;
@@ -114,7 +113,7 @@ impl World {
             None => self.seen_on_disk(node, index),
         };
         let replaces_chunk = self.ingested.remove(&(node, index));
-        let may_shrink = self.options.collect_period_ms > 0 || self.options.allows(FaultKind::BitRot);
+        let may_shrink = self.options.collect_period_ms > 0 || self.history.losses.has_aged(node);
         match before.filter(|before| !before.within(&seen)) {
             Some(before) if replaces_chunk && !may_shrink => {
                 c32_moves::on_chunk_hidden(&self.machines[node].name, index, &before.minus(&seen))
@@ -225,7 +224,10 @@ impl World {
     /// because its data is ignored.
     pub(super) fn check_scope_of_disk(&self, node: usize) -> Check {
         let machine = &self.machines[node];
-        if machine.was_declared_lost || self.moves.layout.lost.contains_key(&machine.id) {
+        if machine.was_declared_lost
+            || self.moves.layout.lost.contains_key(&machine.id)
+            || self.moves.left_while_lost.contains(&machine.id)
+        {
             return Ok(());
         }
         let object = |key: Bytes| storage_key::parse_hint(&key).map_or(key, |(_, object)| object);

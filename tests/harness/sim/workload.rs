@@ -40,6 +40,8 @@ pub(super) const DOCUMENTS: u64 = 1 << 11;
 /// The bit and the name of the atomic keyspace, whose keys are in `atomic`.
 pub(super) const ATOMIC: u64 = 1 << 12;
 pub(super) const ATOMIC_NAME: &str = "atomic";
+/// The retention of conflict logs, which outlasts every run.
+pub(super) const CONFLICT_LOG_MS: u64 = 86_400_000;
 /// The number of distinct elements of a set, or fields of a map.
 pub(crate) const PLACES: u8 = 5;
 
@@ -71,7 +73,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     // The older release has no ancestors.
     if settings.policy.kind() == Kind::Causal && options.upgrade != 1 {
         settings.ancestors = options.ancestors as u32;
-        settings.conflict_log_ms = (options.conflict_log != 0).then_some(86_400_000);
+        settings.conflict_log_ms = (options.conflict_log != 0).then_some(CONFLICT_LOG_MS);
     }
     if options.feed_ms > 0 {
         (settings.change_feed_ms, settings.feed_history.epoch) = (Some(options.feed_ms), 1);
@@ -191,7 +193,13 @@ pub(super) fn plan(
     let index = mine[rng.below(mine.len() as u64) as usize];
     let key = &history.keys[index];
     let memory = remembers[index].as_ref();
-    let what = what(options, rng, history, index, memory.is_some());
+    // Only the reply to a get of a lattice names writes but no dots.
+    let has_read_lattice =
+        memory.is_some_and(|memory| memory.seen.dots.is_empty() && !memory.seen.ids.is_empty());
+    let deletes = has_read_lattice
+        && options.lattice_delete_permille > 0
+        && rng.chance(options.lattice_delete_permille);
+    let what = if deletes { What::Delete } else { what(options, rng, history, index, memory.is_some()) };
     let level = match rng.below(100) {
         _ if key.solo.is_some() => Level::Quorum,
         0..=29 if options.datacenters > 0 => Level::LocalQuorum,

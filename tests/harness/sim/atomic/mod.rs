@@ -9,7 +9,6 @@ mod options;
 mod replies;
 mod votes;
 
-use super::faults::FaultKind;
 use super::machine::Machine;
 use super::options::Options;
 use super::rng::SeededRng;
@@ -51,7 +50,7 @@ pub(super) struct Atomic {
 impl Atomic {
     pub(super) fn new(options: &Options) -> Atomic {
         let keys = Vec::from_iter((0..options.keys).map(|index| workload::key_of(options, index)));
-        let skew_ms = (!options.allows(FaultKind::ClockJump)).then_some(2 * options.skew_ms_max);
+        let skew_ms = Some(2 * options.skew_ms_max);
         Atomic {
             keyspace: KeyspaceEntry::id_of(ATOMIC_NAME),
             history: AtomicHistory { skew_ms, ..AtomicHistory::default() },
@@ -63,6 +62,11 @@ impl Atomic {
             accepted: Accepted::default(),
             rng: SeededRng::new(options.seed).fork(17),
         }
+    }
+
+    /// Records that a clock has jumped, so that its skew has no bound.
+    pub(super) fn clock_jumped(&mut self) {
+        self.history.skew_ms = None;
     }
 
     fn index_of(&self, key: &[u8]) -> Option<usize> {

@@ -4,6 +4,7 @@
 
 use super::clients::Sent;
 use crate::atomic_history::{Answer, Condition, Read, Reader, Shown};
+use crate::exemptions::Exemption;
 use crate::properties::{Check, Violation, c51_atomic_progress, violated};
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
@@ -101,18 +102,19 @@ impl World {
         if let Some(problem @ (Problem::RequestIdReused | Problem::InvalidArgument { .. })) = problem {
             return violated("C51", format!("request {number} is valid, but gets: {problem}"));
         }
-        // Exemption: a write is uncertain if its proposer stops being a primary meanwhile (limitations.md, P9).
-        let is_uncertain = matches!(problem, Some(Problem::Uncertain { .. }));
-        // Exemption: new metadata can end a watch's poll, which its client repeats (api.md, "Watches").
+        let is_calm = self.options.wan_fault_period_us == 0 && self.is_calm_at(node, begun_us);
+        if !begun_in_health && !is_calm {
+            return Ok(());
+        }
+        let check = c51_atomic_progress::on_unserved(number, problem, begun_with_rot);
         let is_watch = matches!(self.atomic.sent[number].request.operation, Operation::Watch(_));
-        let is_displaced = (is_uncertain && !self.moves.is_still_since(begun_us))
-            || (is_watch && matches!(problem, Some(Problem::Overloaded { .. })));
-        let is_calm =
-            self.options.wan_fault_period_us == 0 && self.is_calm_at(node, begun_us) && !is_displaced;
-        if begun_in_health || is_calm {
-            c51_atomic_progress::on_unserved(number, problem, begun_with_rot)
-        } else {
-            Ok(())
+        match problem {
+            _ if begun_in_health => check,
+            Some(Problem::Uncertain { .. }) => {
+                Exemption::UncertainInMove.excuse(check, !self.moves.is_still_since(begun_us))
+            }
+            Some(Problem::Overloaded { .. }) => Exemption::WatchInterrupted.excuse(check, is_watch),
+            _ => check,
         }
     }
 

@@ -3,6 +3,7 @@
 //! Paxos goes wrong in rounds that stop halfway. Messages of rounds are therefore lost and delayed more often than
 //! others, which would only make the nodes mark each other down.
 
+use crate::exemptions::Exemption;
 use crate::properties::{Check, c52_votes, violated};
 use crate::sim::network::Fate;
 use crate::sim::world::World;
@@ -65,12 +66,10 @@ impl World {
     }
 
     /// Checks the history so far for the last time, because a fault has voided the guarantee.
-    ///
-    /// Exemption: an undetected rollback, and a recovery that loses metadata (limitations.md, P9).
     pub(in crate::sim) fn void_atomic_history(&mut self) -> Check {
         if self.options.is_atomic() && !self.atomic.is_void {
             self.check_atomic_history()?;
-            self.count("atomic guarantee voided");
+            Exemption::VoteForgotten.count();
             self.atomic.is_void = true;
         }
         Ok(())

@@ -5,6 +5,7 @@
 
 use super::store::{Contents, decoded};
 use super::{RESTORED, Stage};
+use crate::exemptions::Exemption;
 use crate::history::History;
 use crate::properties::c38_backups::{Writes, on_restored};
 use crate::properties::{Check, Violation, violated};
@@ -265,11 +266,18 @@ impl Stage<'_> {
                 .send(self.request(RESTORED, key, Level::All, Operation::Delete { basis, request_id }))
                 .await
         };
+        let before = decoded(state).seen();
         self.insist("a delete", delete).await?;
         self.world().run_for(1_000_000)?;
-        // Exemption: limitations.md, P4, "A resolution is stored while the delete is still on its way".
-        if self.read(key).await?.is_some() {
-            return Ok(());
+        if let Some(state) = self.read(key).await? {
+            let is_new_resolution = match &state {
+                KeyState::Causal(it) => {
+                    it.values().all(|(dot, version)| version.receipt.is_some() && !before.contains(*dot))
+                }
+                _ => false,
+            };
+            let check = violated("C39", format!("a restored key survives its delete: {state:?}"));
+            return Exemption::ResolutionRacedDelete.excuse(check, is_new_resolution);
         }
         // GC markers would hide the import, but do not survive a restart.
         let nodes = self.world().machines.len();

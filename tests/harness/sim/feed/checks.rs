@@ -1,12 +1,13 @@
 //! The last stages of a run with consumers: they catch up, all disks are replaced, and those that slept catch up.
 
-use super::{Consumer, LONG_RETENTION_MS, TICKET_BIT};
+use super::{Consumer, TICKET_BIT};
+use crate::exemptions::Exemption;
 use crate::properties::c37_watches::Mirror;
 use crate::properties::{Check, Violation, c54_feeds, violated};
 use crate::sim::settle::{LULL_US, POLL_US};
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
-use merganser_core::base::id::ClientTicket;
+use merganser_core::base::id::{ClientTicket, Millis};
 use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{
     ChangesReply, Level, Operation, Outcome, Request, SCAN_KEYS_MAX, Scan, Show,
@@ -38,6 +39,9 @@ impl World {
             return Ok(());
         }
         self.check_consumers()?;
+        for consumer in self.consumers.all.iter_mut().filter(|consumer| !consumer.is_sleepy) {
+            consumer.verified_us = self.now_us;
+        }
         if self.options.replaces_disks == 1 && self.moves.factors.keys().all(|it| !self.has_single_copy(it)) {
             self.replace_all_disks()?;
         }
@@ -88,12 +92,34 @@ impl World {
         let (mirror, mut differences) = (&self.consumers.all[index].mirror, Vec::new());
         for key in self.keys_of(&keyspace) {
             let (held, found) = (mirror.get(&key), scanned.get(&key));
-            // Exemption: limitations.md, "The change feed": an expiry is reported when its value is collected.
-            if held != found && !self.stored_states(&keyspace, &key).any(|state| state.has_expiry()) {
+            if held != found && !Exemption::ExpiryNotReported.applies_if(self.lacks_only_expiry(index, &key))
+            {
                 differences.push(format!("{keyspace}/{key:?} is {held:?} instead of {found:?}"));
             }
         }
         Ok(differences)
+    }
+
+    /// Returns whether a key has an expired value that cannot be collected, and a consumer got its other values.
+    fn lacks_only_expiry(&self, index: usize, key: &Bytes) -> bool {
+        let Consumer { keyspace, contexts, node, .. } = &self.consumers.all[index];
+        let context = contexts
+            .get(key)
+            .and_then(|token| self.signer.open(KeyspaceEntry::id_of(keyspace), key, token).ok());
+        let delivered = context.unwrap_or_default().seen;
+        let now = self.machines[*node].wall(self.now_us);
+        self.stored_states(keyspace, key).any(|state| {
+            let has_expired = state.next_expiry(Millis(0)).is_some_and(|at| at <= self.latest_clock);
+            let is_due =
+                self.options.collect_period_ms > 0 && state.collectable_at().is_some_and(|at| at <= now);
+            let has_others = match &state {
+                KeyState::Causal(it) => it
+                    .values()
+                    .all(|(dot, version)| version.is_expired(self.latest_clock) || delivered.contains(*dot)),
+                _ => true,
+            };
+            has_expired && !is_due && has_others
+        })
     }
 
     fn keys_of(&self, keyspace: &str) -> Vec<Bytes> {
@@ -109,7 +135,7 @@ impl World {
     /// Wipes one disk after another, each when the cluster has recovered from the last.
     fn replace_all_disks(&mut self) -> Check {
         self.trace.note(self.now_us, "==", [6, 0, 0], || "replacing all disks".into());
-        self.consumers.lost_disks = Some(self.history.losses.disks());
+        self.consumers.replacing_us = Some(self.now_us);
         let mut states = BTreeMap::new();
         for Consumer { keyspace, .. } in &self.consumers.all {
             for key in self.keys_of(keyspace) {
@@ -139,20 +165,20 @@ impl World {
 
     /// Checks C56 for a reply.
     pub(super) fn check_repeats(&mut self, index: usize, reply: &ChangesReply) -> Check {
-        let Consumer { keyspace, is_sleepy, .. } = &self.consumers.all[index];
+        let Consumer { keyspace, is_sleepy, reset_us, .. } = &self.consumers.all[index];
         let Some(before) = self.consumers.quiet_states.as_ref().filter(|_| !is_sleepy) else { return Ok(()) };
         let is_unchanged = |key: &&Bytes| {
             let before = before.get(&storage_key::object(KeyspaceEntry::id_of(keyspace), key));
             before.is_some() && self.stored_states(keyspace, key).all(|state| Some(&state) == before)
         };
         let Some(key) = reply.items.iter().map(|item| &item.key).find(is_unchanged) else { return Ok(()) };
-        // Exemption: limitations.md, "The change feed": repairs after a collection, or from another datacenter, repeat
-        // their keys, and so does a listing.
-        let options = &self.options;
-        if options.collect_period_ms > 0 || options.datacenters > 1 || options.feed_ms < LONG_RETENTION_MS {
-            self.count("feed repeated a key after a replacement");
-            return Ok(());
-        }
-        c54_feeds::on_repeat(index, key)
+        let is_listing = Some(*reset_us) >= self.consumers.replacing_us;
+        let follows_collection = match self.options.is_atomic() {
+            true => self.options.collect_period_ms > 0,
+            false => !self.first_round_us.is_empty(),
+        };
+        let spans_datacenters = self.moves.factors[keyspace].iter().count() > 1;
+        Exemption::KeyRedelivered
+            .excuse(c54_feeds::on_repeat(index, key), is_listing || follows_collection || spans_datacenters)
     }
 }

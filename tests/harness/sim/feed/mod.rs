@@ -17,6 +17,7 @@ use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::ring::Datacenter;
+use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{
     Changes, ChangesReply, Level, Operation, Outcome, Problem, Request, Segment,
 };
@@ -38,8 +39,8 @@ pub(super) struct Consumers {
     scanned: Option<Outcome>,
     /// While disks are replaced in a quiet cluster, the states that keys had before, by their storage keys.
     quiet_states: Option<BTreeMap<Bytes, KeyState>>,
-    /// The number of disks that the faults have taken, once only single replacements can follow.
-    lost_disks: Option<usize>,
+    /// When those replacements began. They must reset nobody.
+    replacing_us: Option<u64>,
     rng: SeededRng,
 }
 
@@ -58,13 +59,21 @@ struct Consumer {
     request: (u64, u64),
     /// When it sent the latest request whose reply had nothing more to announce.
     caught_up_us: Option<u64>,
+    /// When it last caught up in a healthy cluster, and so had read every log.
+    read_all_us: u64,
+    /// When it was last found to equal a scan. Earlier faults must not reset it any more.
+    verified_us: u64,
+    /// When it was last reset.
+    reset_us: u64,
+    /// The context with which each key was last delivered.
+    contexts: BTreeMap<Bytes, Bytes>,
     mirror: Mirror,
 }
 
 impl Consumers {
     pub(super) fn new(options: &Options) -> Consumers {
         let rng = SeededRng::new(options.seed).fork(18);
-        Consumers { all: Vec::new(), requests: 0, scanned: None, quiet_states: None, lost_disks: None, rng }
+        Consumers { all: Vec::new(), requests: 0, scanned: None, quiet_states: None, replacing_us: None, rng }
     }
 }
 
@@ -90,6 +99,10 @@ impl World {
                 datacenter: None,
                 request: (0, 0),
                 caught_up_us: None,
+                read_all_us: 0,
+                verified_us: 0,
+                reset_us: 0,
+                contexts: BTreeMap::new(),
                 mirror: Mirror::default(),
             });
             self.schedule(after, Due::Consume { consumer, after: 0, fails_over: false });
@@ -174,6 +187,9 @@ impl World {
 
     fn on_changes(&mut self, index: usize, reply: ChangesReply) -> Check {
         c54_feeds::on_reply(index, reply.reset, &self.causes(&self.consumers.all[index]))?;
+        if reply.reset.is_some() {
+            self.consumers.all[index].reset_us = self.now_us;
+        }
         self.check_repeats(index, &reply)?;
         match reply.reset {
             Some(cause) => self.count(&format!("feed reset: {cause:?}")),
@@ -186,34 +202,46 @@ impl World {
         (consumer.changes.cursor, consumer.datacenter) =
             (reply.cursor, Some(self.machines[consumer.node].datacenter));
         consumer.caught_up_us = (!reply.more).then_some(begun_us);
+        if self.healthy && !reply.more {
+            consumer.read_all_us = begun_us;
+        }
+        for item in &reply.items {
+            if let Some(Ok(got)) = item.got.as_deref() {
+                consumer.contexts.insert(item.key.clone(), got.context.clone());
+            }
+        }
         let Some(of) = self.history.keys.iter().position(|key| key.keyspace == consumer.keyspace) else {
             return Ok(());
         };
         reply.items.iter().try_for_each(|item| self.check_item(of, true, item, Quorum::Count(1), begun_us))
     }
 
-    /// Returns what could justify a reset of a consumer.
+    /// Returns the events that could justify a reset of a consumer.
     fn causes(&self, consumer: &Consumer) -> Causes {
-        let has_happened = |events: &[&str]| events.iter().any(|event| self.coverage.contains_key(*event));
+        let (losses, datacenter) = (&self.history.losses, self.machines[consumer.node].datacenter);
         let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let lost_disks = self.consumers.lost_disks.unwrap_or(self.history.losses.disks());
-        let has_lost_disk = lost_disks > 0 || has_happened(&["disk lost"]);
-        // With fixed members and a second copy, a lost disk must reset nobody.
-        let is_exposed = self.options.move_period_us > 0 || self.has_single_copy(&consumer.keyspace);
-        Causes {
+        let keyspace = KeyspaceEntry::id_of(&consumer.keyspace);
+        let replications = self.history.replications.since(keyspace, consumer.verified_us);
+        let copies_min = replications.map(|it| it.factor.copies_in(datacenter)).min();
+        let mut causes = Causes {
             is_new: consumer.datacenter.is_none(),
-            has_moved: consumer.datacenter.is_some_and(|it| it != self.machines[consumer.node].datacenter),
-            is_recovered: processes
-                .any(|it| it.node.metadata().head.generation != self.first.head.generation),
-            may_trim: self.options.feed_ms < LONG_RETENTION_MS || has_happened(&["fault BitRot"]),
-            may_lose_logs: (has_lost_disk && is_exposed)
-                || !self.disaster.destroyed.is_empty()
-                || has_happened(&[
-                    "fault RolledBackDisk",
-                    "fault SecondProcess",
-                    "keyspace gained a datacenter",
-                ]),
+            has_moved: consumer.datacenter.is_some_and(|it| it != datacenter),
+            is_recovered: consumer.verified_us == 0
+                && processes.any(|it| it.node.metadata().head.generation != self.first.head.generation),
+            is_behind: self.now_us - consumer.read_all_us >= self.options.feed_ms * 1_000,
+            is_damaged: false,
+            may_lose_logs: copies_min == Some(0),
+        };
+        let faults_us = consumer.verified_us..self.consumers.replacing_us.unwrap_or(u64::MAX);
+        for (at_us, node) in losses.disk_losses().filter(|(at_us, _)| faults_us.contains(at_us)) {
+            let is_local = self.machines[node].datacenter == datacenter || node == self.machines.spare();
+            let was_last_copy =
+                self.has_single_copy(&consumer.keyspace) || self.disaster.destroyed.contains(&node);
+            causes.is_damaged |= is_local && losses.has_aged(node);
+            // With fixed members and a second copy, a lost disk must reset nobody.
+            causes.may_lose_logs |= (is_local && was_last_copy) || !self.moves.is_still_since(at_us);
         }
+        causes
     }
 
     /// Returns whether a keyspace has only one copy in some datacenter.
