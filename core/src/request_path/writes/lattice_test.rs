@@ -164,8 +164,15 @@ fn an_operation_goes_on_without_its_read() {
     let operation = operation(&cluster, "a", with_query());
     let ticket =
         cluster.send(first, Request::strict("k".into(), cluster.key.clone(), Level::Quorum, operation));
+    // The read stays unanswered, but the probes that follow it get through.
+    while cluster.held.len() < 2 {
+        cluster.advance(10);
+    }
+    cluster.holds = |_, _| false;
     cluster.run_for(5_000);
-    assert_eq!(wrote(cluster.outcomes.remove(&ticket).unwrap()).answer.unwrap().result, "a");
+    let reply = wrote(cluster.outcomes.remove(&ticket).unwrap());
+    assert!(reply.missed_read_quorum);
+    assert_eq!(reply.answer.unwrap().result, "a");
 }
 
 #[test]

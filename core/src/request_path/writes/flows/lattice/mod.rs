@@ -1,8 +1,9 @@
 //! A write to a lattice key.
 //!
 //! ```text
-//!   a put or delete:  (validate) ─▶ load ─▶ commit: add or remove operands
-//!   an operation:     `read` ─▶ (probe) ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
+//!   a put:         validate ─▶ load ─▶ commit: add an operand
+//!   a delete:      load ─▶ (`read` ─▶ load) ─▶ commit: remove operands
+//!   an operation:  `read` ─▶ (probe) ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
 //! ```
 //!
 //! Each write leaves its request mark in the state, by which any coordinator recognizes a retry.
@@ -40,6 +41,8 @@ use operation::{may_exceed_limit, put_expiry};
 pub(in crate::request_path::writes) struct Lattice {
     /// When the value that a retry queries expires.
     queried_expires_at: Option<Millis>,
+    /// Whether the write is a delete that has read other replicas.
+    has_caught_up: bool,
 }
 
 impl Lattice {
@@ -47,7 +50,16 @@ impl Lattice {
         match input {
             Input::Start if matches!(cx.write.change, Change::Op { .. }) => Ok(read::start(cx)),
             Input::Start => Ok(Step::Load),
+            Input::Read(result) if matches!(cx.write.change, Change::Delete { .. }) => {
+                self.has_caught_up = true;
+                Ok(read::unmerged(cx, result).map_or(Step::Load, Step::LoadWith))
+            }
             Input::Read(result) => read::finish(cx, result),
+            Input::Loaded(state)
+                if matches!(cx.write.change, Change::Delete { .. }) && !self.has_caught_up =>
+            {
+                Ok(read::before_delete(cx, state).map_or(Step::Commit, Step::Read))
+            }
             Input::Loaded(_) => Ok(Step::Commit),
             Input::Repeated(KeyState::Lattice(fragments), issued) => Ok(self.repeat(cx, fragments, issued)),
             Input::Answered(answer) => {
@@ -108,6 +120,7 @@ pub(super) fn commit(
         Change::Put { value, expires_at, .. } => {
             let expires_at = put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
             let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
+fragments.epoch += u64::from(mutant!(ctx, PutRepeatsReset) && fragments.epoch > 0);
             if mutant!(ctx, LatticeOverwrite) {
                 fragments.put_over(dot, previous, stamp, value);
             } else {

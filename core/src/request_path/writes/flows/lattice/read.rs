@@ -1,4 +1,4 @@
-//! The read before an operation.
+//! The reads before operations and deletes.
 //!
 //! An operation reads R primaries, or as many as it can reach, because this node may have missed writes. Removing an
 //! element that its copy lacks would be acknowledged and have no effect. With a context, it also reads until the
@@ -7,6 +7,7 @@
 use super::{FlowContext, Read, Step};
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
+use crate::model::version::KeyState;
 use crate::request_path::admitted::PreReadResult;
 use crate::request_path::writes::driver::Probe;
 use crate::runtime::draft::Destination;
@@ -28,7 +29,7 @@ pub(super) fn start(cx: &FlowContext) -> Step {
     if is_own_copy_enough || mutant!(cx.ctx, OperationOnOwnCopy) { Step::Load } else { Step::ShareRead }
 }
 
-/// Returns the step after the read.
+/// Returns the step after the read of an operation.
 pub(super) fn finish(cx: &mut FlowContext, read: &PreReadResult) -> Result<Step, Problem> {
     let required =
         cx.cluster_view.requirement(&cx.write.target, Read::of_quorum(cx.write, cx.write.deadline).need);
@@ -39,13 +40,30 @@ pub(super) fn finish(cx: &mut FlowContext, read: &PreReadResult) -> Result<Step,
         cx.write.details.missed_read_quorum = true;
     }
     read.caught_up.clone()?;
-    // A read repairs only the copy of a primary, and only if enough replicas have replied.
-    let is_repaired = is_primary(cx) && read.quorum.is_ok();
-    let unmerged = (!is_repaired && !read.state.is_empty()).then(|| Box::new(read.state.clone()));
+    let unmerged = unmerged(cx, read);
     match Probe::after(read, cx.cluster_view, cx.write) {
         Some(probe) if !mutant!(cx.ctx, OperationStoredAlone) => Ok(Step::Probe(probe, unmerged)),
         _ => Ok(unmerged.map_or(Step::Load, Step::LoadWith)),
     }
+}
+
+/// Returns the read of a delete whose client has seen writes that `state` lacks. Only their request marks show whether
+/// this node holds other attempts of them. The delete goes on whatever the read finds.
+pub(super) fn before_delete(cx: &FlowContext, state: &KeyState) -> Option<Read> {
+    let at_least = cx.write.seen();
+    // A full disk still takes the delete, but not what the read would find.
+    let is_full = cx.cluster_view.membership.full_disks.contains(&cx.ctx.config.node);
+    if is_full || at_least.within(&state.seen()) {
+        return None;
+    }
+    Some(Read { at_least, ..Read::best_effort(cx.ctx, cx.write, 1) })
+}
+
+/// Returns what a read has found, unless it has merged that into the local copy itself.
+pub(super) fn unmerged(cx: &FlowContext, read: &PreReadResult) -> Option<Box<KeyState>> {
+    // A read repairs only the copy of a primary, and only if it has succeeded.
+    let is_repaired = is_primary(cx) && read.quorum.is_ok() && read.caught_up.is_ok();
+    (!is_repaired && !read.state.is_empty()).then(|| Box::new(read.state.clone()))
 }
 
 fn is_primary(cx: &FlowContext) -> bool {

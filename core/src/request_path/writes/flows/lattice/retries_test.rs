@@ -138,6 +138,17 @@ fn an_abandoned_attempt_stays_deleted() {
 }
 
 #[test]
+fn a_returning_node_deletes_its_own_attempt() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    abandon(&mut cluster, first, put(1));
+    let context = retry(&mut cluster, second, put(1)).context;
+    cluster.blocked_links.clear();
+    assert_eq!(wrote(attempt(&mut cluster, first, delete(context))).siblings, 0);
+    wrote(attempt(&mut cluster, first, put(2)));
+    assert_eq!(healed(&mut cluster), ["w2"]);
+}
+
+#[test]
 fn an_abandoned_retry_stays_deleted() {
     let (mut cluster, [first, second, _], _) = cluster();
     cluster.blocked_links.insert((first, second));
