@@ -203,7 +203,8 @@ fn a_context_that_a_restore_has_undone_replaces_no_new_write() {
 #[test]
 fn no_dot_repeats_after_restores() {
     for policy in [Policy::Siblings, Policy::Lww, Policy::Atomic] {
-        let mut cluster = cluster(policy);
+        let mut cluster = Cluster::new(3);
+        cluster.keyspace("k", policy);
         let (copies, mut dots) = (cluster.copy_disks(), BTreeSet::new());
         for _ in 0..3 {
             for node in 0..3 {

@@ -246,20 +246,19 @@ fn altered_and_foreign_cursors_are_refused() {
 
 #[test]
 fn a_cursor_whose_key_is_gone_is_reset() {
-    let renew = |cluster: &mut Cluster| {
-        cluster.admin_request(0, AdminRequest::RenewContextKey { forget_former: true });
-        cluster.run_for(1_000);
-    };
     let mut cluster = lww(3);
     write(&mut cluster, 0, 0..5);
     let (copies, reset) = (cluster.copy_disks(), (vec![ResetCause::Unverifiable], 5));
     let mut consumer = Consumer::after_listing(&mut cluster);
-    renew(&mut cluster);
+    cluster.admin_request(0, AdminRequest::RenewContextKey { forget_former: true });
+    cluster.run_for(1_000);
     assert_eq!(consumer.follow(&mut cluster, 1), reset, "a forgotten key");
     cluster.restore_disks(&copies);
-    assert_eq!(consumer.clone().follow(&mut cluster, 1), reset, "a key that is newer than all");
-    renew(&mut cluster);
-    assert_eq!(consumer.follow(&mut cluster, 1), reset, "another key with its id");
+    assert_eq!(consumer.follow(&mut cluster, 1), reset, "a key that is newer than all");
+    let mut with_other_signature = consumer.changes.cursor.to_vec();
+    *with_other_signature.last_mut().unwrap() ^= 1;
+    consumer.changes.cursor = with_other_signature.into();
+    assert_eq!(consumer.follow(&mut cluster, 1), reset, "another cluster's key");
 }
 
 #[test]
