@@ -10,6 +10,8 @@ use crate::model::storage_key;
 use crate::model::version::acceptor::HISTORY_MAX;
 use crate::model::version::{Ballot, KeyState, codec};
 use crate::protocol::event::{Effect, Event};
+use crate::protocol::message::Message;
+use crate::protocol::message::atomic::{AtomicMessage, Vote};
 use crate::scenario::{Cluster, values};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -256,4 +258,25 @@ fn weaker_settings_are_refused() {
         Settings { durability: Durability::Interval, ..atomic() },
     ];
     assert_eq!(refused.map(|settings| settings.check().unwrap_err().0), ["r", "quorums", "durability"]);
+}
+
+#[test]
+fn a_repeated_prepare_does_not_outbid_its_own_round() {
+    for are_promises_lost in [false, true] {
+        let mut cluster = cluster(Policy::Atomic);
+        cluster.holds = |_, message| {
+            matches!(message, Message::Atomic(_, AtomicMessage::Vote { vote: Vote::Granted { .. }, .. }))
+        };
+        let first_ballot = Ballot::number_at(cluster.now);
+        let ticket = cluster.send(0, put(&cluster, "a", Basis::Blind, 1, None));
+        // The refusals of the repeated requests overtake the promises.
+        cluster.run_for(400);
+        if are_promises_lost {
+            cluster.held.clear();
+        }
+        cluster.release();
+        cluster.run_for(1_000);
+        let Outcome::Wrote(reply) = &cluster.outcomes[&ticket] else { panic!("{:?}", cluster.outcomes) };
+        assert_eq!(reply.dot.counter > first_ballot, are_promises_lost);
+    }
 }

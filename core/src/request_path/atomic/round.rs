@@ -147,13 +147,19 @@ impl Proposer {
         (op, from): (OpId, NodeId),
         vote: Vote,
     ) {
-        let Some(Round { stage: Stage::Voting(tally), outbid_by, .. }) =
+        let Some(Round { stage: Stage::Voting(tally), outbid_by, waits, .. }) =
             self.rounds.get_mut(&op).map(Box::as_mut)
         else {
             return;
         };
         let Some(higher) = tally.add(from, vote) else { return self.advance(ctx, cluster_view, op) };
         *outbid_by = higher.max(*outbid_by);
+        // A replica promises a ballot only once, so it refuses a repeated `Prepare`. Its promise, or those of the other
+        // replicas, may still arrive, and the round gives them until its timer fires.
+        let was_repeated = *waits > 1;
+        if was_repeated && tally.prepares(higher) {
+            return;
+        }
         ctx.counters.atomic_outbid += 1;
         if let Some(round) = self.take_round(ctx, op) {
             self.back_off(ctx, round);
@@ -321,6 +327,10 @@ impl Proposer {
     pub(crate) fn round_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(mut round) = self.take_round(ctx, op) else { return };
         match &mut round.stage {
+            Stage::Voting(tally) if tally.prepares(round.outbid_by) => {
+                ctx.counters.atomic_outbid += 1;
+                self.back_off(ctx, round);
+            }
             Stage::Voting(tally) if round.batch.iter().any(|op| self.requests.contains_key(op)) => {
                 self.queue(&round.target).shortfall = tally.shortfall();
                 tally.ask_all(ctx, cluster_view, (&round.target, op), round.waits > 0);

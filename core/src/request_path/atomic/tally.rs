@@ -94,6 +94,11 @@ impl Tally {
         Tally { phase, majority, replicas, states: vec![own] }
     }
 
+    /// Returns whether this phase asks for promises of this ballot.
+    pub(super) fn prepares(&self, ballot: Ballot) -> bool {
+        matches!(self.phase, Phase::Prepare { ballot: own, .. } if own == ballot)
+    }
+
     fn status(&self, node: NodeId) -> Status {
         self.replicas.iter().find(|(other, _)| *other == node).map_or(Status::Unable, |(_, status)| *status)
     }
