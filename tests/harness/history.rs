@@ -439,7 +439,8 @@ impl History {
             let later = self.superseders.get(dot).map_or(&[][..], Vec::as_slice);
             let is_known =
                 |later: &Dot| context.contains(*later) || retired.is_some_and(|dots| dots.contains(*later));
-            let of_attempts = self.attempts_of(*dot).iter().filter_map(|attempt| self.superseders.get(attempt));
+            let of_attempts =
+                self.attempts_of(*dot).iter().filter_map(|attempt| self.superseders.get(attempt));
             later.iter().chain(of_attempts.flatten()).chain(self.retries_of(*dot)).any(is_known)
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
@@ -450,7 +451,9 @@ impl History {
     pub fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
         let mark_of = |dot: &Dot| self.dots.get(dot).and_then(|fact| fact.mark);
         self.attempts_of(dot).iter().filter(move |retry| match (mark_of(&dot), mark_of(retry)) {
-            (Some(earlier), Some(later)) if later.rank().is_some() => earlier.rank().is_some() && earlier.rank() < later.rank(),
+            (Some(earlier), Some(later)) if later.rank().is_some() => {
+                earlier.rank().is_some() && earlier.rank() < later.rank()
+            }
             (earlier, later) => earlier != later && self.retries.contains(retry),
         })
     }

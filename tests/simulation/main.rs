@@ -251,6 +251,18 @@ fn no_edit_is_lost_in_silence() {
 }
 
 #[test]
+fn nothing_returns_to_json_documents() {
+    let outcomes =
+        ["coordinator isolated", "a replica collected a key", "merge discarded an edit", "steps replayed"];
+    assert_profile_holds(Profile::Json, 100, &outcomes.map(|what| (what, 10)));
+}
+
+#[test]
+fn retries_survive_isolated_coordinators() {
+    assert_profile_holds(Profile::Isolations, 60, &[("coordinator isolated", 60), ("retry", 600)]);
+}
+
+#[test]
 fn atomic_keys_are_linearizable() {
     let outcomes = [
         "atomic key read by a Backup",
@@ -262,6 +274,11 @@ fn atomic_keys_are_linearizable() {
         "write to a restored atomic key",
     ];
     assert_profile_holds(Profile::Atomic, 300, &outcomes.map(|what| (what, 10)));
+}
+
+#[test]
+fn retried_lattice_writes_take_effect_once() {
+    assert_profile_holds(Profile::Lattices, 30, &[("repeat of what was acknowledged", 100)]);
 }
 
 #[test]

@@ -63,6 +63,8 @@ pub enum Mutant {
     RetryGetsNewDot,
     /// A lattice put replaces the state.
     LatticeOverwrite,
+    /// Once a `delete-wins` lattice has been deleted, each put discards concurrent ones as a delete would.
+    PutRepeatsReset,
     /// A failed join returns one of its operands as the value.
     FailedJoinIsAValue,
     /// The context returned by a put covers everything that the coordinator holds, even versions that the
@@ -242,6 +244,8 @@ pub enum Mutant {
     ResolvesBeforeLog,
     /// The part that marks a log entry as complete is written first.
     FirstPartFirst,
+    /// An entry of the conflict log expires at once, although no clock is wrong.
+    LogEntryExpiresEarly,
     /// Resolutions that are only shown to a reader are not logged.
     LogsOnlyWriteBack,
     /// A slot whose counts are unknown is taken to have no conflicts.
@@ -412,7 +416,7 @@ impl Mutant {
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.
-    pub const ALL: [Mutant; 130] = [
+    pub const ALL: [Mutant; 139] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -524,6 +528,13 @@ impl Mutant {
         Mutant::UnpinsOnHeartbeat,
         Mutant::NewestIsTrunk,
         Mutant::MergeNotLogged,
+        Mutant::ReplacesUnreceived,
+        Mutant::ShowsAbandonedAttempt,
+        Mutant::ReplaysFirstAttempt,
+        Mutant::AwaitsCollectedWrites,
+        Mutant::StepSpansJoin,
+        Mutant::PutRepeatsReset,
+        Mutant::LogEntryExpiresEarly,
         Mutant::OverlapAccepted,
         Mutant::ChangeIgnoresLoss,
         Mutant::ReadsHighest,
@@ -534,6 +545,8 @@ impl Mutant {
         Mutant::LocalMajority,
         Mutant::ExpiryByClockAlone,
         Mutant::JoinExpiresEarly,
+        Mutant::LatticeKeepsNoMarks,
+        Mutant::OperationRetryUnmarked,
         Mutant::FeedReadsOneLog,
         Mutant::FeedSkipsLateEntries,
         Mutant::FeedListsFirst,

@@ -43,7 +43,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step
-  --mutants        run the mutants (injected bugs): each must be detected within --budget seeds (default 500)
+  --mutants        run the mutants (injected bugs): each must be detected within --budget seeds (default 500);
+                   without --from, its recorded seed is tried first
   --bug NAME       with --seed: run with this mutant; with --mutants: only this one
   --scenarios      run the scenario tests: each must pass, and fail with its mutant; with
                    --trace, print the traces of undetected mutants
@@ -247,7 +248,11 @@ fn mutants(arguments: &Arguments, ops: u64, threads: usize) -> bool {
     let mut good = true;
     for bug in bugs {
         let begun = Instant::now();
-        match seeds::hunt(bug, arguments.from.unwrap_or(1), budget, ops, threads) {
+        let found = match arguments.from {
+            Some(from) => seeds::hunt(bug, from, budget, ops, threads),
+            None => seeds::hunt_from_recorded_seed(bug, budget, ops, threads),
+        };
+        match found {
             Some(report) => {
                 let violation = report.violation.map(|violation| violation.property).unwrap_or_default();
                 let seconds = begun.elapsed().as_secs_f64();

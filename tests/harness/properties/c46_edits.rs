@@ -64,8 +64,6 @@ pub struct Ledger {
     pub unreceived: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
-    /// The edits that the plugin has reported as discarded, and when it first did.
-    pub reported: BTreeMap<EditId, u64>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
     logged: BTreeSet<EditId>,
     /// The value that a field showed, by all its edits that the document had.
@@ -176,7 +174,7 @@ pub fn on_merged(ledger: &Ledger, op: OpIndex, merge: &WriteMerge, refuses_overl
             format!("op {op} discarded edit {edit}, but had asked to be refused instead"),
         );
     }
-    if !merge.is_unlogged && (merge.log_entry.is_none() || !ledger.logged.contains(&edit)) {
+    if merge.is_unlogged || merge.log_entry.is_none() || !ledger.logged.contains(&edit) {
         return violated("C46", format!("op {op} discarded edit {edit}, which is not in the conflict log"));
     }
     Ok(())
@@ -192,9 +190,8 @@ pub fn on_session(ledger: &Ledger, op: OpIndex, had: &[Document], shown: &[Docum
     Ok(())
 }
 
-/// Checks the documents that a read returns once the replicas are equal. `misses` is the number of merges
-/// that the running nodes have failed to log.
-pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], misses: u64) -> Check {
+/// Checks the documents that a read returns once the replicas are equal. `live` has the dots of its versions.
+pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], live: &[Dot]) -> Check {
     let ledger = &history.ledger;
     let is_present = |edit| ledger.deleted.contains(&edit) || shown.iter().any(|document| document.has(edit));
     for ack in &history.acknowledgements {
@@ -208,12 +205,11 @@ pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], misses: u64)
             }
             return violated("C46", format!("edit {edit} was acknowledged, and is not in {shown:?}"));
         }
-        let may_be_unlogged = |at_us: &u64| misses > 0 || history.losses.any_stop_since(*at_us);
         let is_accounted_for = shown.iter().any(|document| document.shows(edit))
             || ledger.is_replaced(edit, is_present)
             || ledger.patched_over.contains(&edit)
             || ledger.logged.contains(&edit)
-            || Exemption::MergeNotLogged.applies_if(ledger.reported.get(&edit).is_some_and(may_be_unlogged));
+            || ledger.stored.iter().any(|it| live.contains(&it.dot) && it.document.shows(edit));
         if !is_accounted_for {
             return violated("C46", format!("edit {edit} was discarded in silence; the key has {shown:?}"));
         }

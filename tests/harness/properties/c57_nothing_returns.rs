@@ -42,7 +42,8 @@ pub struct Stored {
     pub edit: Option<EditId>,
     key: KeyIndex,
     op: Option<OpIndex>,
-    document: Document,
+    /// The stored value.
+    pub document: Document,
     lineage: DotSet,
     /// Whether the request had been neither stored nor retried before.
     is_first_attempt: bool,

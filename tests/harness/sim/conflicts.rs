@@ -31,7 +31,9 @@ impl World {
         }
         match record.map(codec::state) {
             Some(Ok(KeyState::Lww(Register { winner }))) => {
-                if let Some(at) = winner.as_ref().map(|(_, row)| Millis(row.stamp.millis).after(CONFLICT_LOG_MS)) {
+                if let Some(at) =
+                    winner.as_ref().map(|(_, row)| Millis(row.stamp.millis).after(CONFLICT_LOG_MS))
+                {
                     self.conflict_log.on_expiry(storage_key::object(keyspace, key), at);
                 }
                 let Some(value) = winner.as_ref().and_then(|(_, row)| row.content.value()) else {
@@ -61,7 +63,7 @@ impl World {
     }
 
     /// Returns how many entries the running nodes have failed to log.
-    pub(super) fn log_misses(&self) -> u64 {
+    fn log_misses(&self) -> u64 {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let metrics = processes.flat_map(|process| process.node.status().metrics);
         let misses = metrics.filter(|(name, ..)| ["conflict_log_misses", "merges_unlogged"].contains(name));

@@ -11,13 +11,13 @@ use super::rng::SeededRng;
 use super::workload::{DOCUMENTS, Memory, Plan};
 use super::world::World;
 use crate::document::{self, Document, EditId, Field};
-use crate::history::{History, KeyIndex, Op, OpIndex, Seen, What};
+use crate::history::{END, History, KeyIndex, Op, OpIndex, Seen, What};
 use crate::properties::c46_edits::{self, Edit};
 use crate::properties::c57_nothing_returns::{self, Delete, Stored};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::base::mutant::Mutant;
-use merganser_core::model::plugin::{PatchFormat, PluginAnswer, PluginCall};
+use merganser_core::model::plugin::{PatchFormat, PluginCall};
 use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
@@ -116,7 +116,16 @@ impl Options {
 
     /// If the run has a mutant of merging at write, creates the conditions that trigger it.
     pub(super) fn tune_for_document_mutant(&mut self) {
-if let Some(Bug::Core(Mutant::ReplacesUnreceived|Mutant::ShowsAbandonedAttempt|Mutant::ReplaysFirstAttempt|Mutant::AwaitsCollectedWrites|Mutant::StepSpansJoin)) = self.bug { return self.tune_for_json(&mut SeededRng::new(self.seed).fork(9)); }
+        if let Some(Bug::Core(
+            Mutant::ReplacesUnreceived
+            | Mutant::ShowsAbandonedAttempt
+            | Mutant::ReplaysFirstAttempt
+            | Mutant::AwaitsCollectedWrites
+            | Mutant::StepSpansJoin,
+        )) = self.bug
+        {
+            return self.tune_for_json(&mut SeededRng::new(self.seed).fork(9));
+        }
         let Some(Bug::Core(
             mutant @ (Mutant::ReplyCoversMerge
             | Mutant::SameBaseIsResend
@@ -265,7 +274,6 @@ impl World {
             c46_edits::on_merged(&self.history.ledger, *op, merge, options.refuse_overlap)?;
             self.count(match merge {
                 _ if merge.is_duplicate => "resend recognized",
-                _ if merge.is_unlogged => "merge not logged",
                 _ if merge.report.may_have_discarded() => "merge discarded an edit",
                 _ => "merge kept all edits",
             });
@@ -394,12 +402,9 @@ impl World {
         Ok(())
     }
 
-    /// Records what a call of the documents' plugin overwrote or discarded.
-    pub(super) fn note_document_call(&mut self, call: &PluginCall, answer: &PluginAnswer) {
+    /// Records what a call of the documents' plugin overwrote.
+    pub(super) fn note_document_call(&mut self, call: &PluginCall) {
         let ledger = &mut self.history.ledger;
-        for edit in answer.report().into_iter().flat_map(document::discarded) {
-            ledger.reported.entry(edit).or_insert(self.now_us);
-        }
         if let PluginCall::Patch { document: Some(value), patch, .. } = call
             && let (Some(document), Some((field, _))) =
                 (Document::decode(value), document::decode_patch(patch))
@@ -414,9 +419,9 @@ impl World {
             if self.history.is_document(key) {
                 let shown = self.read_document(key)?;
                 self.run_for(LOGGED_US_MAX)?;
-                c46_edits::at_end(&self.history, key, &shown, self.log_misses())?;
+                let live = self.final_state(key).joined.live_at(END).live_dots();
+                c46_edits::at_end(&self.history, key, &shown, &live)?;
                 if shown.len() > 1 {
-                    let live = self.final_state(key).joined.live_dots();
                     c57_nothing_returns::on_unresolved_at_end(&self.history, key, &live)?;
                 }
             }

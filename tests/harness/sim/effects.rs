@@ -248,7 +248,7 @@ impl World {
             self.check_bases(plugin, call)?;
         }
         if plugin.is_three_way() {
-            self.note_document_call(call, &answer);
+            self.note_document_call(call);
         } else {
             c11_plugins::on_call(plugin, call, &answer)?;
             if !is_for_restored_key(call) {

@@ -130,7 +130,8 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     }
     if let Bug::Core(
         Mutant::ResolvesBeforeLog
-        | Mutant::FirstPartFirst | Mutant::LogEntryExpiresEarly
+        | Mutant::FirstPartFirst
+        | Mutant::LogEntryExpiresEarly
         | Mutant::LogsOnlyWriteBack
         | Mutant::UnknownCountIsZero,
     ) = bug
@@ -287,7 +288,9 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(Mutant::ExpiryByClockAlone | Mutant::JoinExpiresEarly) = bug {
         options.tune_for_expiry(&mut SeededRng::new(options.seed).fork(9));
     }
-if bug == Bug::Core(Mutant::PutRepeatsReset) { (options.keyspaces, options.keys) = (1 << 5, 4); }
+    if bug == Bug::Core(Mutant::PutRepeatsReset) {
+        (options.keyspaces, options.keys) = (1 << 5, 4);
+    }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
     }

@@ -174,7 +174,7 @@ impl Coordinator {
             content_type: None,
             basis: Basis::Blind,
             request_id,
-            ttl_ms: None,
+            ttl_ms: mutant!(ctx, LogEntryExpiresEarly).then_some(1),
             base: None,
             merge: MergeOptions::default(),
         };

@@ -120,7 +120,7 @@ pub(super) fn commit(
         Change::Put { value, expires_at, .. } => {
             let expires_at = put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
             let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
-fragments.epoch += u64::from(mutant!(ctx, PutRepeatsReset) && fragments.epoch > 0);
+            fragments.epoch += u64::from(mutant!(ctx, PutRepeatsReset) && fragments.epoch > 0);
             if mutant!(ctx, LatticeOverwrite) {
                 fragments.put_over(dot, previous, stamp, value);
             } else {
