@@ -8,7 +8,7 @@ use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Policy, Settings};
 use crate::model::leaf::SlotCounts;
 use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSibling};
-use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request};
+use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request, Want};
 use crate::model::storage_key;
 use crate::model::three_way::fold;
 use crate::model::version::{Context, KeyState, codec};
@@ -16,6 +16,7 @@ use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, MockReply, named, values};
 use bytes::Bytes;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
@@ -140,7 +141,8 @@ impl Scene {
         let record = codec::record(&self.stored(from).unwrap());
         let plan = self.cluster.nodes[to].metadata().layout.plan;
         let message = Message::Replicate { plan, op: None, keyspace, key, record };
-        self.cluster.queue.push_back((to, Event::Message { from: self.cluster.id(from), message }));
+        // A node ignores the messages of a peer to which it has no link.
+        self.cluster.queue.push_back((to, Event::Message { from: self.cluster.id(to), message }));
         self.cluster.run();
     }
 
@@ -548,4 +550,56 @@ fn three_coordinators_bring_nothing_back() {
         assert!(["title=b y=1 z=2", "title=new y=1 z=2"].contains(&shown.as_str()), "{order:?}: {shown}");
     }
     assert!(ORDERS.iter().any(|order| title(*order, Some(Mutant::StepSpansJoin)) == "title=a y=1 z=2"));
+}
+
+/// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and
+/// then. Returns what the healed key reads as, and what it should.
+fn random_history(seed: u64, steps: usize) -> (String, String) {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+    let mut editors = vec![(scene.split_at("id=1"), 0); 3];
+    let mut expected = "id=1".to_owned();
+    let sides = rng.random_range(2..=3);
+    for step in 0..steps {
+        let who = rng.random_range(0..editors.len());
+        let (editor, node) = &mut editors[who];
+        let other = (*node + rng.random_range(1..sides)) % sides;
+        let dice = rng.random_range(0..10);
+        match dice {
+            0 => scene.deliver(*node, other),
+            1 => *node = other,
+            2 | 3 => {
+                let get = Operation::Get { want: Want::Resolved, at_least: vec![editor.context.clone()] };
+                if let Outcome::Got(reply) = scene.cluster.request(*node, Level::One, get)
+                    && let [document] = &values(&reply)[..]
+                {
+                    *editor = Editor { document: document.clone(), context: reply.context };
+                }
+            }
+            _ => {
+                let field = format!("f{who}{}", rng.random_range(0..3));
+                let change =
+                    if rng.random_bool(0.4) { format!("{field}=") } else { format!("{field}={step}") };
+                let change = format!("{change} last{who}={step}");
+                let put = scene.edit(editor, &change);
+                editor.context = scene.send(*node, &put);
+                if dice == 4 {
+                    *node = other;
+                    editor.context = scene.attempt(other, &put, Some(50));
+                }
+                editor.document = patched(editor.document.as_bytes(), change.as_bytes());
+                expected = patched(expected.as_bytes(), change.as_bytes());
+            }
+        }
+    }
+    let shown = scene.heal();
+    (shown, expected)
+}
+
+#[test]
+fn random_histories_heal() {
+    for seed in 0..10 {
+        let (shown, expected) = random_history(seed, 60);
+        assert_eq!(shown, expected, "seed {seed}");
+    }
 }
