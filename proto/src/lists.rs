@@ -6,7 +6,8 @@
 use crate::internal::v1::Frame;
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use tonic::{Code, Status};
+use tonic::Status;
+use tonic::metadata::MetadataValue;
 
 /// The most entries in all lists of one request, at any depth. It admits a backup's record of the most
 /// keyspaces that a cluster can have. Services have lower limits for single lists.
@@ -16,6 +17,8 @@ pub const TOO_MANY: &str = "has too many entries; the maximum for a whole reques
 /// The most entries in all lists of one frame between peers. A frame holds about 1 MiB of messages, and those
 /// that come in numbers take more than 4 bytes each.
 pub const FRAME_ENTRIES_MAX: usize = 1 << 18;
+/// The trailer of a refusal that names the field.
+const REFUSED_FIELD: &str = "merganser-refused-field";
 
 /// A message that a method takes or returns, or a frame.
 pub trait Lists {
@@ -42,7 +45,11 @@ pub fn check<T: Lists>(encoded: &[u8]) -> Result<(), Status> {
     let mut entries_left = ENTRIES_MAX;
     match count(T::FIELDS, encoded, &mut entries_left) {
         Ok(None) => Ok(()),
-        Ok(Some(field)) => Err(Status::invalid_argument(format!("{field} {TOO_MANY}"))),
+        Ok(Some(field)) => {
+            let mut status = Status::invalid_argument(format!("{field} {TOO_MANY}"));
+            status.metadata_mut().insert(REFUSED_FIELD, MetadataValue::from_static(field));
+            Err(status)
+        }
         Err(malformed) => Err(Status::internal(malformed.to_string())),
     }
 }
@@ -56,10 +63,7 @@ pub fn frame_has_too_many(encoded: &[u8]) -> bool {
 
 /// Returns the field that [`check`] has refused with this status, or `None` for any other status.
 pub fn refused_field(status: &Status) -> Option<&str> {
-    if status.code() != Code::InvalidArgument || !status.details().is_empty() {
-        return None;
-    }
-    status.message().strip_suffix(TOO_MANY).map(str::trim_end)
+    status.metadata().get(REFUSED_FIELD)?.to_str().ok()
 }
 
 /// Subtracts the entries of a message from `entries_left`. Returns the field at which none is left, if any.

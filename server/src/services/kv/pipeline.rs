@@ -87,8 +87,10 @@ async fn read(
             biased;
             _ = &mut stopped => break,
             () = &mut unread => return Ok(()),
-            request = next => request.map_err(|status| problem::of_decoding(&status).unwrap_or(status))?,
+            request = next => request,
         };
+        let request = request
+            .map_err(|status| problem::of_decoding(&status, sizes::CALL_BYTES_MAX).unwrap_or(status))?;
         let Some(PipelineRequest { id, request, traceparent }) = request else { return Ok(()) };
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
         let (arrival, fails_over) = (backlog.next(kv.shared.clock.now()), headers.fails_over);

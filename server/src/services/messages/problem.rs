@@ -262,20 +262,18 @@ pub(crate) fn in_details(status: &Status) -> Option<v1::Problem> {
     v1::Problem::decode(&details.first()?.value[..]).ok()
 }
 
-/// Converts the decoder's size errors to typed problems. Returns `None` for any other status.
-pub(crate) fn of_decoding(status: &Status) -> Option<Status> {
-    let mut numbers = status.message().split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok());
-    let (size_bytes, limit_bytes) = match status.code() {
-        Code::OutOfRange if status.message().contains("decoded message length too large") => {
-            (numbers.next()?, numbers.next()?)
-        }
-        // Decompression stops at the first byte too many.
-        Code::ResourceExhausted if status.message().starts_with("Error decompressing: size limit") => {
-            numbers.next().map(|limit_bytes: u64| (limit_bytes + 1, limit_bytes))?
-        }
-        _ => return of_long_list(status),
-    };
-    Some(too_large("request", size_bytes, limit_bytes))
+/// Converts the refusal of a decoder whose limit is `limit_bytes` to a typed problem. Returns `None` for any other
+/// status.
+pub(crate) fn of_decoding(status: &Status, limit_bytes: usize) -> Option<Status> {
+    // The services give these codes only with a detail.
+    if !matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted) || !status.details().is_empty() {
+        return of_long_list(status);
+    }
+    // The size is unknown, because decompression stops at the first byte too many.
+    let limit_bytes = limit_bytes as u64;
+    let detail = v1::TooLarge { what: "request".into(), size_bytes: limit_bytes + 1, limit_bytes };
+    let message = format!("request exceeds the limit of {limit_bytes} bytes");
+    Some(self::status(new(Code::InvalidArgument, message, Some(Detail::TooLarge(detail)))))
 }
 
 /// Converts the decoder's refusal of a request with too many entries to a typed problem. Returns `None` for any

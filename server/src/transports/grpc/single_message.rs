@@ -1,5 +1,6 @@
 //! Refuses a call that takes one message but sends more. tonic would carry out the first and ignore the rest.
 
+use crate::services::messages::problem;
 use bytes::Bytes;
 use http_body::{Body, Frame};
 use std::pin::Pin;
@@ -16,16 +17,21 @@ pub(super) fn is_required(path: &str) -> bool {
     path.starts_with("/merganser.v1.") && !STREAMING.contains(&path)
 }
 
-/// A request body that fails if any data follows its first message.
+/// A request body that fails if any data follows its first message, or if that announces more than `bytes_max`.
 pub(super) struct SingleMessage<B> {
     body: B,
     prefix: [u8; PREFIX_BYTES],
     received: usize,
+    bytes_max: usize,
 }
 
 impl<B> SingleMessage<B> {
     pub(super) fn new(body: B) -> SingleMessage<B> {
-        SingleMessage { body, prefix: [0; PREFIX_BYTES], received: 0 }
+        SingleMessage::of_at_most(body, usize::MAX)
+    }
+
+    pub(super) fn of_at_most(body: B, bytes_max: usize) -> SingleMessage<B> {
+        SingleMessage { body, prefix: [0; PREFIX_BYTES], received: 0, bytes_max }
     }
 
     fn count(&mut self, data: &[u8]) -> Result<(), Status> {
@@ -34,7 +40,11 @@ impl<B> SingleMessage<B> {
         }
         self.received += data.len();
         let [_, length @ ..] = self.prefix;
-        if self.received > PREFIX_BYTES + u32::from_be_bytes(length) as usize {
+        let length = u32::from_be_bytes(length) as usize;
+        if self.received >= PREFIX_BYTES && length > self.bytes_max {
+            return Err(problem::too_large("request", length as u64, self.bytes_max as u64));
+        }
+        if self.received > PREFIX_BYTES + length {
             return Err(Status::internal("this method takes one message, but the request has more"));
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! A decoder checks a message's length before reading it or allocating for it. tonic's refusal of a larger
 //! message is converted to a `TooLarge` problem.
 
+use super::single_message::{self, SingleMessage};
 use crate::cluster::access::Requester;
 use crate::services::backups::{BackupsService, IMPORT_BYTES_MAX};
 use crate::services::messages::problem;
@@ -58,20 +59,33 @@ impl<T: Kv> Service<http::Request<Body>> for SizedKv<T> {
         let is_writer = |requester: &Requester| requester.has_anywhere(Right::Write);
         let is_large = request.uri().path().ends_with("/BatchWrite")
             && request.extensions().get().is_some_and(is_writer);
-        Typed(if is_large { self.batches.call(request) } else { self.calls.call(request) })
+        let (service, bytes_max) =
+            if is_large { (&mut self.batches, BATCH_BYTES_MAX) } else { (&mut self.calls, CALL_BYTES_MAX) };
+        Typed { response: service.call(limited(request, bytes_max)), bytes_max }
     }
 }
 
+/// Makes a call of one message fail with that message's size, which tonic's own refusal has only in its text.
+fn limited(request: http::Request<Body>, bytes_max: usize) -> http::Request<Body> {
+    if !single_message::is_required(request.uri().path()) {
+        return request;
+    }
+    request.map(|body| Body::new(SingleMessage::of_at_most(body, bytes_max)))
+}
+
 /// A response future that converts the decoder's size error to a typed problem.
-pub(crate) struct Typed(BoxFuture<http::Response<Body>, Infallible>);
+pub(crate) struct Typed {
+    response: BoxFuture<http::Response<Body>, Infallible>,
+    bytes_max: usize,
+}
 
 impl Future for Typed {
     type Output = Result<http::Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let response = ready!(self.0.as_mut().poll(cx))?;
-        let typed =
-            Status::from_header_map(response.headers()).and_then(|status| problem::of_decoding(&status));
+        let response = ready!(self.response.as_mut().poll(cx))?;
+        let typed = Status::from_header_map(response.headers())
+            .and_then(|status| problem::of_decoding(&status, self.bytes_max));
         Poll::Ready(Ok(typed.map_or(response, Status::into_http)))
     }
 }
@@ -105,6 +119,7 @@ impl Service<http::Request<Body>> for SizedBackups {
         let is_large = request.uri().path().ends_with("/ImportStates")
             && request.extensions().get().is_some_and(is_admin);
         let bytes_max = if is_large { IMPORT_BYTES_MAX } else { CALL_BYTES_MAX };
-        Typed(self.0.clone().max_decoding_message_size(bytes_max).call(request))
+        let mut service = self.0.clone().max_decoding_message_size(bytes_max);
+        Typed { response: service.call(limited(request, bytes_max)), bytes_max }
     }
 }

@@ -6,7 +6,6 @@
 use super::deadline;
 use super::single_message::{self, PREFIX_BYTES, SingleMessage};
 use crate::services::kv::KvService;
-use crate::services::messages::problem;
 use crate::services::sizes::CALL_BYTES_MAX;
 use crate::transports::body_timeout::TimedBody;
 use bytes::{BufMut, Bytes};
@@ -89,7 +88,8 @@ async fn answer(kv: &KvService, request: http::Request<Body>) -> Result<http::Re
 
 /// Reads a body to its end, and returns its only message in a buffer of its own.
 async fn receive(body: impl HttpBody<Data = Bytes, Error = Status> + Unpin) -> Result<Bytes, Status> {
-    let (mut body, mut received, mut end) = (SingleMessage::new(body), Vec::new(), None);
+    let (mut body, mut received, mut end) =
+        (SingleMessage::of_at_most(body, CALL_BYTES_MAX), Vec::new(), None);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         received.extend_from_slice(&data);
@@ -107,15 +107,10 @@ async fn receive(body: impl HttpBody<Data = Bytes, Error = Status> + Unpin) -> R
 }
 
 fn message_bytes([flag, length @ ..]: [u8; PREFIX_BYTES]) -> Result<usize, Status> {
-    match u32::from_be_bytes(length) as usize {
-        _ if flag != 0 => {
-            Err(Status::internal("the message is compressed, but the call has no grpc-encoding"))
-        }
-        bytes if bytes > CALL_BYTES_MAX => {
-            Err(problem::too_large("request", bytes as u64, CALL_BYTES_MAX as u64))
-        }
-        bytes => Ok(bytes),
+    if flag != 0 {
+        return Err(Status::internal("the message is compressed, but the call has no grpc-encoding"));
     }
+    Ok(u32::from_be_bytes(length) as usize)
 }
 
 fn decode<T: Message + Default + Lists>(call: Request<()>, message: Bytes) -> Result<Request<T>, Status> {
