@@ -97,7 +97,7 @@ pub(crate) fn describe(error: &anyhow::Error) -> ErrorReport {
         return ErrorReport {
             code: client.code(),
             message: format!("{}{}", context(&client.to_string()), client.what()),
-            hint: client.hint().into(),
+            hint: hint_of(client),
             exit: exit_of(client),
             facts: facts(client),
         };
@@ -122,6 +122,19 @@ pub(crate) fn format_chain(error: &dyn std::error::Error) -> String {
         }
     }
     message
+}
+
+fn hint_of(error: &Error) -> String {
+    if let Error::Uncertain(write) = error
+        && !write.is_forgotten
+        && let Some(id) = write.request_id()
+    {
+        let id = hex::encode(id.0);
+        return format!(
+            "read the key, or repeat the write with --request-id {id}; without that it is a second write"
+        );
+    }
+    error.hint().into()
 }
 
 fn exit_of(error: &Error) -> Exit {
@@ -152,6 +165,7 @@ fn facts(error: &Error) -> Value {
             "request_id": write.request_id().map(|id| hex::encode(id.0)),
             "replicas": write.replicas,
             "needed": write.needed,
+            "forgotten": write.is_forgotten,
         }),
         Error::SiblingLimit { siblings, limit, size_bytes, limit_bytes, context } => json!({
             "siblings": siblings,

@@ -12,7 +12,7 @@ use crate::{
 };
 use anyhow::Result;
 use clap::Args;
-use merganser_client::{ActorId, Dot, RequestId, WriteEffect, WriteId};
+use merganser_client::{RequestId, WriteEffect, WriteId};
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -27,14 +27,11 @@ pub(crate) struct OutcomeArgs {
 }
 
 fn write_id(text: &str) -> Result<WriteId, &'static str> {
-    let parsed = || match text.split_once(':') {
-        Some((actor, counter)) => {
-            let actor = ActorId(u64::from_str_radix(actor, 16).ok()?);
-            Some(WriteId::Dot(Dot { actor, counter: counter.parse().ok()? }))
-        }
-        None => Some(WriteId::Request(RequestId(hex::decode(text).ok()?.try_into().ok()?))),
-    };
-    parsed().ok_or("expected 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
+    if let Ok(dot) = crate::args::dot(text) {
+        return Ok(WriteId::Dot(dot));
+    }
+    let id = hex::FromHex::from_hex(text).map(|id| WriteId::Request(RequestId(id)));
+    id.map_err(|_| "expected 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
 }
 
 pub(crate) async fn run(args: OutcomeArgs, global: &Global, output: Output) -> Result<Exit> {

@@ -193,6 +193,7 @@ impl Keyspace {
         outcomes
             .map(|(outcome, request)| match (outcome, request) {
                 (Ok(Outcome::Write(reply)), Some(request)) => {
+                    self.observe(Some(&request), &reply);
                     let written = Written::from_wire(reply, Some(&request), None);
                     self.update_session(&key_of(Some(&request)), &basis_of(&request), &written.context);
                     Ok(written)
@@ -302,15 +303,16 @@ impl Keyspace {
     /// Retries one item individually after its first attempt failed with `first`.
     async fn retry_item(&self, request: &Request, first: Error, deadline: Instant) -> Result<Outcome, Error> {
         let remaining: Duration = deadline.duration_since(Instant::now());
-        if remaining.is_zero() {
-            return Err(first);
-        }
         let key = key_of(Some(request));
-        match self
-            .client()
-            .request_again((self.name(), &key), remaining, request, deadline - self.timeout())
-            .await
-        {
+        let target = (self.name(), &key[..]);
+        let outcome = if remaining.is_zero() {
+            Err(first.clone())
+        } else if matches!(request, Request::Apply(_)) && !retry::has_unknown_effect(&first) {
+            self.client().request(target, remaining, request).await
+        } else {
+            self.client().request_again(target, remaining, request, deadline - self.timeout()).await
+        };
+        match outcome {
             Ok(outcome) => Ok(outcome),
             Err(error) if matches!(request, Request::Get(_)) => Err(error),
             Err(error) => {

@@ -11,7 +11,9 @@ use crate::{
     routing::{Target, Topology},
     shared::Shared,
 };
-use merganser_proto::v1::{PatchRequest, pipeline_reply::Outcome, pipeline_request::Request};
+use merganser_proto::v1::{
+    PatchRequest, PutRequest, Resolution, pipeline_reply::Outcome, pipeline_request::Request,
+};
 use parking_lot::Mutex;
 use rand::Rng;
 use std::{
@@ -44,6 +46,18 @@ pub(crate) struct Timeouts {
     /// Whether a second node is tried while the first has not responded.
     pub(crate) hedged: bool,
 }
+
+/// What the attempts of a write need to know beyond its message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sending {
+    /// When it was first sent, if an earlier call or a batch sent it.
+    pub(crate) sent_before: Option<Instant>,
+    /// Whether a put goes on without its condition after [`CONDITION_ATTEMPTS`].
+    pub(crate) may_drop_condition: bool,
+}
+
+/// One attempt that finds too few primaries may have met a partitioned node. After this many, they are probably down.
+const CONDITION_ATTEMPTS: u32 = 2;
 
 /// The next attempt to start.
 #[derive(Clone, Copy, Debug)]
@@ -124,7 +138,7 @@ impl Client {
         timeout: Duration,
         request: &Request,
     ) -> Result<Outcome, Error> {
-        self.request_counted(target, timeout, request, &AtomicU32::new(0), None).await
+        self.request_counted(target, timeout, request, &AtomicU32::new(0), Sending::default()).await
     }
 
     /// Retries a request that was first sent by other means, such as a batch, at `sent_before`.
@@ -135,7 +149,8 @@ impl Client {
         request: &Request,
         sent_before: Instant,
     ) -> Result<Outcome, Error> {
-        self.request_counted(target, timeout, request, &AtomicU32::new(0), Some(sent_before)).await
+        let sending = Sending { sent_before: Some(sent_before), ..Sending::default() };
+        self.request_counted(target, timeout, request, &AtomicU32::new(0), sending).await
     }
 
     /// Like [`Client::request`], and counts the attempts in `attempts`.
@@ -145,7 +160,7 @@ impl Client {
         timeout: Duration,
         request: &Request,
         attempts: &AtomicU32,
-        sent_before: Option<Instant>,
+        Sending { sent_before, may_drop_condition }: Sending,
     ) -> Result<Outcome, Error> {
         let repeat = match request {
             Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
@@ -158,16 +173,23 @@ impl Client {
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
         let began = Instant::now();
         let maybe_applied = &AtomicBool::new(sent_before.is_some());
+        let lacked_replicas = &AtomicU32::new(0);
         // The reply to a get whose merge ran out of time. Its siblings are the result if no retry does better.
         let unmerged = &Mutex::new(None);
         let outcome = self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
             let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
-            if let Some(first) = sent_before.or((!is_first).then_some(began)) {
-                mark_as_retry(&mut request, first.elapsed());
-            }
             // This is set in advance, because an attempt that times out is dropped.
             let was_maybe_applied = maybe_applied.swap(true, Ordering::Relaxed);
+            if let Some(first) = sent_before.or((!is_first).then_some(began)) {
+                mark_as_retry(&mut request, first.elapsed(), was_maybe_applied);
+            }
+            if may_drop_condition
+                && lacked_replicas.load(Ordering::Relaxed) >= CONDITION_ATTEMPTS
+                && let Request::Put(put) = &mut request
+            {
+                drop_condition(put);
+            }
             if was_maybe_applied && let Request::Put(put) = &mut request {
                 // The put could overlap with its own earlier attempt.
                 put.refuse_overlap = false;
@@ -177,11 +199,14 @@ impl Client {
                 if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {
                     maybe_applied.store(was_maybe_applied, Ordering::Relaxed);
                 }
+                if let Err(Error::NotEnoughReplicas { .. }) = &outcome {
+                    lacked_replicas.fetch_add(1, Ordering::Relaxed);
+                }
                 if let Ok(Outcome::Get(reply)) = &outcome
-                    && reply.resolution.as_ref().is_some_and(|it| it.reason == retry::PLUGIN_TIMED_OUT)
+                    && reply.resolution.as_ref().is_some_and(Resolution::is_timeout)
                 {
                     *unmerged.lock() = outcome.ok();
-                    return Err(Error::Unresolved { reason: retry::PLUGIN_TIMED_OUT.into() });
+                    return Err(Error::plugin_timeout());
                 }
                 outcome
             }
@@ -338,7 +363,7 @@ impl Client {
                 Step::Retry { candidate, after } => {
                     tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "retrying request");
                     next = NextAttempt::At(candidate, Instant::now() + after);
-                    is_slow = retry::is_plugin_timeout(&error);
+                    is_slow = error.is_plugin_timeout();
                 }
             }
         }
@@ -443,16 +468,27 @@ pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
 }
 
 /// Marks a retry with the time since its first attempt, so that an `lww` write is timestamped as of that
-/// attempt.
-fn mark_as_retry(request: &mut Request, ago: Duration) {
+/// attempt. An operation is marked only if it `may_have_applied`, because its key remembers a limited number of marks.
+fn mark_as_retry(request: &mut Request, ago: Duration, may_have_applied: bool) {
     match request {
         Request::Put(put) => put.retry_of_ms_ago = ago_ms(ago),
         Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms(ago),
+        Request::Apply(apply) if may_have_applied => apply.retry_of_ms_ago = ago_ms(ago),
         Request::Apply(_)
         | Request::Get(_)
         | Request::Query(_)
         | Request::Scan(_)
         | Request::GetOutcome(_) => {}
+    }
+}
+
+/// Turns a conditional put into one that replaces the same versions. An atomic key, whose reads always return a
+/// context, still takes that for a condition.
+fn drop_condition(put: &mut PutRequest) {
+    if put.if_absent {
+        (put.if_absent, put.blind) = (false, true);
+    } else if !put.if_unchanged_since.is_empty() {
+        put.context = std::mem::take(&mut put.if_unchanged_since);
     }
 }
 

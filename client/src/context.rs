@@ -30,6 +30,7 @@ pub(crate) struct Details {
     pub(crate) merge: Option<v1::WriteMerge>,
     pub(crate) revision: Option<Revision>,
     pub(crate) answer: Option<v1::QueryAnswer>,
+    pub(crate) missed_read_quorum: bool,
     /// For a query, when the queried state expires. 0 means never.
     pub(crate) expires_at_ms: u64,
     /// For a failed condition, whether no earlier attempt of the write took effect.
@@ -42,6 +43,7 @@ impl Context {
             || details.merge.is_some()
             || details.revision.is_some()
             || details.answer.is_some()
+            || details.missed_read_quorum
             || details.expires_at_ms != 0
             || details.is_conclusive;
         Context { token, details: has_details.then(|| Arc::new(details)) }

@@ -185,6 +185,12 @@ impl Written {
         self.context.details()?.answer.as_ref()
     }
 
+    /// Returns whether this operation was applied after reading fewer than R primaries. A removal may then have left
+    /// earlier additions of other clients.
+    pub fn missed_read_quorum(&self) -> bool {
+        self.context.details().is_some_and(|details| details.missed_read_quorum)
+    }
+
     /// Returns the write's fencing token, or `None` if the keyspace is not atomic.
     pub fn revision(&self) -> Option<Revision> {
         self.context.details()?.revision
@@ -196,8 +202,13 @@ impl Written {
         attempts: Option<u32>,
     ) -> Written {
         let revision = Revision::from_wire(&reply.revision);
-        let mut details =
-            Details { merge: reply.merge, revision, answer: reply.answer, ..Details::default() };
+        let mut details = Details {
+            merge: reply.merge,
+            revision,
+            answer: reply.answer,
+            missed_read_quorum: reply.missed_read_quorum,
+            ..Details::default()
+        };
         if reply.accepts_base
             && let Some(Request::Put(put)) = request
         {

@@ -6,6 +6,7 @@
 
 use crate::{
     error::Error,
+    grpc_only::GrpcOnly,
     node_time::NodeTime,
     pipeline::Pipeline,
     settings::Settings,
@@ -56,7 +57,7 @@ impl Connect {
     }
 
     fn channel(&self, endpoint: &Endpoint) -> Channel {
-        InterceptedService::new((self.make)(endpoint.clone()), ClientHeaders(self.token.clone()))
+        InterceptedService::new(GrpcOnly((self.make)(endpoint.clone())), ClientHeaders(self.token.clone()))
     }
 }
 
@@ -440,13 +441,9 @@ pub(crate) fn until_of(request: &mut Request) -> Option<&mut Option<v1::Moment>>
     }
 }
 
-/// Returns whether the node or the local decoder rejected the reply as too large for one message.
+/// Returns whether the node rejected the reply as too large for one message.
 pub(crate) fn is_reply_too_large(error: &Error) -> bool {
-    match error {
-        Error::TooLarge { what, .. } => what == "reply",
-        Error::InvalidArgument { reason, .. } => reason.contains("decoded message length too large"),
-        _ => false,
-    }
+    matches!(error, Error::TooLarge { what, .. } if what == "reply")
 }
 
 /// Reassembles a streamed reply.

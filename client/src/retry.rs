@@ -14,8 +14,6 @@ use crate::{context::Context, error::Error, uncertain::Uncertain};
 use std::time::Duration;
 use tonic::Code;
 
-/// The reason that a node gives if a request's time ran out while the plugin was at work.
-pub(crate) const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 /// With less time left, the attempt that the plugin outlasted already had about all of it.
 const SLOW_ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
@@ -87,8 +85,8 @@ pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitte
         | Error::NoMajority { .. }
         | Error::NotServing { .. }
         | Error::Late => (other, pause),
-        Error::Uncertain(_) => (state.candidate, pause),
-        error if is_plugin_timeout(error) && state.remaining >= SLOW_ATTEMPT_MIN => {
+        Error::Uncertain(facts) if !facts.is_forgotten => (state.candidate, pause),
+        error if error.is_plugin_timeout() && state.remaining >= SLOW_ATTEMPT_MIN => {
             (state.candidate, Duration::ZERO)
         }
         Error::Overloaded { retry_after } | Error::KeyTooHot { retry_after } => {
@@ -106,7 +104,8 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
         Unavailable, Uncertain, UnknownSeal,
     };
     is_internal(error)
-        || is_plugin_timeout(error)
+        || error.is_plugin_timeout()
+        || matches!(error, Uncertain(facts) if !facts.is_forgotten)
         || matches!(
             error,
             Unavailable { .. }
@@ -114,7 +113,6 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
                 | NotEnoughReplicas { .. }
                 | NoMajority { .. }
                 | NotServing { .. }
-                | Uncertain(_)
                 | Overloaded { .. }
                 | DiskFull { .. }
                 | ClockSkew { .. }
@@ -122,11 +120,6 @@ pub(crate) fn is_retryable(error: &Error) -> bool {
                 | Stale { .. }
                 | UnknownSeal
         )
-}
-
-/// Returns whether an attempt ran out of time while the plugin was at work.
-pub(crate) fn is_plugin_timeout(error: &Error) -> bool {
-    matches!(error, Error::Unresolved { reason } if reason == PLUGIN_TIMED_OUT)
 }
 
 /// Returns whether a write's attempt that failed with `error` may have taken effect.
@@ -178,6 +171,9 @@ impl WriteAttempts {
                 Error::Changed { context }
             }
             (Some(_), Error::Uncertain(facts)) if facts.dot.is_some() => Error::Uncertain(facts),
+            (Some(earlier), Error::Uncertain(last)) if last.is_forgotten => {
+                Error::Uncertain(Box::new(Uncertain { is_forgotten: true, cause: last.cause, ..earlier }))
+            }
             (Some(mut facts), last) => {
                 if !matches!(last, Error::Uncertain(_)) {
                     facts.cause = format!("{}; then {}", facts.cause, last.what());
@@ -190,7 +186,15 @@ impl WriteAttempts {
 
 fn uncertain_without_details(cause: String) -> Uncertain {
     let context = Context::from_bytes("");
-    Uncertain { dot: None, replicas: Vec::new(), needed: 0, cause, context, pending: None }
+    Uncertain {
+        dot: None,
+        replicas: Vec::new(),
+        needed: 0,
+        cause,
+        is_forgotten: false,
+        context,
+        pending: None,
+    }
 }
 
 #[cfg(test)]

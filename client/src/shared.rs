@@ -1,6 +1,9 @@
 //! The state that all clones of a client share: settings, connections, topology and background tasks.
 
-use crate::{error::Error, hedge::Hedge, link::Link, routing::Topology, seeds::Seeds, settings::Settings};
+use crate::{
+    error::Error, hedge::Hedge, link::Link, observed::Observed, routing::Topology, seeds::Seeds,
+    settings::Settings,
+};
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -24,6 +27,7 @@ pub(crate) struct Shared {
     /// The second half of the most recent request id.
     sequence: AtomicU64,
     pub(crate) hedge: Hedge,
+    pub(crate) observed: Observed,
     follower: Mutex<Option<AbortHandle>>,
     /// The task that probes members that have never responded; see `reach`.
     pub(crate) search: Mutex<Option<AbortHandle>>,
@@ -38,6 +42,7 @@ impl Shared {
             seeds: RwLock::new(Seeds::new(seeds, settings.local_datacenter.clone())),
             settings,
             links: Mutex::default(),
+            observed: Observed::default(),
             topology: RwLock::new(Arc::new(Topology::empty())),
             random: Mutex::new(random),
             client_id,

@@ -3,14 +3,13 @@
 //! A token is read from a string, a file or the environment, and is sent as a header of each request. It
 //! never appears in logs. The client checks only its format; the nodes verify it.
 
-use crate::error::Error;
+use crate::{error::Error, grpc_only::GrpcOnly};
 use merganser_proto::metadata;
 use std::{fmt, path::Path};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
-    transport,
 };
 
 /// The environment variable that holds the access token.
@@ -68,7 +67,7 @@ impl fmt::Debug for Token {
 }
 
 /// A channel that adds the client's headers to each request.
-pub(crate) type Channel = InterceptedService<transport::Channel, ClientHeaders>;
+pub(crate) type Channel = InterceptedService<GrpcOnly, ClientHeaders>;
 
 /// Adds the access token, if any, and the failover header to each request.
 #[derive(Clone, Debug)]

@@ -38,6 +38,7 @@ type Client struct {
 	settings
 	links    []*link
 	router   router
+	observed observed
 	located  bool // whether Connect has found a node of the client's datacenter
 	idPrefix [8]byte
 	sequence atomic.Uint64

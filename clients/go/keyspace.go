@@ -38,6 +38,9 @@ type Keyspace struct {
 	session     *session
 
 	conditionalUpdates *bool // nil unless the caller chose
+	mayDropCondition   bool  // whether a put goes on without its condition when R primaries cannot check it
+	requireReadQuorum  bool
+	observed           *[]*pb.Dot // a pointer, so that handles stay comparable
 }
 
 // Keyspace returns a handle. Whether the keyspace exists is not checked until the first request.
@@ -89,6 +92,27 @@ func (k *Keyspace) WithTTL(ttl time.Duration) *Keyspace {
 // That is the TTL of the handle, or else of the keyspace.
 func (k *Keyspace) WithExtendTTL(extend bool) *Keyspace {
 	return k.with(func(k *Keyspace) { k.extendTTL = extend })
+}
+
+// WithRequireReadQuorum returns a handle whose operations fail with [ErrNotEnoughReplicas] unless they can read R
+// primaries first. Otherwise the result of [Keyspace.Apply] has MissedReadQuorum, and a removal may have left earlier
+// additions of other clients.
+func (k *Keyspace) WithRequireReadQuorum(require bool) *Keyspace {
+	return k.with(func(k *Keyspace) { k.requireReadQuorum = require })
+}
+
+// WithObserved returns a handle for an operation that follows those with these dots, on the same key. A removal takes
+// what they added, even at a node that has yet to receive them. The client adds the dots of its own operations.
+func (k *Keyspace) WithObserved(dots ...*pb.Dot) *Keyspace {
+	return k.with(func(k *Keyspace) { k.observed = new(k.observedAnd(dots)) })
+}
+
+// observedAnd returns the dots of [Keyspace.WithObserved] together with others.
+func (k *Keyspace) observedAnd(dots []*pb.Dot) []*pb.Dot {
+	if k.observed == nil {
+		return latestDots(dots)
+	}
+	return latestDots(*k.observed, dots)
 }
 
 // WithQuery returns a handle whose operations, scans and watches return the answer to a query of the keyspace's

@@ -32,6 +32,7 @@ func (k *Keyspace) newPatch(key string, patch []byte, format pb.PatchRequest_For
 	w.message = &pb.PatchRequest{
 		Keyspace: k.name, Key: []byte(key), Patch: patch, Format: format, RequestId: w.id, Write: k.quorum(k.write),
 		Context: basis.context, IfUnchangedSince: basis.unchangedSince, Base: basis.base, TtlMs: k.ttlMs,
+		MayBeRetry: k.requestID != nil,
 	}
 	return w
 }

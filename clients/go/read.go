@@ -50,9 +50,9 @@ func (g *get) send(a attempt) (err *Error) {
 	if g.reply, err = pipelined(a, a.node.kv.Get, g.message, (*pb.PipelineReply).GetGet); err.isReplyTooLarge() {
 		err = g.stream(a)
 	}
-	if err == nil && g.reply.GetResolution().GetReason() == pluginTimedOut {
+	if resolution := g.reply.GetResolution(); err == nil && isTimeout(resolution.GetCause(), resolution.GetReason()) {
 		g.unmerged = g.reply
-		return fromProblem(&pb.Problem{Detail: &pb.Problem_Unresolved{Unresolved: &pb.Unresolved{Reason: pluginTimedOut}}})
+		return fromProblem(&pb.Problem{Detail: &pb.Problem_Unresolved{Unresolved: &pb.Unresolved{Cause: pb.Unresolved_CAUSE_TIMED_OUT}}})
 	}
 	return err
 }

@@ -42,6 +42,8 @@ type attempt struct {
 	replyBy time.Time
 	// metadata holds the headers that the caller has put into its context.
 	metadata metadata.MD
+	// isUncertain tells whether an earlier attempt of this write may have been applied.
+	isUncertain bool
 }
 
 func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request {
@@ -69,7 +71,7 @@ func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 	defer cancel()
 	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
 	headers, _ := metadata.FromOutgoingContext(ctx)
-	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond)), headers}
+	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond)), headers, r.effect.unknown != nil}
 	err := r.client.confirm(a)
 	if err == nil {
 		err = send(a)

@@ -3,6 +3,8 @@ package merganser
 import (
 	"math"
 	"time"
+
+	pb "merganser.example/merganser/merganserv1"
 )
 
 // The retry policy. It does no I/O; the tables in clients/conformance define it.
@@ -10,8 +12,8 @@ import (
 const (
 	firstPause = 20 * time.Millisecond
 	maxPause   = time.Second
-	// pluginTimedOut is the reason that a node gives if a request's time ran out while the plugin was at work.
-	pluginTimedOut = "no answer before the request's deadline"
+	// releasedTimeoutReason is how nodes before release 0.1.4 report that a plugin's time ran out.
+	releasedTimeoutReason = "no answer before the request's deadline"
 	// With less time left than minSlowAttempt, the attempt that the plugin outlasted already had about all of it.
 	minSlowAttempt = time.Second
 )
@@ -46,6 +48,9 @@ func (s retryState) next(err *Error, jitter float64) (node int, after time.Durat
 		}
 	case ErrNoMajority:
 	case ErrUncertain:
+		if err.isForgotten() {
+			return 0, 0, false
+		}
 		// The same node recognizes the request id.
 		node = s.node
 	case ErrOverloaded, ErrKeyTooHot:
@@ -63,7 +68,19 @@ func (s retryState) next(err *Error, jitter float64) (node int, after time.Durat
 
 // isPluginTimeout reports whether an attempt ran out of time while the plugin was at work.
 func (e *Error) isPluginTimeout() bool {
-	return e.Problem.GetUnresolved().GetReason() == pluginTimedOut
+	return isTimeout(e.Problem.GetUnresolved().GetCause(), e.Problem.GetUnresolved().GetReason())
+}
+
+func isTimeout(cause pb.Unresolved_Cause, reason string) bool {
+	if cause == pb.Unresolved_CAUSE_UNSPECIFIED {
+		return reason == releasedTimeoutReason
+	}
+	return cause == pb.Unresolved_CAUSE_TIMED_OUT
+}
+
+// isForgotten reports whether the key no longer shows if an earlier attempt took effect.
+func (e *Error) isForgotten() bool {
+	return e.Problem.GetUncertain().GetCause() == pb.Uncertain_CAUSE_FORGOTTEN
 }
 
 // isRetryable reports whether another attempt may have a different result.
@@ -93,6 +110,10 @@ func (w *writeEffect) record(err *Error) {
 func (w *writeEffect) outcome(last *Error) *Error {
 	// An atomic keyspace can rule out that an earlier attempt took effect.
 	if w.unknown == nil || last.Problem.GetChanged().GetConclusive() {
+		return last
+	}
+	if last.isForgotten() {
+		last.Problem.GetUncertain().Dot = w.unknown.Problem.GetUncertain().GetDot()
 		return last
 	}
 	message := "the write may or may not take effect: " + w.unknown.describe()

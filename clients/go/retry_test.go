@@ -19,6 +19,7 @@ type failure struct {
 	Detail, Error, Next string
 	Effect, Retry       string
 	Reason              string
+	Cause               int
 	Unknown             bool
 	Dot                 uint64
 	OfVoters            bool `json:"of_voters"`
@@ -41,6 +42,9 @@ func (f failure) decode(t *testing.T) *Error {
 	detail := map[string]any{"retry_after_ms": f.RetryAfterMs, "of_voters": f.OfVoters}
 	if f.Dot != 0 {
 		detail["dot"] = map[string]any{"counter": f.Dot}
+	}
+	if f.Cause != 0 {
+		detail["cause"] = f.Cause
 	}
 	if f.Reason != "" {
 		detail["reason"] = f.Reason

@@ -25,6 +25,9 @@ func (u *UncertainError) Error() string { return u.err.Error() }
 // Unwrap returns an [*Error] with the code [ErrUncertain].
 func (u *UncertainError) Unwrap() error { return u.err }
 
+// Forgotten reports whether the key no longer shows if the write took effect. No retry can find out, so read the key.
+func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
+
 // Retry sends the write again with the same request id, so that a node that knows of it does not apply it
 // twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.

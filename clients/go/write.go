@@ -12,6 +12,9 @@ import (
 // maxPutBytes is a node's limit on a request, less room for the fields that each attempt sets.
 const maxPutBytes = 2<<20 - 1<<10
 
+// One attempt that finds too few primaries may have met a partitioned node. After conditionAttempts, they are down.
+const conditionAttempts = 2
+
 // Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
 // above 1 means that the write raced with another. In an atomic keyspace, [RevisionOf] returns its fencing token.
 //
@@ -83,6 +86,8 @@ type write struct {
 	firstSent time.Time
 	reply     *Written
 	onSuccess func(*Written) // optional; also runs after UncertainError.Retry
+
+	lackedReplicas int // how many attempts have failed with ErrNotEnoughReplicas
 }
 
 func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
@@ -129,7 +134,8 @@ func (k *Keyspace) newApply(key string, operation []byte) *write {
 	w := k.newWrite(key, operation, Basis{})
 	w.message = &pb.ApplyRequest{
 		Keyspace: k.name, Key: []byte(key), Op: operation, RequestId: w.id, Write: k.quorum(k.write),
-		TtlMs: k.ttlMs, ExtendTtl: k.extendTTL, Query: k.queryField(),
+		TtlMs: k.ttlMs, ExtendTtl: k.extendTTL, Query: k.queryField(), MayBeRetry: k.requestID != nil,
+		RequireReadQuorum: k.requireReadQuorum, Observed: k.observedAnd(k.client.observed.dots(observedKey{k.name, key})),
 	}
 	return w
 }
@@ -189,6 +195,11 @@ func (w *write) sendOnce(a attempt) *Error {
 		if err != nil && err.unknownEffect {
 			message.RefuseOverlap = false // A retry could overlap with this attempt.
 		}
+		if err != nil && err.Code == ErrNotEnoughReplicas && w.keyspace.mayDropCondition {
+			if w.lackedReplicas++; w.lackedReplicas == conditionAttempts {
+				dropCondition(message)
+			}
+		}
 	case *pb.PatchRequest:
 		w.reply, err = unary(a, a.node.kv.Patch, message)
 	case *pb.DeleteRequest:
@@ -197,6 +208,15 @@ func (w *write) sendOnce(a attempt) *Error {
 		w.reply, err = pipelined(a, a.node.kv.Apply, message, (*pb.PipelineReply).GetWrite)
 	}
 	return err
+}
+
+// dropCondition keeps what a put replaces. An atomic key always has a context, and still takes that for a condition.
+func dropCondition(put *pb.PutRequest) {
+	if put.IfAbsent {
+		put.IfAbsent, put.Blind = false, true
+	} else if len(put.IfUnchangedSince) > 0 {
+		put.Context, put.IfUnchangedSince = put.IfUnchangedSince, nil
+	}
 }
 
 // stamp sets the fields that differ between attempts. A retry tells when the first attempt was sent, so that
@@ -217,6 +237,10 @@ func (w *write) stamp(a attempt, until *pb.Moment) {
 		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
 	case *pb.ApplyRequest:
 		message.TimeoutMs, message.Until = a.timeoutMs(), until
+		// A key remembers a limited number of marked operations, so only one that may have been applied is marked.
+		if a.isUncertain {
+			message.RetryOfMsAgo = agoMs
+		}
 	}
 }
 
@@ -225,6 +249,9 @@ func (w *write) finish(err *Error) (*Written, error) {
 	switch {
 	case err == nil:
 		w.keyspace.session.record(w.key, w.reply.GetContext(), w.replaced)
+		if _, ok := w.message.(*pb.ApplyRequest); ok {
+			w.keyspace.client.observed.record(observedKey{w.keyspace.name, w.key}, w.reply.GetDot())
+		}
 		if w.onSuccess != nil {
 			w.onSuccess(w.reply)
 		}

@@ -27,6 +27,7 @@ macro_rules! scenarios {
     };
 }
 
+mod balancer;
 mod behaviors;
 mod cluster;
 mod conflicts;
@@ -37,6 +38,8 @@ mod examples;
 mod faults;
 mod feed;
 mod merges;
+mod operations;
+mod partitions;
 mod pipelines;
 mod retries;
 mod routes;
@@ -89,6 +92,10 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         retries::a_drained_node_is_tried_last,
         retries::an_unsent_write_is_not_uncertain,
         retries::a_change_is_repeated_only_without_effect,
+        retries::a_forgotten_write_ends_at_once,
+        operations::marks_follow_an_unknown_effect,
+        operations::a_chosen_id_may_be_a_retry,
+        operations::earlier_dots_are_named,
         wire::writes_carry_ids_and_deadlines,
         wire::a_restarted_node_is_asked_for_its_clock,
         wire::requests_share_lookups,
@@ -104,6 +111,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         merges::an_accepted_base_is_sent,
         merges::the_base_is_sent_on_demand,
         merges::updates_choose_their_check,
+        merges::a_document_stays_writable,
         merges::an_uncertain_edit_runs_once,
         merges::a_resolution_precedes_the_edit,
         merges::a_patch_is_retried,

@@ -158,3 +158,22 @@ pub(crate) async fn batch_items_carry_bases_and_ids(driver: &mut Driver, script:
     same!(apply.write().map(|(id, ..)| hex::encode(id)), Some(id));
     Ok(())
 }
+
+/// Only a document's own condition gives way to missing primaries, and only if two attempts agree on that.
+pub(crate) async fn a_document_stays_writable(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    for (command, context, condition) in [
+        (increment(), "read", ""),
+        (with(increment(), json!({"if_unchanged": true})), "", "read"),
+        (ada().op("update", json!({"append": "tea"})), "", "read"),
+    ] {
+        let too_few = Answer::failure("not_enough_replicas");
+        script.answer([Answer::Get(found(&[BASE], "read")), too_few.clone(), too_few]);
+        driver.ok(command).await?;
+        let [_, _, second, third] = script.exactly()?;
+        same!(second.put()?.if_unchanged_since, "read");
+        same!(third.put()?.if_unchanged_since, condition);
+        same!(third.put()?.context, context);
+    }
+    Ok(())
+}

@@ -125,6 +125,15 @@ pub(crate) async fn an_uncertain_write_can_be_retried_and_looked_up(
     Ok(())
 }
 
+pub(crate) async fn a_forgotten_write_ends_at_once(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    script.answer(["lost_reply", "forgotten"].map(Answer::failure));
+    let reply = driver.send(&put()).await?;
+    same!(reply["error"], "uncertain");
+    same!(reply["forgotten"], true);
+    script.exactly::<2>().map(drop)
+}
+
 pub(crate) async fn a_slow_plugin_gets_the_remaining_time(
     driver: &mut Driver,
     script: &Script,
@@ -139,11 +148,12 @@ pub(crate) async fn a_slow_plugin_gets_the_remaining_time(
     ensure!(is_longer(first, second), "{first} ms, then {second} ms");
 
     // A get does not fail, but returns its siblings. They are the result if the retry fails.
-    let reason = tables::failures()["plugin_timeout"]["reason"].as_str().unwrap().into();
     let kind = v1::resolution::Kind::Unresolved.into();
-    let resolution = Some(v1::Resolution { kind, reason, ..Default::default() });
-    for retry in [Answer::Healthy, Answer::failure("missing_right")] {
-        let unmerged = v1::GetReply { resolution: resolution.clone(), ..Default::default() };
+    let typed = v1::Resolution { kind, cause: v1::unresolved::Cause::TimedOut.into(), ..Default::default() };
+    let reason = tables::failures()["plugin_timeout_without_cause"]["reason"].as_str().unwrap().into();
+    let released = v1::Resolution { kind, reason, ..Default::default() };
+    for (resolution, retry) in [(typed, Answer::Healthy), (released, Answer::failure("missing_right"))] {
+        let unmerged = v1::GetReply { resolution: Some(resolution), ..Default::default() };
         script.answer([Answer::Get(unmerged), retry]);
         driver.ok(ada().get()).await?;
         let [first, second] = script.exactly()?;

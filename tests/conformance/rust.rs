@@ -37,10 +37,12 @@ impl RustDriver {
         match result {
             Ok(result) => json!({"ok": result}),
             Err(error) => {
+                let mut reply = failure(&error);
                 if let Error::Uncertain(uncertain) = &error {
                     self.uncertain = Some(uncertain.clone());
+                    reply["forgotten"] = uncertain.is_forgotten.into();
                 }
-                failure(&error)
+                reply
             }
         }
     }
@@ -136,12 +138,15 @@ impl RustDriver {
                 written(&keys.patch(key, patch).await?)
             }
             ("update", _) => update(&keys, &key, decode(&command["append"])).await?,
-            ("apply", _) => match keys.apply(key, decode(&command["operation"])).await?.answer() {
-                Some(answer) => {
-                    json!({"result": encode(&answer.result), "expires_at_ms": answer.expires_at_ms})
+            ("apply", _) => {
+                let written = keys.apply(key, decode(&command["operation"])).await?;
+                match written.answer() {
+                    Some(answer) => {
+                        json!({"result": encode(&answer.result), "expires_at_ms": answer.expires_at_ms})
+                    }
+                    None => json!({"missed_read_quorum": written.missed_read_quorum()}),
                 }
-                None => json!({}),
-            },
+            }
             ("query", _) => {
                 json!({"result": encode(&keys.query(key, decode(&command["path"])).await?.result)})
             }
@@ -216,6 +221,7 @@ impl RustDriver {
             keys = keys.with_apply_query(decode(path));
         }
         keys = keys.with_extend_ttl(command["extend_ttl"] == true);
+        keys = keys.with_require_read_quorum(command["require_read_quorum"] == true);
         if let Some(id) = request_id(command) {
             keys = keys.with_request_id(id);
         }

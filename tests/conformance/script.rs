@@ -103,6 +103,11 @@ impl Seen {
         Ok(put)
     }
 
+    pub(crate) fn apply(&self) -> anyhow::Result<&v1::ApplyRequest> {
+        let Some(Asked::Apply(apply)) = &self.asked else { anyhow::bail!("expected an operation: {self:?}") };
+        Ok(apply)
+    }
+
     /// Returns the request id, `until` and `timeout_ms` of a write.
     pub(crate) fn write(&self) -> Option<(&Bytes, Option<v1::Moment>, u32)> {
         match self.asked.as_ref()? {
@@ -386,9 +391,26 @@ impl kv_server::Kv for Node {
     /// Records a patch as a put of its text, because `Asked` has no patches.
     async fn patch(&self, request: Request<v1::PatchRequest>) -> Reply<v1::WriteReply> {
         self.put(request.map(|patch| {
-            let v1::PatchRequest { patch: value, context, base, request_id, until, retry_of_ms_ago, .. } =
-                patch;
-            v1::PutRequest { value, context, base, request_id, until, retry_of_ms_ago, ..Default::default() }
+            let v1::PatchRequest {
+                patch: value,
+                context,
+                base,
+                request_id,
+                until,
+                retry_of_ms_ago,
+                may_be_retry,
+                ..
+            } = patch;
+            v1::PutRequest {
+                value,
+                context,
+                base,
+                request_id,
+                until,
+                retry_of_ms_ago,
+                may_be_retry,
+                ..Default::default()
+            }
         }))
         .await
     }

@@ -1,5 +1,6 @@
 //! Parsers for durations, addresses and list items, in the forms in which people type them.
 
+use merganser_client::{ActorId, Dot};
 use merganser_core::model::catalog::{CONFLICT_LOG_MS_MAX, TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
 use std::{convert::Infallible, time::Duration};
 
@@ -17,6 +18,15 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         Duration::ZERO => Err("must be greater than 0".into()),
         duration => Ok(duration),
     }
+}
+
+/// Parses a dot as the commands print it.
+pub(crate) fn dot(text: &str) -> Result<Dot, &'static str> {
+    let parse = || {
+        let (actor, counter) = text.split_once(':')?;
+        Some(Dot { actor: ActorId(u64::from_str_radix(actor, 16).ok()?), counter: counter.parse().ok()? })
+    };
+    parse().ok_or("expected a dot such as 793fdf5d688bb71e:3")
 }
 
 /// Parses a time to live of at most a hundred years. `never` and `0` give zero, which means that values do

@@ -22,7 +22,8 @@ pub(crate) struct Cli {
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success · 1 error · 2 invalid arguments · 3 not found · 4 unresolved siblings
-· 5 write outcome unknown (retry the write, or read the key) · 6 write condition not met";
+· 5 write outcome unknown (read the key, or repeat with the --request-id of the error)
+· 6 write condition not met";
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]

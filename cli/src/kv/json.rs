@@ -74,6 +74,7 @@ pub(crate) fn written_json(written: &Written) -> Value {
         "unvalidated": written.unvalidated,
         "merge": written.merge().map(merge_json),
         "answer": written.answer().map(answer_json),
+        "missed_read_quorum": written.missed_read_quorum(),
         "acks": acks_json(&written.acks),
     })
 }

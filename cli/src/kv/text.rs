@@ -36,6 +36,9 @@ pub(crate) fn print_written(written: &Written, output: Output) -> Result<Exit> {
             written.unvalidated
         ));
     }
+    if written.missed_read_quorum() {
+        output.note("fewer than R primaries could be read, so a removal may have left earlier additions");
+    }
     if written.siblings > 1 {
         output.note(format!("{} concurrent versions now, this one included", written.siblings));
     }

@@ -150,7 +150,9 @@ pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> R
     let mut keys = args
         .retry
         .identify(writer(&global.connect().await?, name, &args.write))
-        .with_extend_ttl(args.extend_ttl);
+        .with_extend_ttl(args.extend_ttl)
+        .with_require_read_quorum(args.require_read_quorum)
+        .with_observed(args.observed);
     if let Some(ttl) = args.ttl {
         keys = keys.with_ttl(ttl);
     }

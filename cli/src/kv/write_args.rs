@@ -3,7 +3,7 @@
 use super::Source;
 use crate::{args::Write, key::KeyArgs};
 use clap::{Args, ValueEnum};
-use merganser_client::{Keyspace, RequestId};
+use merganser_client::{Dot, Keyspace, RequestId};
 use std::path::PathBuf;
 
 /// Where the context of a write comes from.
@@ -123,6 +123,13 @@ pub(crate) struct ApplyArgs {
     /// counter's new total.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
     pub(super) query: Option<String>,
+    /// Fail unless R primaries can be read first, so that a removal misses no addition that they have.
+    #[arg(long)]
+    pub(super) require_read_quorum: bool,
+    /// The dot of an earlier operation on this key. A removal takes what it added, even at a node that has yet to
+    /// receive it. May be repeated.
+    #[arg(long, value_name = "DOT", value_parser = crate::args::dot, conflicts_with_all = ["context_file", "read_first"])]
+    pub(super) observed: Vec<Dot>,
     #[command(flatten)]
     pub(super) write: Write,
     #[command(flatten)]

@@ -67,7 +67,7 @@ impl Document {
             edit(&mut after)?;
             Ok(Round::Edit(spelling::write(&after, &[(stored, before)]).into()))
         };
-        self.keyspace.update_in_rounds(&self.key, "application/json", decide).await
+        self.keyspace.for_document_update().update_in_rounds(&self.key, "application/json", decide).await
     }
 }
 

@@ -4,6 +4,7 @@ use super::types::Error;
 use crate::{
     context::{Context, Details},
     entry::dot_from_wire,
+    grpc_only::NOT_A_NODE,
     tls_failure,
     uncertain::Uncertain,
 };
@@ -14,6 +15,9 @@ use tonic::{Code, Status};
 
 /// The type name of a `Problem` in gRPC status details.
 const PROBLEM_TYPE: &str = "merganser.v1.Problem";
+/// Stands for a timeout in [`Error::Unresolved`], which cannot gain a field because programs may destructure it.
+/// Decoding gives this reason to that cause and to no other.
+const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 
 impl Error {
     /// Converts the status of a unary call to `node`.
@@ -31,16 +35,13 @@ impl Error {
                     sent: !never_connected(status),
                 }
             }
-            // Every node implements these services and ends each response with a gRPC status, so something
-            // else is listening at that address. It may be a proxy that lost its backend, so only
-            // `Unimplemented` proves that the request had no effect.
-            code if code == Code::Unimplemented || is_no_grpc(status) => Error::Unavailable {
-                node: node.into(),
-                reason: "the server at that address is not a Merganser node, or runs a different version"
-                    .into(),
-                sent: code != Code::Unimplemented,
-            },
-            _ if local => Error::Unavailable { node: node.into(), reason: reason(status), sent: true },
+            Code::Unimplemented => {
+                Error::Unavailable { node: node.into(), reason: NOT_A_NODE.into(), sent: false }
+            }
+            // No node answers `Unknown`. It stands for a response that ended without a status.
+            code if local || code == Code::Unknown => {
+                Error::Unavailable { node: node.into(), reason: reason(status), sent: true }
+            }
             code => from_code(code as u32, status.message().to_owned()),
         }
     }
@@ -57,12 +58,14 @@ impl Error {
                 Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable, refilling: d.refilling }
             }
             Detail::Uncertain(d) => {
+                let is_forgotten = d.is_forgotten();
                 let acks = d.acks.unwrap_or_default();
                 Error::Uncertain(Box::new(Uncertain {
                     dot: d.dot.map(dot_from_wire),
                     replicas: acks.replicas,
                     needed: acks.needed,
                     cause: problem.message,
+                    is_forgotten,
                     context: Context::from_bytes(d.context),
                     pending: None,
                 }))
@@ -118,9 +121,22 @@ impl Error {
             Detail::Conflict(d) => Error::Conflict { what: problem.message, revision: d.revision },
             Detail::LimitReached(d) => Error::LimitReached { what: d.what, limit: d.limit, unused: d.unused },
             Detail::InvalidArgument(d) => Error::InvalidArgument { field: d.field, reason: d.reason },
+            Detail::Unresolved(d) if d.is_timeout() => Error::plugin_timeout(),
+            Detail::Unresolved(d) if d.reason == PLUGIN_TIMED_OUT => {
+                Error::Unresolved { reason: format!("the plugin says: {}", d.reason) }
+            }
             Detail::Unresolved(d) => Error::Unresolved { reason: d.reason },
             Detail::ClockSkew(d) => Error::ClockSkew { node: d.node, ahead_ms: d.ahead_ms },
         }
+    }
+
+    /// Returns whether the request's time ran out while the plugin was at work, so that a longer timeout may help.
+    pub fn is_plugin_timeout(&self) -> bool {
+        matches!(self, Error::Unresolved { reason } if reason == PLUGIN_TIMED_OUT)
+    }
+
+    pub(crate) fn plugin_timeout() -> Error {
+        Error::Unresolved { reason: PLUGIN_TIMED_OUT.into() }
     }
 
     /// Returns the error for a reply that violates the protocol.
@@ -171,22 +187,15 @@ fn never_connected(status: &Status) -> bool {
     causes(status).any(|cause| cause.is::<tonic::ConnectError>())
 }
 
-/// Returns whether the response was HTTP without a gRPC status. tonic reports this only in the message text.
-fn is_no_grpc(status: &Status) -> bool {
-    let message = status.message();
-    message.contains("grpc-status header missing") || message.contains("missing grpc-status trailer")
-}
-
 /// Describes the innermost cause, which is the most specific: "Connection refused (os error 111)".
 fn reason(status: &Status) -> String {
-    match causes(status).last() {
-        Some(cause) => tls_failure::explain(cause).unwrap_or_else(|| match cause.to_string() {
-            // This is how a TLS alert looks to a client that expects plaintext HTTP/2.
-            words if words.contains("frame with invalid size") => tls_failure::NO_PLAINTEXT.into(),
-            words => tls_failure::explain_message(&words).unwrap_or(words),
-        }),
-        None => status.message().to_owned(),
+    let Some(cause) = causes(status).last() else { return status.message().to_owned() };
+    // This is how a TLS alert looks to a client that expects plaintext HTTP/2.
+    if cause.downcast_ref().and_then(h2::Error::reason) == Some(h2::Reason::FRAME_SIZE_ERROR) {
+        return tls_failure::NO_PLAINTEXT.into();
     }
+    let words = cause.to_string();
+    tls_failure::explain(cause).or_else(|| tls_failure::explain_message(&words)).unwrap_or(words)
 }
 
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {

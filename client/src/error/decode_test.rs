@@ -229,7 +229,7 @@ fn a_status_without_a_detail_is_read_by_its_code() {
         (Code::FailedPrecondition, "refused"),
         (Code::Internal, "server"),
         (Code::Unimplemented, "unavailable"),
-        (Code::Unknown, "server"),
+        (Code::Unknown, "unavailable"),
     ];
     for (code, expected) in rows {
         assert_eq!(Error::from_status("n", &Status::new(code, "m")).code(), expected, "{code:?}");

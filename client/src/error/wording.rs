@@ -1,7 +1,7 @@
 //! The code, description and advice of each [`Error`].
 
 use super::types::Error;
-use crate::{retry::is_plugin_timeout, tls_failure};
+use crate::tls_failure;
 use std::fmt;
 use tonic::Code;
 
@@ -137,7 +137,7 @@ impl Error {
             }
             Error::Late => "the write reached the node too late; nothing was changed".into(),
             Error::InvalidArgument { field, reason } => format!("`{field}`: {reason}"),
-            Error::Unresolved { reason } if is_plugin_timeout(self) => {
+            Error::Unresolved { reason } if self.is_plugin_timeout() => {
                 format!("the plugin is still at work: {reason}")
             }
             Error::Unresolved { reason } => format!("the key is unresolved: {reason}"),
@@ -202,6 +202,7 @@ impl Error {
                 "run `merganser cluster outcome CHANGE` to find out, once a majority of the voters \
                  is available"
             }
+            Error::Uncertain(write) if write.is_forgotten => "a retry cannot help; get the key and decide",
             Error::Uncertain(_) => {
                 "check the write's outcome, or retry the same write: a node that knows of it does \
                  not apply it again"
@@ -253,7 +254,7 @@ impl Error {
                 "try again; if the error persists, the network or the node is delaying requests by seconds"
             }
             Error::InvalidArgument { .. } => "correct the request; retrying it unchanged will not succeed",
-            Error::Unresolved { .. } if is_plugin_timeout(self) => {
+            Error::Unresolved { .. } if self.is_plugin_timeout() => {
                 "nothing was changed; repeat the request with a longer timeout (--timeout)"
             }
             Error::Unresolved { .. } => {

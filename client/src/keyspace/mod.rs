@@ -17,7 +17,7 @@ use crate::{
     session::Session,
 };
 use bytes::Bytes;
-use merganser_primitives::id::RequestId;
+use merganser_primitives::id::{Dot, RequestId};
 use merganser_proto::v1;
 use std::{any::Any, fmt, sync::Arc, time::Duration};
 
@@ -43,8 +43,11 @@ struct Options {
     expiry: Expiry,
     extend_ttl: bool,
     apply_query: Option<Bytes>,
+    require_read_quorum: bool,
+    observed: Vec<Dot>,
     request_id: Option<RequestId>,
     conditional_updates: Option<bool>,
+    may_drop_condition: bool,
     session: Option<Arc<Session>>,
 }
 
@@ -70,6 +73,8 @@ impl fmt::Debug for Options {
             .field("expiry", &self.expiry)
             .field("extend_ttl", &self.extend_ttl)
             .field("apply_query", &self.apply_query)
+            .field("require_read_quorum", &self.require_read_quorum)
+            .field("observed", &self.observed)
             .field("request_id", &self.request_id)
             .field("conditional_updates", &self.conditional_updates)
             .field("session", &self.session)
@@ -92,6 +97,9 @@ impl Client {
             expiry: Expiry::Unknown,
             extend_ttl: false,
             apply_query: None,
+            require_read_quorum: false,
+            observed: Vec::new(),
+            may_drop_condition: false,
             request_id: None,
             conditional_updates: None,
             session: None,
@@ -215,6 +223,28 @@ impl Keyspace {
     #[must_use]
     pub fn with_apply_query(&self, path: impl Into<Bytes>) -> Keyspace {
         Keyspace::new(Options { apply_query: Some(path.into()), ..self.clone_options() })
+    }
+
+    /// Returns a handle whose operations fail with [`Error::NotEnoughReplicas`] instead of succeeding with
+    /// [`Written::missed_read_quorum`](crate::Written::missed_read_quorum).
+    #[must_use]
+    pub fn with_require_read_quorum(&self, require_read_quorum: bool) -> Keyspace {
+        Keyspace::new(Options { require_read_quorum, ..self.clone_options() })
+    }
+
+    /// Returns a handle for an operation that follows those with these dots, on the same key. A removal takes what they
+    /// added, even at a node that has yet to receive them. The client adds the dots of its own operations, for its last
+    /// 8,192 keys.
+    #[must_use]
+    pub fn with_observed(&self, dots: impl IntoIterator<Item = Dot>) -> Keyspace {
+        Keyspace::new(Options { observed: dots.into_iter().collect(), ..self.clone_options() })
+    }
+
+    /// Returns the handle for a document's update. Unless the caller has asked for a condition, its puts go on without
+    /// one when R primaries cannot check it, because the plugin merges concurrent edits.
+    pub(crate) fn for_document_update(&self) -> Keyspace {
+        let may_drop_condition = self.options.conditional_updates.is_none();
+        Keyspace::new(Options { may_drop_condition, ..self.clone_options() })
     }
 
     pub(crate) fn sets_expiry(&self) -> bool {

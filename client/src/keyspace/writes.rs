@@ -7,10 +7,12 @@
 use super::Keyspace;
 use crate::{
     basis::{Basis, basis_of},
+    client::Sending,
     context::Context,
     entry::{Expiry, Written},
     error::Error,
     limits::{REQUEST_BYTES_MAX, check_key, check_size},
+    observed::add_dot,
     uncertain::{PendingWrite, WriteRequest},
 };
 use bytes::Bytes;
@@ -152,9 +154,11 @@ impl Keyspace {
         let first_sent = sent_before.unwrap_or_else(Instant::now);
         let (outcome, plain) = match write {
             WriteRequest::Plain(request) => {
-                let sending =
-                    self.client().request_counted(target, self.timeout(), request, &attempts, sent_before);
-                (sending.await, Some(request))
+                let sending = Sending { sent_before, may_drop_condition: self.options.may_drop_condition };
+                (
+                    self.client().request_counted(target, self.timeout(), request, &attempts, sending).await,
+                    Some(request),
+                )
             }
             WriteRequest::Patch(patch) => {
                 (self.client().patch(self.timeout(), patch, &attempts, sent_before).await, None)
@@ -163,6 +167,7 @@ impl Keyspace {
         let covered = plain.map(basis_of).unwrap_or_default();
         match outcome {
             Ok(Outcome::Write(reply)) => {
+                self.observe(plain, &reply);
                 let written = Written::from_wire(reply, plain, Some(attempts.load(Ordering::Relaxed)));
                 self.update_session(key, &covered, &written.context);
                 Ok(written)
@@ -177,6 +182,13 @@ impl Keyspace {
                 self.record_failure(key, &covered, &error);
                 Err(error)
             }
+        }
+    }
+
+    /// Remembers the dot of an acknowledged write, if that is an operation.
+    pub(crate) fn observe(&self, request: Option<&Request>, reply: &v1::WriteReply) {
+        if let (Some(Request::Apply(apply)), Some(dot)) = (request, reply.dot) {
+            self.client().shared.observed.record(self.name(), &apply.key, dot);
         }
     }
 
@@ -233,10 +245,17 @@ impl Keyspace {
 
     pub(crate) fn apply_request(&self, key: &[u8], op: Bytes) -> Result<v1::ApplyRequest, Error> {
         check_size("operation", &op)?;
+        let key = Bytes::copy_from_slice(key);
+        let mut observed = self.client().shared.observed.dots(self.name(), &key);
+        for dot in &self.options.observed {
+            add_dot(&mut observed, v1::Dot { actor: dot.actor.0, counter: dot.counter });
+        }
         Ok(v1::ApplyRequest {
             keyspace: self.options.name.clone(),
-            key: Bytes::copy_from_slice(key),
+            key,
             op,
+            observed,
+            require_read_quorum: self.options.require_read_quorum,
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             may_be_retry: self.options.request_id.is_some(),

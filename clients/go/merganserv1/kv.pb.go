@@ -573,6 +573,58 @@ func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
 	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43, 1}
 }
 
+type Uncertain_Cause int32
+
+const (
+	// The node runs a release before 0.1.4, or this is an administrative change.
+	Uncertain_CAUSE_UNSPECIFIED Uncertain_Cause = 0
+	// Too few replicas acknowledged in time. Retry with the same request id.
+	Uncertain_CAUSE_UNACKNOWLEDGED Uncertain_Cause = 1
+	// The key no longer shows whether an earlier attempt took effect. No retry can find out, so read the key.
+	Uncertain_CAUSE_FORGOTTEN Uncertain_Cause = 2
+)
+
+// Enum value maps for Uncertain_Cause.
+var (
+	Uncertain_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_UNACKNOWLEDGED",
+		2: "CAUSE_FORGOTTEN",
+	}
+	Uncertain_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED":    0,
+		"CAUSE_UNACKNOWLEDGED": 1,
+		"CAUSE_FORGOTTEN":      2,
+	}
+)
+
+func (x Uncertain_Cause) Enum() *Uncertain_Cause {
+	p := new(Uncertain_Cause)
+	*p = x
+	return p
+}
+
+func (x Uncertain_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Uncertain_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_merganser_v1_kv_proto_enumTypes[10].Descriptor()
+}
+
+func (Uncertain_Cause) Type() protoreflect.EnumType {
+	return &file_merganser_v1_kv_proto_enumTypes[10]
+}
+
+func (x Uncertain_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Uncertain_Cause.Descriptor instead.
+func (Uncertain_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45, 0}
+}
+
 type InvalidContext_Reason int32
 
 const (
@@ -613,11 +665,11 @@ func (x InvalidContext_Reason) String() string {
 }
 
 func (InvalidContext_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[10].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[11].Descriptor()
 }
 
 func (InvalidContext_Reason) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[10]
+	return &file_merganser_v1_kv_proto_enumTypes[11]
 }
 
 func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
@@ -627,6 +679,62 @@ func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
 // Deprecated: Use InvalidContext_Reason.Descriptor instead.
 func (InvalidContext_Reason) EnumDescriptor() ([]byte, []int) {
 	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60, 0}
+}
+
+type Unresolved_Cause int32
+
+const (
+	// A node runs a release before 0.1.4. For a timeout, `reason` is "no answer before the request's deadline".
+	Unresolved_CAUSE_UNSPECIFIED Unresolved_Cause = 0
+	// The plugin failed or declined.
+	Unresolved_CAUSE_FAILED Unresolved_Cause = 1
+	// The request's time ran out while the plugin was at work. Repeat it at the same node with more time.
+	Unresolved_CAUSE_TIMED_OUT Unresolved_Cause = 2
+	// Operands of a lattice wait to be validated or merged, which the node will try in the background.
+	Unresolved_CAUSE_PENDING Unresolved_Cause = 3
+)
+
+// Enum value maps for Unresolved_Cause.
+var (
+	Unresolved_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_FAILED",
+		2: "CAUSE_TIMED_OUT",
+		3: "CAUSE_PENDING",
+	}
+	Unresolved_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_FAILED":      1,
+		"CAUSE_TIMED_OUT":   2,
+		"CAUSE_PENDING":     3,
+	}
+)
+
+func (x Unresolved_Cause) Enum() *Unresolved_Cause {
+	p := new(Unresolved_Cause)
+	*p = x
+	return p
+}
+
+func (x Unresolved_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Unresolved_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_merganser_v1_kv_proto_enumTypes[12].Descriptor()
+}
+
+func (Unresolved_Cause) Type() protoreflect.EnumType {
+	return &file_merganser_v1_kv_proto_enumTypes[12]
+}
+
+func (x Unresolved_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Unresolved_Cause.Descriptor instead.
+func (Unresolved_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{66, 0}
 }
 
 // A point on the monotonic clock of one boot of a node. The clock is never adjusted, and keeps running while
@@ -1281,7 +1389,9 @@ type Resolution struct {
 	PluginHash  []byte `protobuf:"bytes,3,opt,name=plugin_hash,json=pluginHash,proto3" json:"plugin_hash,omitempty"`
 	PolicyEpoch uint64 `protobuf:"varint,4,opt,name=policy_epoch,json=policyEpoch,proto3" json:"policy_epoch,omitempty"`
 	// Set for KIND_RESOLVED by a three-way plugin.
-	Report        *MergeReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
+	Report *MergeReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
+	// Set for KIND_UNRESOLVED.
+	Cause         Unresolved_Cause `protobuf:"varint,6,opt,name=cause,proto3,enum=merganser.v1.Unresolved_Cause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1349,6 +1459,13 @@ func (x *Resolution) GetReport() *MergeReport {
 		return x.Report
 	}
 	return nil
+}
+
+func (x *Resolution) GetCause() Unresolved_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Unresolved_CAUSE_UNSPECIFIED
 }
 
 // Where the sides of a three-way merge changed the same part of a value. Each list has at most 64 paths of up to
@@ -1831,8 +1948,8 @@ type PutRequest struct {
 	// keyspace merges at write.
 	RefuseOverlap bool `protobuf:"varint,19,opt,name=refuse_overlap,json=refuseOverlap,proto3" json:"refuse_overlap,omitempty"`
 	// Set if `request_id` may have been sent before at an unknown time, for example by a process that crashed.
-	// An atomic key that may have forgotten that attempt then answers a put with a context with `Uncertain`
-	// instead of `Changed`. Other keyspaces ignore this.
+	// The write then goes to the key's first live primary, so that its attempts meet at one node. An atomic key that
+	// may have forgotten the first attempt answers a put with a context with `Uncertain` instead of `Changed`.
 	MayBeRetry    bool `protobuf:"varint,20,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2034,6 +2151,7 @@ type PatchRequest struct {
 	TimeoutMs        uint32  `protobuf:"varint,12,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	Until            *Moment `protobuf:"bytes,13,opt,name=until,proto3" json:"until,omitempty"`
 	RetryOfMsAgo     uint64  `protobuf:"varint,14,opt,name=retry_of_ms_ago,json=retryOfMsAgo,proto3" json:"retry_of_ms_ago,omitempty"`
+	MayBeRetry       bool    `protobuf:"varint,15,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2164,6 +2282,13 @@ func (x *PatchRequest) GetRetryOfMsAgo() uint64 {
 		return x.RetryOfMsAgo
 	}
 	return 0
+}
+
+func (x *PatchRequest) GetMayBeRetry() bool {
+	if x != nil {
+		return x.MayBeRetry
+	}
+	return false
 }
 
 type DeleteRequest struct {
@@ -2314,9 +2439,9 @@ type ApplyRequest struct {
 	// Also identifies the operation inside the state: a repeated id has no effect, even with a different
 	// operation. If empty, no id is stored and a retry is applied again.
 	//
-	// The built-in types remember an id for ten minutes, and up to 4,096 runs of consecutive ids. An operation
-	// that is applied on both sides of a network partition may count twice once each side has applied 128 later
-	// ones.
+	// The built-in types remember an id for at least ten minutes, and up to 4,096 runs of consecutive ids. Mark each
+	// retry with `retry_of_ms_ago` or `may_be_retry`. An unmarked one may take effect on both sides of a network
+	// partition.
 	//
 	// Use a random prefix and a counter, as in `PutRequest.request_id`. Each fully random id (such as a UUID)
 	// is a separate run and adds 20 bytes to the state, so a key remembers at most its last 4,096. The node
@@ -2339,7 +2464,18 @@ type ApplyRequest struct {
 	ExtendTtl bool `protobuf:"varint,12,opt,name=extend_ttl,json=extendTtl,proto3" json:"extend_ttl,omitempty"`
 	// A query, as in `QueryRequest.path`, of the state right after this operation. The reply has its answer, of at
 	// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right.
-	Query         []byte `protobuf:"bytes,13,opt,name=query,proto3,oneof" json:"query,omitempty"`
+	Query []byte `protobuf:"bytes,13,opt,name=query,proto3,oneof" json:"query,omitempty"`
+	// Set once an attempt has had an unknown outcome; see `PutRequest.retry_of_ms_ago`. Nodes before release 0.1.4
+	// ignore this field and the next three.
+	RetryOfMsAgo uint64 `protobuf:"varint,14,opt,name=retry_of_ms_ago,json=retryOfMsAgo,proto3" json:"retry_of_ms_ago,omitempty"`
+	// See `PutRequest.may_be_retry`.
+	MayBeRetry bool `protobuf:"varint,15,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
+	// Fails with `NotEnoughReplicas` instead of succeeding with `WriteReply.missed_read_quorum`.
+	RequireReadQuorum bool `protobuf:"varint,16,opt,name=require_read_quorum,json=requireReadQuorum,proto3" json:"require_read_quorum,omitempty"`
+	// The dots of the client's earlier operations on this key: the highest of each actor, and at most 16. A removal
+	// then takes what they added, even at a node that has yet to receive them. Unlike `context`, they neither restrict
+	// the operation nor make it fail. Ignored if `context` is set.
+	Observed      []*Dot `protobuf:"bytes,17,rep,name=observed,proto3" json:"observed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2454,6 +2590,34 @@ func (x *ApplyRequest) GetExtendTtl() bool {
 func (x *ApplyRequest) GetQuery() []byte {
 	if x != nil {
 		return x.Query
+	}
+	return nil
+}
+
+func (x *ApplyRequest) GetRetryOfMsAgo() uint64 {
+	if x != nil {
+		return x.RetryOfMsAgo
+	}
+	return 0
+}
+
+func (x *ApplyRequest) GetMayBeRetry() bool {
+	if x != nil {
+		return x.MayBeRetry
+	}
+	return false
+}
+
+func (x *ApplyRequest) GetRequireReadQuorum() bool {
+	if x != nil {
+		return x.RequireReadQuorum
+	}
+	return false
+}
+
+func (x *ApplyRequest) GetObserved() []*Dot {
+	if x != nil {
+		return x.Observed
 	}
 	return nil
 }
@@ -3375,7 +3539,7 @@ type ChangesRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	// The cursor of the previous reply. Empty = list the keyspace first. A cursor that was altered, or belongs to another
-	// keyspace or cluster, fails with `InvalidArgument`. One that is too old gets a `reset`.
+	// keyspace, fails with `InvalidArgument`. One that is too old, or from another cluster, gets a `reset`.
 	Cursor []byte `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Divides the keyspace among this many consumers, as in `ScanRequest`; at most 64. 0 = 1.
 	Segments uint32 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
@@ -3608,9 +3772,12 @@ type WriteReply struct {
 	Revision []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The answer to `ApplyRequest.query`. Absent if the node runs an earlier release, or if the reply to a batch
 	// would otherwise be too large.
-	Answer        *QueryAnswer `protobuf:"bytes,11,opt,name=answer,proto3" json:"answer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Answer *QueryAnswer `protobuf:"bytes,11,opt,name=answer,proto3" json:"answer,omitempty"`
+	// The operation was applied after reading fewer than R primaries, so a removal may have left additions that
+	// other clients had made before it. Repeat it later, with a new request id, to remove those too.
+	MissedReadQuorum bool `protobuf:"varint,12,opt,name=missed_read_quorum,json=missedReadQuorum,proto3" json:"missed_read_quorum,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WriteReply) Reset() {
@@ -3713,6 +3880,13 @@ func (x *WriteReply) GetAnswer() *QueryAnswer {
 	return nil
 }
 
+func (x *WriteReply) GetMissedReadQuorum() bool {
+	if x != nil {
+		return x.MissedReadQuorum
+	}
+	return false
+}
+
 // The answer to the query of an operation. For a retry, it includes the operation once, and may include later ones.
 type QueryAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3782,7 +3956,8 @@ type WriteMerge struct {
 	Report *MergeReport           `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
 	// The id of the conflict log entry that has the merge's inputs, if it may have discarded something.
 	LogEntry string `protobuf:"bytes,2,opt,name=log_entry,json=logEntry,proto3" json:"log_entry,omitempty"`
-	// The merge may have discarded something, but the conflict log is off or could not be written.
+	// The merge may have discarded something, but the conflict log is off. Before release 0.1.4, also if it could
+	// not be written.
 	Unlogged bool `protobuf:"varint,3,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
 	// The key already had this edit, so nothing was changed. The first attempt's report is not repeated.
 	Duplicate     bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
@@ -5368,7 +5543,7 @@ func (x *NotEnoughReplicas) GetOfVoters() bool {
 	return false
 }
 
-// The write may or may not become visible. If it does, it has this dot. Retry with the same request_id.
+// The write may or may not become visible. If it does, it has this dot. `cause` says what to do.
 type Uncertain struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Dot   *Dot                   `protobuf:"bytes,1,opt,name=dot,proto3" json:"dot,omitempty"`
@@ -5378,7 +5553,8 @@ type Uncertain struct {
 	// arrive from an unreachable replica.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	// Set for an administrative change instead of a write: the id to pass to `Cluster.GetChange`.
-	Change        string `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`
+	Change        string          `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`
+	Cause         Uncertain_Cause `protobuf:"varint,5,opt,name=cause,proto3,enum=merganser.v1.Uncertain_Cause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5439,6 +5615,13 @@ func (x *Uncertain) GetChange() string {
 		return x.Change
 	}
 	return ""
+}
+
+func (x *Uncertain) GetCause() Uncertain_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Uncertain_CAUSE_UNSPECIFIED
 }
 
 // The request_id was already used for a different request on this key. Nothing was changed.
@@ -6464,8 +6647,10 @@ func (x *InvalidArgument) GetReason() string {
 
 // An operation or query requires a single merged state, and the plugin could not produce one.
 type Unresolved struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For people. Programs use `cause`.
+	Reason        string           `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Cause         Unresolved_Cause `protobuf:"varint,2,opt,name=cause,proto3,enum=merganser.v1.Unresolved_Cause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6505,6 +6690,13 @@ func (x *Unresolved) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Unresolved) GetCause() Unresolved_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Unresolved_CAUSE_UNSPECIFIED
 }
 
 // The node's clock differs from the majority's by more than 500 ms, so it rejects `lww` writes and writes
@@ -6688,7 +6880,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"mergedFrom\x12\x1f\n" +
 	"\vplugin_hash\x18\x02 \x01(\fR\n" +
 	"pluginHash\x12!\n" +
-	"\fpolicy_epoch\x18\x03 \x01(\x04R\vpolicyEpoch\"\xa7\x02\n" +
+	"\fpolicy_epoch\x18\x03 \x01(\x04R\vpolicyEpoch\"\xdd\x02\n" +
 	"\n" +
 	"Resolution\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.merganser.v1.Resolution.KindR\x04kind\x12\x16\n" +
@@ -6696,7 +6888,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\vplugin_hash\x18\x03 \x01(\fR\n" +
 	"pluginHash\x12!\n" +
 	"\fpolicy_epoch\x18\x04 \x01(\x04R\vpolicyEpoch\x121\n" +
-	"\x06report\x18\x05 \x01(\v2\x19.merganser.v1.MergeReportR\x06report\"W\n" +
+	"\x06report\x18\x05 \x01(\v2\x19.merganser.v1.MergeReportR\x06report\x124\n" +
+	"\x05cause\x18\x06 \x01(\x0e2\x1e.merganser.v1.Unresolved.CauseR\x05cause\"W\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_NONE_NEEDED\x10\x00\x12\x11\n" +
 	"\rKIND_RESOLVED\x10\x01\x12\x13\n" +
@@ -6763,7 +6956,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"mayBeRetryB\t\n" +
 	"\a_ttl_msB\a\n" +
 	"\x05_baseB\x10\n" +
-	"\x0e_expires_at_ms\"\xc7\x04\n" +
+	"\x0e_expires_at_ms\"\xe9\x04\n" +
 	"\fPatchRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
@@ -6781,7 +6974,9 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\f \x01(\rR\ttimeoutMs\x12*\n" +
 	"\x05until\x18\r \x01(\v2\x14.merganser.v1.MomentR\x05until\x12%\n" +
-	"\x0fretry_of_ms_ago\x18\x0e \x01(\x04R\fretryOfMsAgo\"O\n" +
+	"\x0fretry_of_ms_ago\x18\x0e \x01(\x04R\fretryOfMsAgo\x12 \n" +
+	"\fmay_be_retry\x18\x0f \x01(\bR\n" +
+	"mayBeRetry\"O\n" +
 	"\x06Format\x12\x16\n" +
 	"\x12FORMAT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12FORMAT_MERGE_PATCH\x10\x01\x12\x15\n" +
@@ -6804,7 +6999,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	" \x01(\fR\x10ifUnchangedSince\x12\x19\n" +
 	"\bsort_key\x18\v \x01(\fR\asortKey\x12 \n" +
 	"\fmay_be_retry\x18\f \x01(\bR\n" +
-	"mayBeRetry\"\x82\x03\n" +
+	"mayBeRetry\"\xaa\x04\n" +
 	"\fApplyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -6820,7 +7015,12 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\v \x01(\x04H\x00R\x05ttlMs\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"extend_ttl\x18\f \x01(\bR\textendTtl\x12\x19\n" +
-	"\x05query\x18\r \x01(\fH\x01R\x05query\x88\x01\x01B\t\n" +
+	"\x05query\x18\r \x01(\fH\x01R\x05query\x88\x01\x01\x12%\n" +
+	"\x0fretry_of_ms_ago\x18\x0e \x01(\x04R\fretryOfMsAgo\x12 \n" +
+	"\fmay_be_retry\x18\x0f \x01(\bR\n" +
+	"mayBeRetry\x12.\n" +
+	"\x13require_read_quorum\x18\x10 \x01(\bR\x11requireReadQuorum\x12-\n" +
+	"\bobserved\x18\x11 \x03(\v2\x11.merganser.v1.DotR\bobservedB\t\n" +
 	"\a_ttl_msB\b\n" +
 	"\x06_query\"\xe9\x01\n" +
 	"\fQueryRequest\x12\x1a\n" +
@@ -6939,7 +7139,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\flisting_done\x18\x04 \x01(\bR\vlistingDone\x12\x12\n" +
 	"\x04more\x18\x05 \x01(\bR\x04more\x12\x15\n" +
 	"\x06lag_ms\x18\x06 \x01(\x04R\x05lagMs\x12!\n" +
-	"\freset_reason\x18\a \x01(\tR\vresetReason\"\xa1\x03\n" +
+	"\freset_reason\x18\a \x01(\tR\vresetReason\"\xcf\x03\n" +
 	"\n" +
 	"WriteReply\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12\x18\n" +
@@ -6953,7 +7153,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05merge\x18\a \x01(\v2\x18.merganser.v1.WriteMergeR\x05merge\x12!\n" +
 	"\faccepts_base\x18\b \x01(\bR\vacceptsBase\x12\x1a\n" +
 	"\brevision\x18\t \x01(\fR\brevision\x121\n" +
-	"\x06answer\x18\v \x01(\v2\x19.merganser.v1.QueryAnswerR\x06answerB\r\n" +
+	"\x06answer\x18\v \x01(\v2\x19.merganser.v1.QueryAnswerR\x06answer\x12,\n" +
+	"\x12missed_read_quorum\x18\f \x01(\bR\x10missedReadQuorumB\r\n" +
 	"\v_durability\"t\n" +
 	"\vQueryAnswer\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x12\x16\n" +
@@ -7080,12 +7281,17 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x06needed\x18\x01 \x01(\rR\x06needed\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x1c\n" +
 	"\trefilling\x18\x03 \x01(\rR\trefilling\x12\x1b\n" +
-	"\tof_voters\x18\x04 \x01(\bR\bofVoters\"\x8a\x01\n" +
+	"\tof_voters\x18\x04 \x01(\bR\bofVoters\"\x8e\x02\n" +
 	"\tUncertain\x12#\n" +
 	"\x03dot\x18\x01 \x01(\v2\x11.merganser.v1.DotR\x03dot\x12&\n" +
 	"\x04acks\x18\x02 \x01(\v2\x12.merganser.v1.AcksR\x04acks\x12\x18\n" +
 	"\acontext\x18\x03 \x01(\fR\acontext\x12\x16\n" +
-	"\x06change\x18\x04 \x01(\tR\x06change\"\x11\n" +
+	"\x06change\x18\x04 \x01(\tR\x06change\x123\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x1d.merganser.v1.Uncertain.CauseR\x05cause\"M\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14CAUSE_UNACKNOWLEDGED\x10\x01\x12\x13\n" +
+	"\x0fCAUSE_FORGOTTEN\x10\x02\"\x11\n" +
 	"\x0fRequestIdReused\"^\n" +
 	"\fMissingRight\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x14\n" +
@@ -7153,10 +7359,16 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04Late\"?\n" +
 	"\x0fInvalidArgument\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"$\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb4\x01\n" +
 	"\n" +
 	"Unresolved\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\":\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x124\n" +
+	"\x05cause\x18\x02 \x01(\x0e2\x1e.merganser.v1.Unresolved.CauseR\x05cause\"X\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fCAUSE_FAILED\x10\x01\x12\x13\n" +
+	"\x0fCAUSE_TIMED_OUT\x10\x02\x12\x11\n" +
+	"\rCAUSE_PENDING\x10\x03\":\n" +
 	"\tClockSkew\x12\x19\n" +
 	"\bahead_ms\x18\x01 \x01(\x12R\aaheadMs\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node*,\n" +
@@ -7199,7 +7411,7 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 	return file_merganser_v1_kv_proto_rawDescData
 }
 
-var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
 var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_merganser_v1_kv_proto_goTypes = []any{
 	(Want)(0),                  // 0: merganser.v1.Want
@@ -7212,220 +7424,226 @@ var file_merganser_v1_kv_proto_goTypes = []any{
 	(OutcomeReply_Effect)(0),   // 7: merganser.v1.OutcomeReply.Effect
 	(Problem_Effect)(0),        // 8: merganser.v1.Problem.Effect
 	(Problem_Retry)(0),         // 9: merganser.v1.Problem.Retry
-	(InvalidContext_Reason)(0), // 10: merganser.v1.InvalidContext.Reason
-	(*Moment)(nil),             // 11: merganser.v1.Moment
-	(*NowRequest)(nil),         // 12: merganser.v1.NowRequest
-	(*NowReply)(nil),           // 13: merganser.v1.NowReply
-	(*Quorum)(nil),             // 14: merganser.v1.Quorum
-	(*GetRequest)(nil),         // 15: merganser.v1.GetRequest
-	(*Dot)(nil),                // 16: merganser.v1.Dot
-	(*Stamp)(nil),              // 17: merganser.v1.Stamp
-	(*Sibling)(nil),            // 18: merganser.v1.Sibling
-	(*Receipt)(nil),            // 19: merganser.v1.Receipt
-	(*Resolution)(nil),         // 20: merganser.v1.Resolution
-	(*MergeReport)(nil),        // 21: merganser.v1.MergeReport
-	(*Acks)(nil),               // 22: merganser.v1.Acks
-	(*Thin)(nil),               // 23: merganser.v1.Thin
-	(*GetReply)(nil),           // 24: merganser.v1.GetReply
-	(*GetFrame)(nil),           // 25: merganser.v1.GetFrame
-	(*PutRequest)(nil),         // 26: merganser.v1.PutRequest
-	(*PatchRequest)(nil),       // 27: merganser.v1.PatchRequest
-	(*DeleteRequest)(nil),      // 28: merganser.v1.DeleteRequest
-	(*ApplyRequest)(nil),       // 29: merganser.v1.ApplyRequest
-	(*QueryRequest)(nil),       // 30: merganser.v1.QueryRequest
-	(*QueryReply)(nil),         // 31: merganser.v1.QueryReply
-	(*ScanRequest)(nil),        // 32: merganser.v1.ScanRequest
-	(*ScanReply)(nil),          // 33: merganser.v1.ScanReply
-	(*Counts)(nil),             // 34: merganser.v1.Counts
-	(*ScanItem)(nil),           // 35: merganser.v1.ScanItem
-	(*WatchRequest)(nil),       // 36: merganser.v1.WatchRequest
-	(*WatchReply)(nil),         // 37: merganser.v1.WatchReply
-	(*ChangesRequest)(nil),     // 38: merganser.v1.ChangesRequest
-	(*ChangesReply)(nil),       // 39: merganser.v1.ChangesReply
-	(*WriteReply)(nil),         // 40: merganser.v1.WriteReply
-	(*QueryAnswer)(nil),        // 41: merganser.v1.QueryAnswer
-	(*WriteMerge)(nil),         // 42: merganser.v1.WriteMerge
-	(*OutcomeRequest)(nil),     // 43: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 44: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 45: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 46: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 47: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 48: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 49: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 50: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 51: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 52: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 53: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 54: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 55: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 56: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 57: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 58: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 59: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 60: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 61: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 62: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 63: merganser.v1.Stale
-	(*Changed)(nil),            // 64: merganser.v1.Changed
-	(*DiskFull)(nil),           // 65: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 66: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 67: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 68: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 69: merganser.v1.ContextRequired
-	(*BaseNeeded)(nil),         // 70: merganser.v1.BaseNeeded
-	(*InvalidContext)(nil),     // 71: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 72: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 73: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 74: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 75: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 76: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 77: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 78: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 79: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 80: merganser.v1.Durability
+	(Uncertain_Cause)(0),       // 10: merganser.v1.Uncertain.Cause
+	(InvalidContext_Reason)(0), // 11: merganser.v1.InvalidContext.Reason
+	(Unresolved_Cause)(0),      // 12: merganser.v1.Unresolved.Cause
+	(*Moment)(nil),             // 13: merganser.v1.Moment
+	(*NowRequest)(nil),         // 14: merganser.v1.NowRequest
+	(*NowReply)(nil),           // 15: merganser.v1.NowReply
+	(*Quorum)(nil),             // 16: merganser.v1.Quorum
+	(*GetRequest)(nil),         // 17: merganser.v1.GetRequest
+	(*Dot)(nil),                // 18: merganser.v1.Dot
+	(*Stamp)(nil),              // 19: merganser.v1.Stamp
+	(*Sibling)(nil),            // 20: merganser.v1.Sibling
+	(*Receipt)(nil),            // 21: merganser.v1.Receipt
+	(*Resolution)(nil),         // 22: merganser.v1.Resolution
+	(*MergeReport)(nil),        // 23: merganser.v1.MergeReport
+	(*Acks)(nil),               // 24: merganser.v1.Acks
+	(*Thin)(nil),               // 25: merganser.v1.Thin
+	(*GetReply)(nil),           // 26: merganser.v1.GetReply
+	(*GetFrame)(nil),           // 27: merganser.v1.GetFrame
+	(*PutRequest)(nil),         // 28: merganser.v1.PutRequest
+	(*PatchRequest)(nil),       // 29: merganser.v1.PatchRequest
+	(*DeleteRequest)(nil),      // 30: merganser.v1.DeleteRequest
+	(*ApplyRequest)(nil),       // 31: merganser.v1.ApplyRequest
+	(*QueryRequest)(nil),       // 32: merganser.v1.QueryRequest
+	(*QueryReply)(nil),         // 33: merganser.v1.QueryReply
+	(*ScanRequest)(nil),        // 34: merganser.v1.ScanRequest
+	(*ScanReply)(nil),          // 35: merganser.v1.ScanReply
+	(*Counts)(nil),             // 36: merganser.v1.Counts
+	(*ScanItem)(nil),           // 37: merganser.v1.ScanItem
+	(*WatchRequest)(nil),       // 38: merganser.v1.WatchRequest
+	(*WatchReply)(nil),         // 39: merganser.v1.WatchReply
+	(*ChangesRequest)(nil),     // 40: merganser.v1.ChangesRequest
+	(*ChangesReply)(nil),       // 41: merganser.v1.ChangesReply
+	(*WriteReply)(nil),         // 42: merganser.v1.WriteReply
+	(*QueryAnswer)(nil),        // 43: merganser.v1.QueryAnswer
+	(*WriteMerge)(nil),         // 44: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),     // 45: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),       // 46: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),    // 47: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),      // 48: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),         // 49: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),  // 50: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),          // 51: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),    // 52: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),       // 53: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),    // 54: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),      // 55: merganser.v1.PipelineReply
+	(*Problem)(nil),            // 56: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),  // 57: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),          // 58: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),    // 59: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),       // 60: merganser.v1.MissingRight
+	(*Conflict)(nil),           // 61: merganser.v1.Conflict
+	(*LimitReached)(nil),       // 62: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),       // 63: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),       // 64: merganser.v1.OperandLimit
+	(*Stale)(nil),              // 65: merganser.v1.Stale
+	(*Changed)(nil),            // 66: merganser.v1.Changed
+	(*DiskFull)(nil),           // 67: merganser.v1.DiskFull
+	(*NotServing)(nil),         // 68: merganser.v1.NotServing
+	(*TooLarge)(nil),           // 69: merganser.v1.TooLarge
+	(*InvalidValue)(nil),       // 70: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),    // 71: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),         // 72: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),     // 73: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),    // 74: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),         // 75: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),          // 76: merganser.v1.KeyTooHot
+	(*Late)(nil),               // 77: merganser.v1.Late
+	(*InvalidArgument)(nil),    // 78: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),         // 79: merganser.v1.Unresolved
+	(*ClockSkew)(nil),          // 80: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),     // 81: merganser.v1.GetFrame.Chunk
+	(Durability)(0),            // 82: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
-	11,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
+	13,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
 	2,   // 1: merganser.v1.Quorum.level:type_name -> merganser.v1.Quorum.Level
 	3,   // 2: merganser.v1.Quorum.strictness:type_name -> merganser.v1.Quorum.Strictness
-	14,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
+	16,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
 	0,   // 4: merganser.v1.GetRequest.want:type_name -> merganser.v1.Want
-	16,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
-	17,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
-	19,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
-	16,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
+	18,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
+	19,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
+	21,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
+	18,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
 	4,   // 9: merganser.v1.Resolution.kind:type_name -> merganser.v1.Resolution.Kind
-	21,  // 10: merganser.v1.Resolution.report:type_name -> merganser.v1.MergeReport
-	23,  // 11: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
-	1,   // 12: merganser.v1.GetReply.state:type_name -> merganser.v1.State
-	18,  // 13: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
-	20,  // 14: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
-	22,  // 15: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
-	24,  // 16: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	79,  // 17: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
-	14,  // 18: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
-	11,  // 19: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
-	5,   // 20: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
-	14,  // 21: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
-	11,  // 22: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
-	14,  // 23: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
-	11,  // 24: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
-	14,  // 25: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
-	11,  // 26: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
-	14,  // 27: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
-	1,   // 28: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
-	22,  // 29: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
-	20,  // 30: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
-	6,   // 31: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
-	14,  // 32: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
-	35,  // 33: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
-	34,  // 34: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
-	24,  // 35: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	54,  // 36: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
-	14,  // 37: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
-	35,  // 38: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
-	35,  // 39: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
-	16,  // 40: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
-	22,  // 41: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	80,  // 42: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	42,  // 43: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
-	41,  // 44: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
-	1,   // 45: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
-	21,  // 46: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
-	16,  // 47: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	14,  // 48: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	7,   // 49: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	16,  // 50: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	22,  // 51: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	15,  // 52: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	47,  // 53: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	24,  // 54: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	54,  // 55: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	49,  // 56: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	26,  // 57: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	28,  // 58: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 59: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	51,  // 60: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	40,  // 61: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	54,  // 62: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	15,  // 63: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	26,  // 64: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	28,  // 65: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	29,  // 66: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	30,  // 67: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	32,  // 68: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	43,  // 69: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	24,  // 70: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	40,  // 71: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	31,  // 72: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	54,  // 73: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	33,  // 74: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	44,  // 75: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	55,  // 76: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	56,  // 77: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	61,  // 78: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	67,  // 79: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	68,  // 80: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	69,  // 81: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	71,  // 82: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	72,  // 83: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	73,  // 84: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	76,  // 85: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	77,  // 86: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	78,  // 87: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	74,  // 88: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	75,  // 89: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	57,  // 90: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	62,  // 91: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	63,  // 92: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	65,  // 93: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	66,  // 94: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	64,  // 95: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	70,  // 96: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
-	59,  // 97: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	60,  // 98: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	58,  // 99: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	8,   // 100: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	9,   // 101: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	16,  // 102: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	22,  // 103: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	16,  // 104: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	10,  // 105: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	12,  // 106: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	15,  // 107: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	15,  // 108: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	26,  // 109: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	27,  // 110: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
-	28,  // 111: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	29,  // 112: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	30,  // 113: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	32,  // 114: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	36,  // 115: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	38,  // 116: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
-	43,  // 117: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	45,  // 118: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	48,  // 119: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	52,  // 120: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	13,  // 121: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	24,  // 122: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	25,  // 123: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	40,  // 124: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	40,  // 125: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
-	40,  // 126: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	40,  // 127: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	31,  // 128: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	33,  // 129: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	37,  // 130: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	39,  // 131: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
-	44,  // 132: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	46,  // 133: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	50,  // 134: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	53,  // 135: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	121, // [121:136] is the sub-list for method output_type
-	106, // [106:121] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	23,  // 10: merganser.v1.Resolution.report:type_name -> merganser.v1.MergeReport
+	12,  // 11: merganser.v1.Resolution.cause:type_name -> merganser.v1.Unresolved.Cause
+	25,  // 12: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
+	1,   // 13: merganser.v1.GetReply.state:type_name -> merganser.v1.State
+	20,  // 14: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
+	22,  // 15: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
+	24,  // 16: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
+	26,  // 17: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
+	81,  // 18: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	16,  // 19: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
+	13,  // 20: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
+	5,   // 21: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
+	16,  // 22: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
+	13,  // 23: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
+	16,  // 24: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
+	13,  // 25: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
+	16,  // 26: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
+	13,  // 27: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
+	18,  // 28: merganser.v1.ApplyRequest.observed:type_name -> merganser.v1.Dot
+	16,  // 29: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
+	1,   // 30: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
+	24,  // 31: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
+	22,  // 32: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
+	6,   // 33: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
+	16,  // 34: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
+	37,  // 35: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
+	36,  // 36: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
+	26,  // 37: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
+	56,  // 38: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	16,  // 39: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
+	37,  // 40: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
+	37,  // 41: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
+	18,  // 42: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
+	24,  // 43: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
+	82,  // 44: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	44,  // 45: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	43,  // 46: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
+	1,   // 47: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
+	23,  // 48: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	18,  // 49: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	16,  // 50: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	7,   // 51: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	18,  // 52: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	24,  // 53: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	17,  // 54: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	49,  // 55: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	26,  // 56: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	56,  // 57: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	51,  // 58: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	28,  // 59: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	30,  // 60: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	31,  // 61: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	53,  // 62: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	42,  // 63: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	56,  // 64: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	17,  // 65: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	28,  // 66: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	30,  // 67: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	31,  // 68: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	32,  // 69: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	34,  // 70: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	45,  // 71: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	26,  // 72: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	42,  // 73: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	33,  // 74: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	56,  // 75: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	35,  // 76: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	46,  // 77: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	57,  // 78: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	58,  // 79: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	63,  // 80: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	69,  // 81: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	70,  // 82: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	71,  // 83: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	73,  // 84: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	74,  // 85: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	75,  // 86: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	78,  // 87: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	79,  // 88: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	80,  // 89: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	76,  // 90: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	77,  // 91: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	59,  // 92: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	64,  // 93: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	65,  // 94: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	67,  // 95: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	68,  // 96: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	66,  // 97: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	72,  // 98: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	61,  // 99: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	62,  // 100: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	60,  // 101: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	8,   // 102: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	9,   // 103: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	18,  // 104: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	24,  // 105: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	10,  // 106: merganser.v1.Uncertain.cause:type_name -> merganser.v1.Uncertain.Cause
+	18,  // 107: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	11,  // 108: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	12,  // 109: merganser.v1.Unresolved.cause:type_name -> merganser.v1.Unresolved.Cause
+	14,  // 110: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	17,  // 111: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	17,  // 112: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	28,  // 113: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	29,  // 114: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	30,  // 115: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	31,  // 116: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	32,  // 117: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	34,  // 118: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	38,  // 119: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	40,  // 120: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
+	45,  // 121: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	47,  // 122: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	50,  // 123: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	54,  // 124: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	15,  // 125: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	26,  // 126: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	27,  // 127: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	42,  // 128: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	42,  // 129: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	42,  // 130: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	42,  // 131: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	33,  // 132: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	35,  // 133: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	39,  // 134: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	41,  // 135: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
+	46,  // 136: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	48,  // 137: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	52,  // 138: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	55,  // 139: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	125, // [125:140] is the sub-list for method output_type
+	110, // [110:125] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -7523,7 +7741,7 @@ func file_merganser_v1_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
-			NumEnums:      11,
+			NumEnums:      13,
 			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   1,

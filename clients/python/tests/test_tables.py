@@ -29,7 +29,7 @@ def error_of(name):
     if row.get("detail", "future") != "future":
         detail = getattr(problem, row["detail"])
         detail.SetInParent()
-        for field in row.keys() & {"of_voters", "reason", "retry_after_ms"}:
+        for field in row.keys() & {"cause", "of_voters", "reason", "retry_after_ms"}:
             setattr(detail, field, row[field])
         if "dot" in row:
             detail.dot.counter = row["dot"]

@@ -88,6 +88,7 @@ def code_of(error: BaseException) -> str:
 
 def failure(error: Exception) -> Json:
     reply: Json = {"error": code_of(error), "message": f"{type(error).__name__}: {error}"}
+    reply["forgotten"] = isinstance(error, merganser.Uncertain) and error.forgotten
     if isinstance(error, merganser.Uncertain) and error.dot is not None:
         reply["dot"] = error.dot.counter
     return reply
@@ -285,6 +286,7 @@ class Driver:
                     decode(command["operation"]),
                     ttl=value_options(command)["ttl"],
                     extend_ttl=command.get("extend_ttl"),
+                    require_read_quorum=command.get("require_read_quorum"),
                     query=command.get("query"),
                     request_id=request_id_of(command),
                 )
@@ -293,6 +295,7 @@ class Driver:
                         "result": encode(reply.answer.result),
                         "expires_at_ms": reply.answer.expires_at_ms,
                     }
+                return {"missed_read_quorum": reply.missed_read_quorum}
             case "query":
                 return {"result": encode(await done(keyspace.query(key, decode(command["path"]))) or b"")}
             case "counter_add":

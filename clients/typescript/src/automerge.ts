@@ -4,11 +4,13 @@ import * as Automerge from "@automerge/automerge";
 import { wait } from "./abort.js";
 import { beginsWithDocument, OPERATION_BYTES_MAX, pieces } from "./automerge-chunks.js";
 import { AbortError, InvalidArgument, InvalidValue, Late, MerganserError, Uncertain, Unresolved } from "./errors.js";
+import { Problem, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
 import { type Key, refuseRequestId, VALUE_BYTES_MAX } from "./input.js";
 import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions, ReadOptions, WriteOptions } from "./options.js";
 import type { QueryResult } from "./results.js";
+import { causeOf } from "./retry.js";
 
 type Options = QueryOptions & WriteOptions;
 type Sent = "document" | "changes" | "nothing";
@@ -18,8 +20,6 @@ const SLOW_TIMEOUT_MS = 60_000;
 const PAUSE_MS = 250;
 /** Beyond this many bytes of changes, the whole document is sent, which is compressed and so usually smaller. */
 const CHANGES_BYTES_MAX = 512 << 10;
-/** What a node says of a put that it has stored, and will merge once it is validated. */
-const NOT_VALIDATED = "not validated yet";
 
 /** The state of the cluster's copy when a sync begins. */
 interface Status extends Pick<QueryResult, "context" | "unresolved"> {
@@ -110,7 +110,7 @@ export class AutomergeRemote {
     try {
       reply = await this.#query(this.#isOldModule ? "?heads" : "?status", options);
     } catch (error) {
-      if (this.#isOldModule || !isUnresolved(error, "the questions are")) throw error;
+      if (this.#isOldModule || !isUnknownQuery(error)) throw error;
       this.#isOldModule = true;
       return this.#status(options);
     }
@@ -173,9 +173,14 @@ export class AutomergeRemote {
     // A put may be acknowledged before it is validated or merged, and yet be quarantined.
     const { context } = await this.#keyspace.join(this.#key, chunks, options);
     await patiently(slowly(options), async (options) => {
-      const { unresolved } = await this.#keyspace.query(this.#key, "?heads", { ...options, atLeast: context });
+      const { unresolved, isPending } = await this.#keyspace.query(this.#key, "?heads", {
+        ...options,
+        atLeast: context,
+      });
       if (unresolved === undefined || unresolved === remote.unresolved) return;
-      throw unresolved.includes(NOT_VALIDATED) ? new Unresolved(unresolved) : new InvalidValue(unresolved);
+      if (!isPending) throw new InvalidValue(unresolved);
+      const problem = Problem.create({ unresolved: { reason: unresolved, cause: Unresolved_Cause.CAUSE_PENDING } });
+      throw new Unresolved(unresolved, { problem });
     });
   }
 
@@ -207,10 +212,9 @@ async function patiently<T>(options: Options | undefined, request: (options?: Op
     try {
       return await request(current);
     } catch (error) {
-      const isLate = error instanceof Late || error instanceof Uncertain || isUnresolved(error, "no answer");
+      const isLate = error instanceof Late || error instanceof Uncertain || isPluginAtWork(error);
       const timeoutMs = Math.floor(deadline - performance.now()) - PAUSE_MS;
-      if (!(isLate || isUnresolved(error, NOT_VALIDATED)) || timeoutMs < PAUSE_MS || options?.signal?.aborted)
-        throw error;
+      if (!isLate || timeoutMs < PAUSE_MS || options?.signal?.aborted) throw error;
       await wait(PAUSE_MS, options?.signal);
       current = slowly({ ...options, timeoutMs });
     }
@@ -221,8 +225,16 @@ function isTooLarge(error: unknown): boolean {
   return error instanceof InvalidValue && error.problem?.invalidValue?.kind === "too-large";
 }
 
-function isUnresolved(error: unknown, reason: string): boolean {
-  return error instanceof Unresolved && error.message.includes(reason);
+function isPluginAtWork(error: unknown): boolean {
+  const cause = error instanceof Unresolved ? causeOf(error.problem?.unresolved) : undefined;
+  return cause === Unresolved_Cause.CAUSE_TIMED_OUT || cause === Unresolved_Cause.CAUSE_PENDING;
+}
+
+/** Returns whether the module does not know a query. Nodes before release 0.1.3 say that only in the text. */
+function isUnknownQuery(error: unknown): boolean {
+  if (error instanceof InvalidArgument) return error.problem?.invalidArgument?.field === "path";
+  const detail = error instanceof Unresolved ? error.problem?.unresolved : undefined;
+  return detail?.cause === Unresolved_Cause.CAUSE_UNSPECIFIED && detail.reason.includes("the questions are");
 }
 
 function isHeads(value: unknown): value is Automerge.Heads {

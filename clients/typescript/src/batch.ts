@@ -25,7 +25,10 @@ export type BatchWrite =
   | ({ put: Key; value: Bytes } & PutBasis & ValueOptions)
   | ({ join: Key; value: Bytes } & Pick<PutOptions, "ttlMs" | "contentType">)
   | ({ delete: Key } & DeleteBasis)
-  | ({ apply: Key; operation: Bytes } & Pick<ApplyOptions, "context" | "ttlMs" | "extendTtl" | "query">);
+  | ({ apply: Key; operation: Bytes } & Pick<
+      ApplyOptions,
+      "context" | "ttlMs" | "extendTtl" | "query" | "requireReadQuorum" | "observed"
+    >);
 
 /** A write of a batch whose id the caller may choose. */
 export type BatchWriteWithId = BatchWrite & Pick<PutOptions, "requestId">;
@@ -76,7 +79,7 @@ function writeOf(store: Store, item: BatchWriteWithId, options: PutOptions): req
   if ("put" in item) return requests.put(store.target(toKey(item.put), item), item.value, merged);
   if ("join" in item) return requests.put(store.target(toKey(item.join), item), item.value, merged);
   if ("delete" in item) return requests.remove(store.target(toKey(item.delete), item), merged);
-  return requests.apply(store.target(toKey(item.apply), item), item.operation, merged);
+  return store.applyRequest(toKey(item.apply), item.operation, merged);
 }
 
 /** Estimates the size of a message with these fields, generously. */

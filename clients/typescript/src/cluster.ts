@@ -8,6 +8,7 @@ import { typed } from "./failures.js";
 import type { TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { timeout, toRequestId } from "./input.js";
 import type { Attempt, Link } from "./link.js";
+import { Observed } from "./observed.js";
 import type { CallOptions } from "./options.js";
 import { isPluginTimeout, mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 import { type Placed, Router } from "./routing.js";
@@ -50,6 +51,7 @@ export interface Request<T> {
 }
 
 export class Cluster {
+  readonly observed = new Observed();
   readonly limits: Limits;
   readonly #nodes: Nodes;
   readonly #router: Router | undefined;

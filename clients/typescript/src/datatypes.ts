@@ -2,11 +2,12 @@
 
 import type { Entry } from "./entry.js";
 import { InvalidArgument, InvalidValue, ServerError } from "./errors.js";
-import { State } from "./generated/merganser/v1/kv.js";
+import { type Dot, State } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
 import { keepNumbers } from "./numbers.js";
+import { latest } from "./observed.js";
 import type { ApplyOptions, DocumentUpdateOptions, PutOptions, QueryOptions } from "./options.js";
 import type { Written } from "./results.js";
 import { type Round, update } from "./update.js";
@@ -14,13 +15,19 @@ import { type Round, update } from "./update.js";
 const isInteger = (answer: unknown): boolean => typeof answer === "bigint" || Number.isInteger(answer);
 
 abstract class Handle {
+  /** The dots of this handle's operations. The client remembers them too, but only for its most recent keys. */
+  #dots: Dot[] = [];
+
   constructor(
     protected readonly keyspace: Keyspace,
     protected readonly key: Key,
   ) {}
 
   protected async applyJson(operation: object, options: ApplyOptions | undefined): Promise<Written> {
-    return this.keyspace.apply(this.key, stringifyJson(operation), options);
+    const observed = [...this.#dots, ...(options?.observed ?? [])];
+    const written = await this.keyspace.apply(this.key, stringifyJson(operation), { ...options, observed });
+    if (written.dot) this.#dots = latest([...this.#dots, written.dot]);
+    return written;
   }
 
   /** Returns the answer to a query, or `empty` for a missing key. `is` tells whether it has the right type. */
@@ -147,7 +154,14 @@ export class JsonDocument<T = Json> extends Handle {
       document = await edit(entry.json() as T | undefined);
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
-    const { merge } = await update(this.keyspace, this.key, decide, options, "application/json");
+    const mayDropCondition = options?.ifUnchanged === undefined;
+    const { merge } = await update(
+      this.keyspace,
+      this.key,
+      decide,
+      { ...options, mayDropCondition },
+      "application/json",
+    );
     if (merge) options?.onMerge?.(merge);
     return document as T;
   }

@@ -1,6 +1,6 @@
 // The errors of the client. Only `Uncertain` and `UncertainChange` mean that a write may have taken effect.
 
-import type { Dot, Problem } from "./generated/merganser/v1/kv.js";
+import { type Dot, type Problem, Uncertain_Cause } from "./generated/merganser/v1/kv.js";
 import type { CallOptions, ReadOptions } from "./options.js";
 import type { Outcome, Written } from "./results.js";
 
@@ -54,6 +54,11 @@ export class Uncertain extends MerganserError {
     super(message, options);
     this.dot = options.problem?.uncertain?.dot;
     this.#pending = options.pending;
+  }
+
+  /** Whether the key no longer shows if the write took effect. No retry can find out, so read the key instead. */
+  get isForgotten(): boolean {
+    return this.problem?.uncertain?.cause === Uncertain_Cause.CAUSE_FORGOTTEN;
   }
 
   /** The id with which any process can look the write up; see `Keyspace.outcome`. */

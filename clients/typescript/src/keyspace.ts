@@ -141,7 +141,7 @@ export class Keyspace {
   async apply(key: Key, operation: Bytes, options?: option.ApplyOptions): Promise<Written> {
     const store = this.#store;
     const all = store.options(options);
-    return store.write(requests.apply(store.target(toKey(key), all), operation, all), all);
+    return store.write(store.applyRequest(toKey(key), operation, all), all);
   }
 
   /** Queries a replicated type through its plugin. The empty path selects the whole state. */

@@ -1,6 +1,6 @@
 // The options of the client and of its calls.
 
-import type { WriteMerge } from "./generated/merganser/v1/kv.js";
+import type { Dot, WriteMerge } from "./generated/merganser/v1/kv.js";
 import type { Bytes } from "./input.js";
 
 /** The PEM files of a TLS client, each as a path or as its contents in a `Uint8Array`. */
@@ -52,6 +52,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** The caller's span, in the W3C Trace Context format. An invalid one is ignored. */
   traceparent?: string;
+  /** @internal A put goes on without its condition when R primaries cannot check it. */
+  mayDropCondition?: boolean;
   /** @internal One attempt may take all the time, because the node is expected to work that long. */
   isSlow?: boolean;
 }
@@ -136,6 +138,16 @@ export interface ApplyOptions extends WriteOptions {
   /** Makes an existing value, too, live for at least the TTL from now. */
   extendTtl?: boolean;
   /**
+   * Fails with `NotEnoughReplicas` unless R primaries can be read first. Otherwise the result has `missedReadQuorum`,
+   * and a removal may have left earlier additions of other clients.
+   */
+  requireReadQuorum?: boolean;
+  /**
+   * The dots of earlier operations on this key. A removal takes what they added, even at a node that has yet to
+   * receive them. The client adds those of its own operations.
+   */
+  observed?: readonly Dot[];
+  /**
    * A query of the state right after the operation, whose result is in `Written.answer`. If it fails, the operation
    * has no effect.
    */
@@ -143,7 +155,7 @@ export interface ApplyOptions extends WriteOptions {
 }
 
 /** The defaults for all calls through one `Keyspace`. */
-export type KeyspaceOptions = ReadOptions & PutOptions & Pick<ApplyOptions, "extendTtl">;
+export type KeyspaceOptions = ReadOptions & PutOptions & Pick<ApplyOptions, "extendTtl" | "requireReadQuorum">;
 
 /** What a delete is based on. */
 export type DeleteBasis =

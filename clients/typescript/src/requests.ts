@@ -126,6 +126,12 @@ export function withoutBase(write: Write): Write {
   return write;
 }
 
+/** Keeps what a put replaces. An atomic key always has a context, and still takes that for a condition. */
+export function dropCondition(put: wire.PutRequest): void {
+  if (put.ifAbsent) [put.ifAbsent, put.blind] = [false, true];
+  else if (put.ifUnchangedSince.length > 0) [put.context, put.ifUnchangedSince] = [put.ifUnchangedSince, EMPTY];
+}
+
 export function remove(target: Target, options: WriteOptions & Basis): Write {
   checkBasis(options);
   const request: wire.DeleteRequest = {
@@ -141,20 +147,24 @@ export function remove(target: Target, options: WriteOptions & Basis): Write {
   return { delete: request };
 }
 
-export function apply(target: Target, operation: Bytes, options: ApplyOptions): Write {
+export function apply(target: Target, operation: Bytes, options: ApplyOptions, observed: wire.Dot[]): Write {
   const request: wire.ApplyRequest = {
     keyspace: target.keyspace,
     key: target.key,
     sortKey: target.sortKey,
     requestId: target.requestId,
+    mayBeRetry: target.mayBeRetry,
     op: toValue("the operation", operation),
     ttlMs: options.ttlMs === undefined ? undefined : duration("ttlMs", options.ttlMs),
     extendTtl: options.extendTtl === true,
     query: optionalQuery(options.query),
+    requireReadQuorum: options.requireReadQuorum === true,
+    observed,
     context: orEmpty("the context", options.context),
     write: quorum(options.write, options.strict),
     timeoutMs: 0,
     until: undefined,
+    retryOfMsAgo: 0n,
   };
   return { apply: request };
 }
@@ -190,5 +200,5 @@ export function timed(write: Write, until: wire.Moment, timeoutMs: number, retry
   if ("put" in write) return { put: { ...write.put, until, timeoutMs, retryOfMsAgo } };
   if ("delete" in write) return { delete: { ...write.delete, until, timeoutMs, retryOfMsAgo } };
   if ("patch" in write) return { patch: { ...write.patch, until, timeoutMs, retryOfMsAgo } };
-  return { apply: { ...write.apply, until, timeoutMs } };
+  return { apply: { ...write.apply, until, timeoutMs, retryOfMsAgo } };
 }

@@ -27,6 +27,8 @@ export interface QueryResult extends Pick<wire.QueryReply, "context" | "acks"> {
   result: Buffer | undefined;
   /** Why some operands of the key are not part of the answer, if any are not. */
   unresolved: string | undefined;
+  /** True if some of those operands only wait to be validated, so that a later query may include them. */
+  isPending?: boolean;
 }
 
 /** The result of one item of a batch or a page, which fails independently of the others. */

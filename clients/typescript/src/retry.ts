@@ -2,12 +2,13 @@
 
 import { type MerganserError, Unavailable, Uncertain } from "./errors.js";
 import { isInternal } from "./failures.js";
-import { Problem_Effect, Problem_Retry } from "./generated/merganser/v1/kv.js";
+import { Problem_Effect, Problem_Retry, type Unresolved, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
 
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 1000;
-/** The reason that a node gives if a request's time ran out while the plugin was at work. */
-export const PLUGIN_TIMED_OUT = "no answer before the request's deadline";
+/** The reasons by which nodes before release 0.1.4 report these causes. */
+const RELEASED_TIMEOUT_REASON = "no answer before the request's deadline";
+const RELEASED_PENDING_REASON = /not validated yet|no answer in time/;
 /** With less time left, the attempt that the plugin outlasted already had about all of it. */
 const SLOW_ATTEMPT_MIN_MS = 1000;
 
@@ -45,7 +46,7 @@ function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pa
   switch (error.code) {
     // The same node recognizes the request id.
     case "uncertain":
-      return { node, afterMs: pauseMs };
+      return error instanceof Uncertain && error.isForgotten ? undefined : { node, afterMs: pauseMs };
     // Another node may be healthy, so do not back off until each has been tried.
     case "unavailable":
     case "late":
@@ -75,7 +76,14 @@ function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pa
 
 /** Returns whether an attempt ran out of time while the plugin was at work. The next gets all the remaining time. */
 export function isPluginTimeout(error: MerganserError): boolean {
-  return error.problem?.unresolved?.reason === PLUGIN_TIMED_OUT;
+  return causeOf(error.problem?.unresolved) === Unresolved_Cause.CAUSE_TIMED_OUT;
+}
+
+/** Returns why a plugin gave no result, from the detail of an error or from the resolution of a read. */
+export function causeOf(failure: Unresolved | undefined): Unresolved_Cause | undefined {
+  if (failure?.cause !== Unresolved_Cause.CAUSE_UNSPECIFIED) return failure?.cause;
+  if (failure.reason === RELEASED_TIMEOUT_REASON) return Unresolved_Cause.CAUSE_TIMED_OUT;
+  return RELEASED_PENDING_REASON.test(failure.reason) ? Unresolved_Cause.CAUSE_PENDING : undefined;
 }
 
 /** Returns whether another attempt may have a different result. */
@@ -106,6 +114,10 @@ export class WriteAttempts {
   outcome(last: MerganserError): MerganserError {
     const unknown = this.#unknown;
     if (!unknown || last.problem?.changed?.conclusive) return last;
+    if (last instanceof Uncertain && last.isForgotten && last.problem?.uncertain) {
+      const uncertain = { ...last.problem.uncertain, dot: unknown.problem?.uncertain?.dot };
+      return new Uncertain(last.message, { problem: { ...last.problem, uncertain }, cause: last });
+    }
     const message =
       unknown instanceof Uncertain ? unknown.message : `the write may or may not take effect: ${unknown.message}`;
     return new Uncertain(message, { problem: unknown.problem, cause: last });

@@ -2,17 +2,39 @@
 
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
-import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
+import { BaseNeeded, NotEnoughReplicas, type PendingWrite, ServerError, Uncertain } from "./errors.js";
 import { fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
-import type { CallOptions, GetOptions, KeyspaceOptions, QueryOptions, ReadOptions, WriteOptions } from "./options.js";
-import { quorum, replacedBy, type Target, targetOf, timed, withoutBase, type Write } from "./requests.js";
+import { latest } from "./observed.js";
+import type {
+  ApplyOptions,
+  CallOptions,
+  GetOptions,
+  KeyspaceOptions,
+  QueryOptions,
+  ReadOptions,
+  WriteOptions,
+} from "./options.js";
+import {
+  apply,
+  dropCondition,
+  quorum,
+  replacedBy,
+  type Target,
+  targetOf,
+  timed,
+  withoutBase,
+  type Write,
+} from "./requests.js";
 import { type Outcome, type QueryResult, toWritten, type Written } from "./results.js";
-import { mayHaveApplied, PLUGIN_TIMED_OUT } from "./retry.js";
+import { causeOf, mayHaveApplied } from "./retry.js";
 import type { Placed } from "./routing.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
+
+/** One attempt that finds too few primaries may have met a partitioned node. After this many, they are down. */
+const CONDITION_ATTEMPTS = 2;
 
 /** Identifies a write for a lookup. */
 export type WriteId = { requestId: Uint8Array } | { dot: wire.Dot };
@@ -51,6 +73,11 @@ export class Store {
     return { keyspace: this.name, key, sortKey, requestId: this.cluster.requestId(requestId), mayBeRetry };
   }
 
+  applyRequest(parts: KeyParts, operation: Bytes, options: ApplyOptions): Write {
+    const observed = latest([...(options.observed ?? []), ...this.cluster.observed.dots(this.name, parts)]);
+    return apply(this.target(parts, options), operation, options, observed);
+  }
+
   /** Makes a call that changes nothing. */
   read<Request extends Placed & { timeoutMs: number }, Reply>(
     method: Method<Request, Reply>,
@@ -86,9 +113,9 @@ export class Store {
     let unmerged: wire.GetReply | undefined;
     const send = async (link: Link, attempt: Attempt): Promise<wire.GetReply> => {
       const reply = await link.get(request, attempt);
-      if (reply.resolution?.reason !== PLUGIN_TIMED_OUT) return reply;
+      if (causeOf(reply.resolution) !== wire.Unresolved_Cause.CAUSE_TIMED_OUT) return reply;
       unmerged = reply;
-      throw fromProblem(wire.Problem.create({ unresolved: { reason: PLUGIN_TIMED_OUT } }));
+      throw fromProblem(wire.Problem.create({ unresolved: { cause: wire.Unresolved_Cause.CAUSE_TIMED_OUT } }));
     };
     try {
       return await this.cluster.run({ kind: "read", limits, failed, target: request, send });
@@ -129,7 +156,8 @@ export class Store {
     this.#recordRead(request, reply);
     const { state, result, context, acks, resolution } = reply;
     const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
-    return { result: state === wire.State.STATE_FOUND ? result : undefined, context, acks, unresolved };
+    const answer = { result: state === wire.State.STATE_FOUND ? result : undefined, context, acks, unresolved };
+    return causeOf(resolution) === wire.Unresolved_Cause.CAUSE_PENDING ? { ...answer, isPending: true } : answer;
   }
 
   #atLeast(parts: KeyParts, { atLeast }: QueryOptions): Buffer[] {
@@ -156,9 +184,13 @@ export class Store {
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
     const { earlier, failed, onWritten, firstSent = performance.now() } = sending;
+    let isUncertain = earlier !== undefined || (failed !== undefined && mayHaveApplied(failed.error));
+    let lackedReplicas = 0;
     const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
       link.write(attempt, (until, timeoutMs) => {
-        const ago = isRetry || earlier ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
+        // A key remembers a limited number of marked operations, so only one that may have been applied is marked.
+        const isMarked = isUncertain || (isRetry && !("apply" in write));
+        const ago = isMarked ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
         const item = timed(message, until, timeoutMs, ago);
         if ("put" in item) return link.call(wire.KvService.put, item.put, attempt);
         if ("delete" in item) return link.call(wire.KvService.delete, item.delete, attempt);
@@ -172,8 +204,13 @@ export class Store {
           return await call(message, link, attempt, isRetry);
         } catch (error) {
           if (error instanceof BaseNeeded && message !== write) continue;
-          // A retry could overlap with this attempt.
-          if ("put" in write && mayHaveApplied(typed(error))) write.put.refuseOverlap = false;
+          isUncertain ||= mayHaveApplied(typed(error));
+          if (error instanceof NotEnoughReplicas) lackedReplicas++;
+          if ("put" in write) {
+            // A retry could overlap with an earlier attempt.
+            if (isUncertain) write.put.refuseOverlap = false;
+            if (options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) dropCondition(write.put);
+          }
           throw error;
         }
       }
@@ -193,6 +230,7 @@ export class Store {
   }
 
   recordWrite(write: Write, reply: wire.WriteReply): Written {
+    if ("apply" in write && reply.dot) this.cluster.observed.record(this.name, write.apply, reply.dot);
     this.session?.record(targetOf(write), [replacedBy(write)], reply.context);
     return toWritten(reply);
   }

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import { AutomergeRemote } from "../src/automerge.js";
-import { Resolution, Resolution_Kind, Sibling } from "../src/generated/merganser/v1/kv.js";
+import { Resolution, Resolution_Kind, Sibling, Unresolved_Cause } from "../src/generated/merganser/v1/kv.js";
 import { DiskFull, InvalidArgument, InvalidValue } from "../src/index.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 
@@ -51,7 +51,7 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
       if (String(path) === "?heads") return answer(JSON.stringify(heads));
       if (String(path) === "?problems") return answer(JSON.stringify({ aside: node.aside }));
       if (String(path) === "?status") {
-        if (isOldModule) return unresolved("malformed: the questions are ?heads, ?since=HASH,HASH and ?problems");
+        if (isOldModule) return failure({ invalidArgument: { field: "path" } });
         return answer(JSON.stringify({ heads, fold: node.isFoldDue }));
       }
       const known = (String(path).match(/[0-9a-f]{64}/g) ?? []).filter((head) => Automerge.hasHeads(node.doc, [head]));
@@ -149,7 +149,11 @@ test("a sync outlasts a slow plugin, and folds when asked", async (t) => {
   const { node, one } = await start(t);
   node.doc = set(node.doc, "tea");
   node.isFoldDue = true;
-  node.replies = [unresolved("no answer before the request's deadline"), unresolved("a:1 (not validated yet)")];
+  node.replies = [
+    unresolved("no answer before the request's deadline"),
+    unresolved("a:1 (not validated yet)"),
+    failure({ unresolved: { cause: Unresolved_Cause.CAUSE_PENDING } }),
+  ];
   assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
   assert.deepEqual(node.writes, ["fold"]);
   node.isFull = true;

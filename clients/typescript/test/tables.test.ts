@@ -21,6 +21,7 @@ function errorOf(name: string): MerganserError {
   if (row.code === undefined) return new Unavailable("refused", false);
   const detail = {
     ofVoters: row.of_voters,
+    cause: row.cause,
     retryAfterMs: row.retry_after_ms,
     dot: row.dot && { counter: BigInt(row.dot) },
     reason: row.reason ?? (row.unknown_seal && wire.InvalidContext_Reason.REASON_UNKNOWN_SEAL),

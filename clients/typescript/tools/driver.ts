@@ -49,6 +49,7 @@ interface Command {
   value: Data;
   ttl_ms?: number;
   extend_ttl?: boolean;
+  require_read_quorum?: boolean;
   query?: string;
   content_type?: string;
   append: Data;
@@ -251,9 +252,17 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
       return keyspace.update(key, append, options).then(nothing);
     }
     case "apply": {
-      const given = { requestId, ttlMs: command.ttl_ms, extendTtl: command.extend_ttl, query: command.query };
-      const { answer } = await keyspace.apply(key, decode(command.operation), given);
-      return answer ? { result: encode(answer.result), expires_at_ms: answer.expiresAtMs } : {};
+      const given = {
+        requestId,
+        ttlMs: command.ttl_ms,
+        extendTtl: command.extend_ttl,
+        query: command.query,
+        requireReadQuorum: command.require_read_quorum,
+      };
+      const { answer, missedReadQuorum } = await keyspace.apply(key, decode(command.operation), given);
+      return answer
+        ? { result: encode(answer.result), expires_at_ms: answer.expiresAtMs }
+        : { missed_read_quorum: missedReadQuorum };
     }
     case "query":
       return { result: encode((await keyspace.query(key, decode(command.path))).result ?? Buffer.alloc(0)) };
@@ -436,7 +445,8 @@ for await (const line of createInterface({ input: process.stdin })) {
   } catch (error) {
     if (error instanceof Uncertain) uncertain = error;
     const dot = error instanceof Uncertain ? error.dot?.counter : undefined;
-    console.log(stringifyJson({ error: codeOf(error), message: String(error), dot }));
+    const forgotten = error instanceof Uncertain && error.isForgotten;
+    console.log(stringifyJson({ error: codeOf(error), message: String(error), dot, forgotten }));
   }
 }
 db?.close();

@@ -39,7 +39,9 @@ pub(super) async fn forgotten_retry(cell: &mut Cell<'_>) -> Result<()> {
         cell.stored().await?.put("{}").await?;
     }
     same!(cell.driver.code(create).await?, "ok");
-    same!(cell.driver.code(swap).await?, "uncertain");
+    let reply = cell.driver.send(&swap).await?;
+    same!(reply["error"], "uncertain");
+    same!(reply["forgotten"], true);
     same!(cell.values().await?, json!(["{}"]));
     Ok(())
 }

@@ -52,6 +52,7 @@ pub(crate) const TABLE: &[Row] = table! {
     versions::expiry => REGISTERS,
     versions::lattice_refusals => &[Lattice],
     replicated_types::answers => &[Lattice],
+    replicated_types::read_quorum => &[Lattice],
     replicated_types::bad_query => &[Lattice],
     replicated_types::expiry => &[Lattice],
     replicated_types::extension => &[Lattice],

@@ -94,3 +94,10 @@ pub(super) async fn query_without_a_type(cell: &mut Cell<'_>) -> Result<()> {
     same!(cell.driver.code(cell.key.op("scan", json!({"query": ""}))).await?, "invalid_argument");
     Ok(())
 }
+
+/// `partitions` has the operations that miss their quorum.
+pub(super) async fn read_quorum(cell: &mut Cell<'_>) -> Result<()> {
+    let key = cell.key.with(json!({"require_read_quorum": true}));
+    same!(cell.driver.ok(key.apply("reset")).await?["missed_read_quorum"], false);
+    Ok(())
+}

@@ -16,8 +16,18 @@ use tokio::{
 };
 
 /// The fields of a command that are flags of the same name.
-const FLAGS: [&str; 9] =
-    ["query", "content_type", "expires_at_ms", "request_id", "read", "write", "prefix", "from", "to"];
+const FLAGS: [&str; 10] = [
+    "observed",
+    "query",
+    "content_type",
+    "expires_at_ms",
+    "request_id",
+    "read",
+    "write",
+    "prefix",
+    "from",
+    "to",
+];
 
 /// The exit status after a bad argument.
 const USAGE: i32 = 2;
@@ -60,6 +70,9 @@ impl Cli {
         }
         if let Some(sort_key) = command["sort_key"].as_str() {
             program.args(["--sort", sort_key]);
+        }
+        if command["require_read_quorum"] == true {
+            program.arg("--require-read-quorum");
         }
         if command["extend_ttl"] == true {
             program.arg("--extend-ttl");
@@ -112,7 +125,12 @@ impl Cli {
             "query" => json!({"result": bytes(&printed["result"])}),
             "apply" => {
                 let answer = &printed["answer"];
-                json!({"result": bytes(&answer["result"]), "expires_at_ms": answer["expires_at_ms"]})
+                json!({
+                    "result": bytes(&answer["result"]),
+                    "expires_at_ms": answer["expires_at_ms"],
+                    "missed_read_quorum": printed["missed_read_quorum"],
+                    "observed": printed["dot"],
+                })
             }
             "scan" => {
                 let items = list(&printed["items"]).iter().map(|item| json!({"values": values(item)}));
@@ -199,5 +217,6 @@ fn values(entry: &Value) -> Vec<Value> {
 }
 
 fn failure(printed: &Value) -> Value {
-    json!({"error": printed["error"]["code"], "message": printed["error"]["message"]})
+    let error = &printed["error"];
+    json!({"error": error["code"], "message": error["message"], "forgotten": error["forgotten"]})
 }

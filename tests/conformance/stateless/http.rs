@@ -9,7 +9,9 @@ use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 16] = [
+const PARAMETERS: [&str; 18] = [
+    "observed",
+    "require_read_quorum",
     "query",
     "extend_ttl",
     "sort_key",
@@ -170,7 +172,12 @@ impl Http {
         }
         Ok(match body["problem"].as_str() {
             None if op == "apply" => {
-                json!({"ok": {"result": body["answer"]["result"], "expires_at_ms": body["answer"]["expires_at_ms"]}})
+                json!({"ok": {
+                    "result": body["answer"]["result"],
+                    "expires_at_ms": body["answer"]["expires_at_ms"],
+                    "missed_read_quorum": body["missed_read_quorum"],
+                    "observed": format!("{}:{}", text(&body["dot"]["actor"]), body["dot"]["counter"]),
+                }})
             }
             None | Some("key_not_found") => {
                 json!({"ok": {"values": values(&body), "siblings": body["siblings"], "revision": body["revision"]}})
@@ -302,5 +309,6 @@ fn values(reply: &Value) -> Vec<Value> {
 }
 
 fn failure(problem: &Value) -> Value {
-    json!({"error": problem["problem"], "message": problem["detail"]})
+    let forgotten = problem["uncertain"]["cause"] == "forgotten";
+    json!({"error": problem["problem"], "message": problem["detail"], "forgotten": forgotten})
 }

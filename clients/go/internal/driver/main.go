@@ -67,6 +67,7 @@ type command struct {
 	IfUnchanged      *bool   `json:"if_unchanged"`
 	AbandonMs        int64   `json:"abandon_ms"`
 	ExtendTTL        bool    `json:"extend_ttl"`
+	RequireQuorum    bool    `json:"require_read_quorum"`
 	Query            *string `json:"query"`
 	TTLMs            *int64  `json:"ttl_ms"`
 	TimeoutMs        int64   `json:"timeout_ms"`
@@ -105,7 +106,7 @@ func main() {
 		if err := d.perform(context.Background(), &c, result); err != nil {
 			reply = failure(err)
 			if uncertain, ok := errors.AsType[*merganser.UncertainError](err); ok {
-				d.uncertain = uncertain
+				d.uncertain, reply["forgotten"] = uncertain, uncertain.Forgotten()
 			}
 		}
 		if err := output.Encode(reply); err != nil {

@@ -101,6 +101,7 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		})
 	case "apply":
 		written, err := keys.Apply(ctx, key, []byte(c.Operation))
+		out["missed_read_quorum"] = written.GetMissedReadQuorum()
 		if answer := written.GetAnswer(); answer != nil {
 			out["result"], out["expires_at_ms"] = blob(answer.GetResult()), answer.GetExpiresAtMs()
 		}
@@ -307,6 +308,7 @@ func (d *driver) keyspace(c *command) *merganser.Keyspace {
 	if c.Query != nil {
 		keys = keys.WithQuery([]byte(*c.Query))
 	}
+	keys = keys.WithRequireReadQuorum(c.RequireQuorum)
 	return keys.WithExtendTTL(c.ExtendTTL).WithRead(quorums[c.Read]).WithWrite(quorums[c.Write]).WithContentType(c.ContentType)
 }
 

@@ -14,8 +14,8 @@ from merganser import errors
 from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
-from merganser._node import BatchableRequest, Node, timeout_ms
-from merganser._retry import attempt_limit, most_informative, write_outcome
+from merganser._node import BatchableRequest, Node, note_unknown_effect, timeout_ms
+from merganser._retry import attempt_limit, may_have_had_effect, most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser._transport import Method
@@ -68,6 +68,8 @@ class Apply:
     ttl: Duration | None = None
     extend_ttl: bool | None = None
     query: Data | None = None
+    require_read_quorum: bool | None = None
+    observed: Sequence[kv.Dot] = ()
     request_id: bytes | None = None
 
 
@@ -125,6 +127,9 @@ async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteRep
 
     async def send(node: Node, items: list[_Item[BatchableRequest]], limit: float) -> Outcomes:
         first_sent = items[0].first_sent if items[0].failures else None
+        for item in items:
+            if any(may_have_had_effect(failure) for failure in item.failures):
+                note_unknown_effect(item.request)
         limit = await node.stamp([item.request for item in items], monotonic() + limit, first_sent)
         batch = kv.BatchWriteRequest(items=[_write_item(item.request) for item in items])
         return (await node.transport.call(_BATCH_WRITE, batch, limit)).items

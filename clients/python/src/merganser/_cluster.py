@@ -13,7 +13,8 @@ from typing import TypeVar
 
 from merganser import errors
 from merganser._datacenter import Nodes
-from merganser._node import Node, ReadRequest, WriteRequest
+from merganser._node import Node, ReadRequest, WriteRequest, note_unknown_effect
+from merganser._observed import Observed
 from merganser._retry import (
     Step,
     attempt_limit,
@@ -34,6 +35,8 @@ _FAILING_FOR = 5
 _SILENT_AFTER = 0.05
 # The part of its time that a request may spend on fetching the ring.
 _RING_SHARE = 0.1
+# One attempt that finds too few primaries may have met a partitioned node. After this many, they are down.
+_CONDITION_ATTEMPTS = 2
 # The global generator would disturb an application that seeds it, and would be the same in forked workers.
 jitter = random.SystemRandom().random
 
@@ -69,6 +72,7 @@ class Cluster:
     def __init__(self, settings: Settings, *, blocking: bool) -> None:
         self.settings = settings
         self.blocking = blocking
+        self.observed = Observed()
         self._lock = threading.Lock()
         self._state: _Process | None = None
         self._ids = _RequestIds()
@@ -137,17 +141,26 @@ class Cluster:
         """Sends a request that changes nothing. With `request`, it prefers the primaries of its key."""
         return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative, request)
 
-    def write(self, request: WriteRequest, timeout: float, first_sent: float | None) -> Awaitable[WriteReply]:
+    def write(
+        self, request: WriteRequest, timeout: float, first_sent: float | None, *, may_drop_condition: bool
+    ) -> Awaitable[WriteReply]:
         """Sends a write. `first_sent` is set if an earlier call has sent it."""
+        lacked_replicas = 0
+        if first_sent is not None:
+            note_unknown_effect(request)
 
         async def attempt(node: Node, limit: float) -> WriteReply:
-            nonlocal first_sent
+            nonlocal first_sent, lacked_replicas
             earlier, first_sent = first_sent, first_sent or monotonic()
             try:
                 return await node.write(request, limit, earlier)
             except errors.Error as error:
-                if isinstance(request, PutRequest) and may_have_had_effect(error):
-                    request.refuse_overlap = False  # A retry could overlap with this attempt.
+                if may_have_had_effect(error):
+                    note_unknown_effect(request)
+                elif may_drop_condition and isinstance(error, errors.NotEnoughReplicas):
+                    lacked_replicas += 1
+                    if lacked_replicas == _CONDITION_ATTEMPTS and isinstance(request, PutRequest):
+                        _drop_condition(request)
                 raise
 
         return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome, request)
@@ -259,3 +272,11 @@ class Cluster:
             if self._state is None or self._state.pid != os.getpid():
                 self._state = _Process(self.settings, blocking=self.blocking, parent=self._state)
             return self._state
+
+
+def _drop_condition(put: PutRequest) -> None:
+    """Keeps what a put replaces. An atomic key always has a context, and still takes that for a condition."""
+    if put.if_absent:
+        put.if_absent, put.blind = False, True
+    elif put.if_unchanged_since:
+        put.context, put.if_unchanged_since = put.if_unchanged_since, b""

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from google.rpc import status_pb2
 
 from merganser import errors
-from merganser.v1.kv_pb2 import InvalidContext, Problem
+from merganser.v1.kv_pb2 import InvalidContext, Problem, Uncertain
 
 INTERNAL = 13
 
@@ -91,7 +91,8 @@ def from_problem(problem: Problem) -> errors.Error:
     if name == "uncertain":
         if detail.change:
             return errors.UncertainChange(problem.message, change=detail.change)
-        return errors.Uncertain(problem.message, dot=detail.dot if detail.HasField("dot") else None)
+        dot = detail.dot if detail.HasField("dot") else None
+        return errors.Uncertain(problem.message, dot=dot, forgotten=detail.cause == Uncertain.CAUSE_FORGOTTEN)
     kind = _BY_DETAIL.get(name)
     if kind is None:
         return _without_detail(problem)

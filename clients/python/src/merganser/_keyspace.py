@@ -20,7 +20,7 @@ from merganser._settings import Duration
 from merganser._typed import Counter, Document, Map, Set
 from merganser._update import Change, call_change, update
 from merganser._watch import Watch
-from merganser.v1.kv_pb2 import ChangesRequest, PatchRequest, ScanRequest, WatchRequest, WriteReply
+from merganser.v1.kv_pb2 import ChangesRequest, Dot, PatchRequest, ScanRequest, WatchRequest, WriteReply
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -233,6 +233,8 @@ class Keyspace(Handle[Mode]):
         ttl: Duration | None = None,
         extend_ttl: bool | None = None,
         query: Data | None = None,
+        require_read_quorum: bool | None = None,
+        observed: Sequence[Dot] = (),
         request_id: bytes | None = None,
     ) -> WriteReply:
         """Applies an operation of the keyspace's replicated type. See `get` for `after`.
@@ -242,6 +244,10 @@ class Keyspace(Handle[Mode]):
 
         `query` is run on the state right after the operation, and the reply's `answer` has its result. If it
         fails, the operation has no effect.
+
+        A removal takes what R primaries have, and what this client or the operations with the `observed` dots
+        have added. If fewer primaries answer, the reply has `missed_read_quorum`; with `require_read_quorum`,
+        the operation fails instead.
         """
         request = self._scope.apply_request(
             key_parts(key),
@@ -250,6 +256,8 @@ class Keyspace(Handle[Mode]):
             ttl=ttl,
             extend_ttl=extend_ttl,
             query=query,
+            require_read_quorum=require_read_quorum,
+            observed=observed,
             request_id=request_id,
         )
         return await self._scope.write(request)

@@ -103,7 +103,8 @@ class Node:
             until = request.until
             until.session = boot
             until.running_ms = running_ms + int((now - read_at) * 1000) + wait_ms
-            if first_sent is not None and not isinstance(request, kv.ApplyRequest):
+            is_markable = not isinstance(request, kv.ApplyRequest) or request.retry_of_ms_ago
+            if first_sent is not None and is_markable:
                 request.retry_of_ms_ago = max(int((now - first_sent) * 1000), 1)
         return deadline - now
 
@@ -134,6 +135,15 @@ class Node:
             raise errors.Unavailable(str(error), sent=False) from None
         clock = self._clock = reply.moment.session, reply.moment.running_ms, monotonic()
         return clock
+
+
+def note_unknown_effect(request: WriteRequest) -> None:
+    """Prepares a write for the attempts after one that may have been applied."""
+    if isinstance(request, kv.PutRequest):
+        request.refuse_overlap = False  # A retry could overlap with that attempt.
+    elif isinstance(request, kv.ApplyRequest):
+        # A key remembers a limited number of marks, so `Node.stamp` marks an operation only from now on.
+        request.retry_of_ms_ago = 1
 
 
 def _without_base(request: WriteRequest) -> WriteRequest | None:

@@ -29,6 +29,8 @@ _OVERLAPS_TO_OPEN = 32
 _MESSAGE_BYTES_MAX = 32 << 10
 # How many seconds reads use unary calls after a larger reply.
 _LARGE_REPLIES_FOR = 1
+# How many seconds writes use unary calls after a stream has turned out to lead to another node.
+_OTHER_NODE_FOR = 60
 
 # The event loop of all blocking clients, by process id. A forked child must not close its parent's.
 _background_loops: dict[int, asyncio.AbstractEventLoop] = {}
@@ -55,6 +57,7 @@ class Pipeline:
         self._ids = itertools.count(1)
         self._overlaps = itertools.count(1)
         self._large_replies_until = 0.0
+        self._other_node_until = 0.0
         # Only the event loop changes the rest.
         self._connections: list[Connection] = []
         self._current: Stream | None = None
@@ -79,6 +82,12 @@ class Pipeline:
             if result is None:
                 reply = await unary(now + limit - monotonic())
                 size = reply.ByteSize() if is_read else 0
+            elif not is_read and result[0].problem.HasField("late"):
+                # The write's deadline is on the clock of the node that unary calls reach. A balancer may have
+                # given the stream's connection to another one. If so, the same deadline succeeds there.
+                reply = await unary(now + limit - monotonic())
+                self._other_node_until = monotonic() + _OTHER_NODE_FOR
+                return reply
             else:
                 reply, size = _unwrap(result[0], fields), result[1]
             if is_read and size > _MESSAGE_BYTES_MAX:
@@ -102,7 +111,7 @@ class Pipeline:
             await asyncio.shield(connection.closed)
 
     def _admits(self, request: Message, is_read: bool, now: float) -> bool:
-        if is_read and now < self._large_replies_until:
+        if now < (self._large_replies_until if is_read else self._other_node_until):
             return False
         if self._current is None and not self._is_forced and next(self._overlaps) % _OVERLAPS_TO_OPEN:
             return False

@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 from merganser import errors
 from merganser._decode import INTERNAL
+from merganser.v1.kv_pb2 import Resolution, Unresolved
 
 _PAUSE = 0.02
 _PAUSE_MAX = 1.0
-# The reason that a node gives if a request's time ran out while the plugin was at work.
-PLUGIN_TIMED_OUT = "no answer before the request's deadline"
+# The reason by which nodes before release 0.1.4 report `CAUSE_TIMED_OUT`.
+_RELEASED_TIMEOUT_REASON = "no answer before the request's deadline"
 # With fewer seconds left, the attempt that the plugin outlasted already had about all of them.
 _SLOW_ATTEMPT_MIN = 1.0
 
@@ -55,7 +56,7 @@ def next_step(
         step = Step(other, 0 if first_round and attempts == 1 else pause)
     elif isinstance(error, (*_TRANSIENT, errors.NoMajority)):
         step = Step(other, pause)
-    elif isinstance(error, errors.Uncertain):
+    elif isinstance(error, errors.Uncertain) and not error.forgotten:
         step = Step(node, pause)  # This node recognizes the request id.
     elif isinstance(error, errors.Overloaded | errors.KeyTooHot):
         step = Step(other, max(pause, error.retry_after_ms / 1000))
@@ -66,9 +67,13 @@ def next_step(
     return step if step.pause < left else None
 
 
-def is_plugin_timeout(error: errors.Error) -> bool:
+def is_plugin_timeout(failure: errors.Error | Resolution) -> bool:
     """Returns whether an attempt ran out of time while the plugin was at work."""
-    return isinstance(error, errors.Unresolved) and error.reason == PLUGIN_TIMED_OUT
+    if not isinstance(failure, errors.Unresolved | Resolution):
+        return False
+    if failure.cause == Unresolved.CAUSE_UNSPECIFIED:
+        return failure.reason == _RELEASED_TIMEOUT_REASON
+    return failure.cause == Unresolved.CAUSE_TIMED_OUT
 
 
 def attempt_limit(failures: list[errors.Error], left: float, attempt_timeout: float) -> float:
@@ -99,13 +104,16 @@ def write_outcome(failures: list[errors.Error]) -> errors.Error:
     if not unknown:
         return most_informative(failures)
     with_dot = [error for error in unknown if isinstance(error, errors.Uncertain) and error.dot is not None]
+    dot = with_dot[-1].dot if with_dot else None
+    if isinstance(failures[-1], errors.Uncertain) and failures[-1].forgotten:
+        return errors.Uncertain(str(failures[-1]), dot=dot, forgotten=True)
     cause = with_dot[-1] if with_dot else unknown[0]
     message = (
         str(cause) if isinstance(cause, errors.Uncertain) else f"the write may have been applied: {cause}"
     )
     if not isinstance(failures[-1], errors.Uncertain) and failures[-1] is not cause:
         message += f"; then {failures[-1]}"
-    return errors.Uncertain(message, dot=with_dot[-1].dot if with_dot else None)
+    return errors.Uncertain(message, dot=dot)
 
 
 def most_informative(failures: list[errors.Error]) -> errors.Error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from copy import copy
 from dataclasses import dataclass
 from time import monotonic
 from typing import Literal, TypeAlias, TypedDict
@@ -12,8 +13,9 @@ from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import invalid, protocol_error
 from merganser._node import Node, ReadRequest, WriteRequest
+from merganser._observed import latest
 from merganser._pipeline import Fields
-from merganser._retry import PLUGIN_TIMED_OUT, write_outcome
+from merganser._retry import is_plugin_timeout, write_outcome
 from merganser._session import CONTEXTS_MAX, Session
 from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
 from merganser._transport import Method, Reply
@@ -54,6 +56,8 @@ class KeyspaceOptions(TypedDict, total=False):
     """The time after which a value reads as deleted. 0 means never."""
     extend_ttl: bool
     """Whether an operation also gives the TTL to a value that exists, rather than only to a new one."""
+    require_read_quorum: bool
+    """Whether an operation raises `NotEnoughReplicas` rather than succeed with `missed_read_quorum`."""
     content_type: str
     timeout: Duration
     """For a whole request, including its retries. Default: the client's."""
@@ -70,7 +74,12 @@ class PendingWrite:
 
     async def retry(self, earlier: errors.Uncertain) -> kv.WriteReply:
         try:
-            reply = await self.scope.cluster.write(self.request, self.scope.timeout, self.first_sent)
+            reply = await self.scope.cluster.write(
+                self.request,
+                self.scope.timeout,
+                self.first_sent,
+                may_drop_condition=self.scope.may_drop_condition,
+            )
         except errors.Error as error:
             # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
@@ -103,6 +112,13 @@ class Scope:
         ttl = options.get("ttl")
         self._ttl_ms = None if ttl is None else milliseconds("ttl", ttl)
         self._content_type = options.get("content_type")
+        self.may_drop_condition = False
+
+    def with_optional_conditions(self) -> Scope:
+        """Returns a copy whose puts go on without their conditions when R primaries cannot check them."""
+        scope = copy(self)
+        scope.may_drop_condition = True
+        return scope
 
     def get_request(self, key: KeyParts, *, siblings: bool = False, after: bytes = b"") -> kv.GetRequest:
         request = kv.GetRequest(keyspace=self.name, key=key[0], sort_key=key[1], read=self.read_quorum)
@@ -184,6 +200,7 @@ class Scope:
             ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
             write=self.write_quorum,
             request_id=self._request_id(request_id),
+            may_be_retry=request_id is not None,
         )
 
     def delete_request(
@@ -219,8 +236,15 @@ class Scope:
         ttl: Duration | None = None,
         extend_ttl: bool | None = None,
         query: Data | None = None,
+        require_read_quorum: bool | None = None,
+        observed: Sequence[kv.Dot] = (),
         request_id: bytes | None = None,
     ) -> kv.ApplyRequest:
+        if require_read_quorum is None:
+            require_read_quorum = self.options.get("require_read_quorum")
+        if not all(isinstance(dot, kv.Dot) for dot in observed):
+            raise invalid("observed", "expected the `dot` of each earlier reply")
+        own = self.cluster.observed.dots((self.name, *key))
         return kv.ApplyRequest(
             keyspace=self.name,
             key=key[0],
@@ -230,8 +254,11 @@ class Scope:
             ttl_ms=self._ttl_ms if ttl is None else milliseconds("ttl", ttl),
             extend_ttl=bool(self.options.get("extend_ttl") if extend_ttl is None else extend_ttl),
             query=None if query is None else value_bytes("query", query),
+            require_read_quorum=bool(require_read_quorum),
+            observed=latest([*observed, *own]) if observed else own,
             write=self.write_quorum,
             request_id=self._request_id(request_id),
+            may_be_retry=request_id is not None,
         )
 
     async def get(self, request: kv.GetRequest) -> kv.GetReply:
@@ -240,9 +267,10 @@ class Scope:
 
         async def attempt(node: Node, limit: float) -> kv.GetReply:
             reply = await node.get(request, limit)
-            if reply.resolution.reason == PLUGIN_TIMED_OUT:
+            resolution = reply.resolution
+            if resolution.kind == kv.Resolution.KIND_UNRESOLVED and is_plugin_timeout(resolution):
                 unmerged.append(reply)
-                raise errors.Unresolved(PLUGIN_TIMED_OUT, reason=PLUGIN_TIMED_OUT)
+                raise errors.Unresolved(resolution.reason, cause=kv.Unresolved.CAUSE_TIMED_OUT)
             return reply
 
         try:
@@ -293,7 +321,9 @@ class Scope:
         """Sends a write, and calls `on_written` once it or a later `Client.retry` has succeeded."""
         began = monotonic()
         try:
-            reply = await self.cluster.write(request, self.timeout, None)
+            reply = await self.cluster.write(
+                request, self.timeout, None, may_drop_condition=self.may_drop_condition
+            )
         except errors.Error as error:
             self.record_failure(request, error)
             PendingWrite(self, request, began, on_written).attach(error)
@@ -312,6 +342,8 @@ class Scope:
             self.session.record(key, covered, reply.context)
 
     def record_write(self, request: WriteRequest, reply: kv.WriteReply) -> None:
+        if isinstance(request, kv.ApplyRequest) and reply.HasField("dot"):
+            self.cluster.observed.record(request, reply.dot)
         if self.session is not None:
             self.session.record((request.key, request.sort_key), _covered_by(request), reply.context)
 

@@ -11,10 +11,11 @@ from merganser._decode import invalid, protocol_error
 from merganser._entry import Entry
 from merganser._modes import Handle, Mode, operation
 from merganser._numbers import Numbers
+from merganser._observed import latest
 from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser._update import Change, call_change, update
-from merganser.v1.kv_pb2 import STATE_FOUND, WriteMerge, WriteReply
+from merganser.v1.kv_pb2 import STATE_FOUND, Dot, WriteMerge, WriteReply
 
 T = TypeVar("T")
 
@@ -24,9 +25,16 @@ class _View(Handle[Mode]):
         self._blocking = scope.cluster.blocking
         self._scope = scope
         self._key = key_parts(key)
+        # The client remembers these too, but only for its most recent keys.
+        self._dots: list[Dot] = []
 
     async def _apply(self, op: str, request_id: bytes | None) -> WriteReply:
-        return await self._scope.write(self._scope.apply_request(self._key, op, request_id=request_id))
+        request = self._scope.apply_request(self._key, op, observed=self._dots, request_id=request_id)
+        return await self._scope.write(request, self._observe)
+
+    def _observe(self, reply: WriteReply) -> None:
+        if reply.HasField("dot"):
+            self._dots = latest([*self._dots, reply.dot])
 
     async def _query(self, path: str, kind: type[T]) -> T:
         """Returns a query's JSON result, or the empty value of `kind` for a missing key."""
@@ -168,7 +176,7 @@ class Document(_View[Mode]):
             return _text_of("on_conflict", resolved, numbers)
 
         written = await update(
-            self._scope,
+            self._scope.with_optional_conditions() if if_unchanged is None else self._scope,
             self._key,
             edit,
             if_unchanged=if_unchanged,

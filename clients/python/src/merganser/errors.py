@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from merganser.v1 import kv_pb2
 from merganser.v1.kv_pb2 import Dot
 
 
@@ -29,6 +30,8 @@ class Uncertain(Error):
     """The write's id, with which any process can look up its `Keyspace.outcome`."""
     dot: Dot | None = None
     """The dot that the write has if it takes effect, if a node reported it."""
+    forgotten: bool = False
+    """The key no longer shows whether the write took effect. No retry can find out, so read the key."""
     _pending: object = None
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -84,6 +87,8 @@ class Unresolved(Error):
     code = "unresolved"
     reason: str = ""
     """Why the plugin failed, if a node reported it."""
+    cause: kv_pb2.Unresolved.Cause = kv_pb2.Unresolved.CAUSE_UNSPECIFIED
+    """The kind of failure, if a node reported it."""
 
 
 class SiblingLimit(Error):

@@ -80,7 +80,7 @@ pub(super) const RETRY_OF: &Param = &query(
     "retry_of_ms_ago",
     Kind::I64,
     "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win. \
-     An atomic keyspace needs it to rule out a second effect. 0 marks a first attempt.",
+     Atomic keys and replicated types need it to rule out a second effect. 0 marks a first attempt.",
 );
 pub(super) const CONTEXT: &Param =
     &header("Merganser-Context", Kind::Hex, "The context of the read or write that this write is based on.");
@@ -105,6 +105,13 @@ pub(super) const REQUIRE_READ_QUORUM: &Param = &query(
     Kind::Flag,
     "Fails unless the operation can read R primaries first. Otherwise it succeeds with `missed_read_quorum`.",
 );
+pub(super) const OBSERVED: &Param = &Param {
+    name: "observed",
+    place: Place::Repeated,
+    kind: Kind::Text,
+    about: "Up to 16 dots of your earlier operations on this key, as `ACTOR:COUNTER`. A removal takes what they \
+            added, even at a node that has yet to receive them.",
+};
 pub(super) const APPLY_QUERY: &Param = &query(
     "query",
     Kind::Bytes,
@@ -499,12 +506,20 @@ impl KeyWrite<'_> {
                     may_be_retry,
                     require_read_quorum: args.flag(REQUIRE_READ_QUORUM),
                     until: None,
-                    observed: Vec::new(),
+                    observed: args.all(OBSERVED).map(|text| observed_dot(&text)).collect::<Result<_, _>>()?,
                 };
                 kv.apply(service_request(head, apply)).await
             }
         }
     }
+}
+
+fn observed_dot(text: &[u8]) -> Result<v1::Dot, Status> {
+    let parse = || {
+        let (actor, counter) = str::from_utf8(text).ok()?.split_once(':')?;
+        Some(v1::Dot { actor: u64::from_str_radix(actor, 16).ok()?, counter: counter.parse().ok()? })
+    };
+    parse().ok_or_else(|| invalid(OBSERVED.name, "must be a dot such as 793fdf5d688bb71e:3"))
 }
 
 /// Returns the id of a write to `target`.

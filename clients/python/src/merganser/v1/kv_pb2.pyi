@@ -142,7 +142,7 @@ class Receipt(_message.Message):
     def __init__(self, merged_from: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ...) -> None: ...
 
 class Resolution(_message.Message):
-    __slots__ = ("kind", "reason", "plugin_hash", "policy_epoch", "report")
+    __slots__ = ("kind", "reason", "plugin_hash", "policy_epoch", "report", "cause")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_NONE_NEEDED: _ClassVar[Resolution.Kind]
@@ -158,12 +158,14 @@ class Resolution(_message.Message):
     PLUGIN_HASH_FIELD_NUMBER: _ClassVar[int]
     POLICY_EPOCH_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
     kind: Resolution.Kind
     reason: str
     plugin_hash: bytes
     policy_epoch: int
     report: MergeReport
-    def __init__(self, kind: _Optional[_Union[Resolution.Kind, str]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ..., report: _Optional[_Union[MergeReport, _Mapping]] = ...) -> None: ...
+    cause: Unresolved.Cause
+    def __init__(self, kind: _Optional[_Union[Resolution.Kind, str]] = ..., reason: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., policy_epoch: _Optional[int] = ..., report: _Optional[_Union[MergeReport, _Mapping]] = ..., cause: _Optional[_Union[Unresolved.Cause, str]] = ...) -> None: ...
 
 class MergeReport(_message.Message):
     __slots__ = ("discarded", "coincided", "unknown")
@@ -281,7 +283,7 @@ class PutRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ...) -> None: ...
 
 class PatchRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago")
+    __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "may_be_retry")
     class Format(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         FORMAT_UNSPECIFIED: _ClassVar[PatchRequest.Format]
@@ -304,6 +306,7 @@ class PatchRequest(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     RETRY_OF_MS_AGO_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     sort_key: bytes
@@ -318,7 +321,8 @@ class PatchRequest(_message.Message):
     timeout_ms: int
     until: Moment
     retry_of_ms_ago: int
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ...) -> None: ...
+    may_be_retry: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
     __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key", "may_be_retry")
@@ -349,7 +353,7 @@ class DeleteRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: bool = ...) -> None: ...
 
 class ApplyRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query")
+    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query", "retry_of_ms_ago", "may_be_retry", "require_read_quorum", "observed")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
@@ -362,6 +366,10 @@ class ApplyRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     EXTEND_TTL_FIELD_NUMBER: _ClassVar[int]
     QUERY_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OF_MS_AGO_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_READ_QUORUM_FIELD_NUMBER: _ClassVar[int]
+    OBSERVED_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     op: bytes
@@ -374,7 +382,11 @@ class ApplyRequest(_message.Message):
     ttl_ms: int
     extend_ttl: bool
     query: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ...) -> None: ...
+    retry_of_ms_ago: int
+    may_be_retry: bool
+    require_read_quorum: bool
+    observed: _containers.RepeatedCompositeFieldContainer[Dot]
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ..., require_read_quorum: bool = ..., observed: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ...) -> None: ...
 
 class QueryRequest(_message.Message):
     __slots__ = ("keyspace", "key", "path", "read", "timeout_ms", "context", "at_least", "sort_key")
@@ -585,7 +597,7 @@ class ChangesReply(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ..., lag_ms: _Optional[int] = ..., reset_reason: _Optional[str] = ...) -> None: ...
 
 class WriteReply(_message.Message):
-    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer")
+    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer", "missed_read_quorum")
     DOT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -596,6 +608,7 @@ class WriteReply(_message.Message):
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
+    MISSED_READ_QUORUM_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     context: bytes
     acks: Acks
@@ -606,7 +619,8 @@ class WriteReply(_message.Message):
     accepts_base: bool
     revision: bytes
     answer: QueryAnswer
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ..., answer: _Optional[_Union[QueryAnswer, _Mapping]] = ...) -> None: ...
+    missed_read_quorum: bool
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ..., answer: _Optional[_Union[QueryAnswer, _Mapping]] = ..., missed_read_quorum: bool = ...) -> None: ...
 
 class QueryAnswer(_message.Message):
     __slots__ = ("state", "result", "expires_at_ms")
@@ -849,16 +863,26 @@ class NotEnoughReplicas(_message.Message):
     def __init__(self, needed: _Optional[int] = ..., reachable: _Optional[int] = ..., refilling: _Optional[int] = ..., of_voters: bool = ...) -> None: ...
 
 class Uncertain(_message.Message):
-    __slots__ = ("dot", "acks", "context", "change")
+    __slots__ = ("dot", "acks", "context", "change", "cause")
+    class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        CAUSE_UNSPECIFIED: _ClassVar[Uncertain.Cause]
+        CAUSE_UNACKNOWLEDGED: _ClassVar[Uncertain.Cause]
+        CAUSE_FORGOTTEN: _ClassVar[Uncertain.Cause]
+    CAUSE_UNSPECIFIED: Uncertain.Cause
+    CAUSE_UNACKNOWLEDGED: Uncertain.Cause
+    CAUSE_FORGOTTEN: Uncertain.Cause
     DOT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     acks: Acks
     context: bytes
     change: str
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., context: _Optional[bytes] = ..., change: _Optional[str] = ...) -> None: ...
+    cause: Uncertain.Cause
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., context: _Optional[bytes] = ..., change: _Optional[str] = ..., cause: _Optional[_Union[Uncertain.Cause, str]] = ...) -> None: ...
 
 class RequestIdReused(_message.Message):
     __slots__ = ()
@@ -1017,10 +1041,22 @@ class InvalidArgument(_message.Message):
     def __init__(self, field: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class Unresolved(_message.Message):
-    __slots__ = ("reason",)
+    __slots__ = ("reason", "cause")
+    class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        CAUSE_UNSPECIFIED: _ClassVar[Unresolved.Cause]
+        CAUSE_FAILED: _ClassVar[Unresolved.Cause]
+        CAUSE_TIMED_OUT: _ClassVar[Unresolved.Cause]
+        CAUSE_PENDING: _ClassVar[Unresolved.Cause]
+    CAUSE_UNSPECIFIED: Unresolved.Cause
+    CAUSE_FAILED: Unresolved.Cause
+    CAUSE_TIMED_OUT: Unresolved.Cause
+    CAUSE_PENDING: Unresolved.Cause
     REASON_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
     reason: str
-    def __init__(self, reason: _Optional[str] = ...) -> None: ...
+    cause: Unresolved.Cause
+    def __init__(self, reason: _Optional[str] = ..., cause: _Optional[_Union[Unresolved.Cause, str]] = ...) -> None: ...
 
 class ClockSkew(_message.Message):
     __slots__ = ("ahead_ms", "node")

@@ -140,6 +140,7 @@ pub(super) const ROUTES: &[Route] = &[
             keys::EXTEND_TTL,
             keys::APPLY_QUERY,
             keys::REQUIRE_READ_QUORUM,
+            keys::OBSERVED,
             keys::RETRY_OF,
             IDEMPOTENCY_KEY,
             WRITE,

@@ -114,6 +114,7 @@ export interface Resolution {
   pluginHash: Buffer;
   policyEpoch: bigint;
   report: MergeReport | undefined;
+  cause: Unresolved_Cause;
 }
 
 export enum Resolution_Kind {
@@ -204,6 +205,7 @@ export interface PatchRequest {
   timeoutMs: number;
   until: Moment | undefined;
   retryOfMsAgo: bigint;
+  mayBeRetry: boolean;
 }
 
 export enum PatchRequest_Format {
@@ -241,6 +243,10 @@ export interface ApplyRequest {
   ttlMs?: bigint | undefined;
   extendTtl: boolean;
   query?: Buffer | undefined;
+  retryOfMsAgo: bigint;
+  mayBeRetry: boolean;
+  requireReadQuorum: boolean;
+  observed: Dot[];
 }
 
 export interface QueryRequest {
@@ -371,6 +377,7 @@ export interface WriteReply {
   acceptsBase: boolean;
   revision: Buffer;
   answer: QueryAnswer | undefined;
+  missedReadQuorum: boolean;
 }
 
 export interface QueryAnswer {
@@ -522,6 +529,14 @@ export interface Uncertain {
   acks: Acks | undefined;
   context: Buffer;
   change: string;
+  cause: Uncertain_Cause;
+}
+
+export enum Uncertain_Cause {
+  CAUSE_UNSPECIFIED = 0,
+  CAUSE_UNACKNOWLEDGED = 1,
+  CAUSE_FORGOTTEN = 2,
+  UNRECOGNIZED = -1,
 }
 
 export interface RequestIdReused {
@@ -627,6 +642,15 @@ export interface InvalidArgument {
 
 export interface Unresolved {
   reason: string;
+  cause: Unresolved_Cause;
+}
+
+export enum Unresolved_Cause {
+  CAUSE_UNSPECIFIED = 0,
+  CAUSE_FAILED = 1,
+  CAUSE_TIMED_OUT = 2,
+  CAUSE_PENDING = 3,
+  UNRECOGNIZED = -1,
 }
 
 export interface ClockSkew {
@@ -1417,7 +1441,7 @@ export const Receipt: MessageFns<Receipt> = {
 };
 
 function createBaseResolution(): Resolution {
-  return { kind: 0, reason: "", pluginHash: Buffer.alloc(0), policyEpoch: 0n, report: undefined };
+  return { kind: 0, reason: "", pluginHash: Buffer.alloc(0), policyEpoch: 0n, report: undefined, cause: 0 };
 }
 
 export const Resolution: MessageFns<Resolution> = {
@@ -1439,6 +1463,9 @@ export const Resolution: MessageFns<Resolution> = {
     }
     if (message.report !== undefined) {
       MergeReport.encode(message.report, writer.uint32(42).fork()).join();
+    }
+    if (message.cause !== 0) {
+      writer.uint32(48).int32(message.cause);
     }
     return writer;
   },
@@ -1496,6 +1523,14 @@ export const Resolution: MessageFns<Resolution> = {
             message.report = MergeReport.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.cause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1522,6 +1557,7 @@ export const Resolution: MessageFns<Resolution> = {
     message.report = (object.report !== undefined && object.report !== null)
       ? MergeReport.fromPartial(object.report)
       : undefined;
+    message.cause = object.cause ?? 0;
     return message;
   },
 };
@@ -2425,6 +2461,7 @@ function createBasePatchRequest(): PatchRequest {
     timeoutMs: 0,
     until: undefined,
     retryOfMsAgo: 0n,
+    mayBeRetry: false,
   };
 }
 
@@ -2477,6 +2514,9 @@ export const PatchRequest: MessageFns<PatchRequest> = {
         throw new globalThis.Error("value provided for field message.retryOfMsAgo of type uint64 too large");
       }
       writer.uint32(112).uint64(message.retryOfMsAgo);
+    }
+    if (message.mayBeRetry !== false) {
+      writer.uint32(120).bool(message.mayBeRetry);
     }
     return writer;
   },
@@ -2606,6 +2646,14 @@ export const PatchRequest: MessageFns<PatchRequest> = {
             message.retryOfMsAgo = reader.uint64() as bigint;
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.mayBeRetry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2643,6 +2691,7 @@ export const PatchRequest: MessageFns<PatchRequest> = {
     message.retryOfMsAgo = (object.retryOfMsAgo !== undefined && object.retryOfMsAgo !== null)
       ? BigInt(object.retryOfMsAgo)
       : 0n;
+    message.mayBeRetry = object.mayBeRetry ?? false;
     return message;
   },
 };
@@ -2870,6 +2919,10 @@ function createBaseApplyRequest(): ApplyRequest {
     ttlMs: undefined,
     extendTtl: false,
     query: undefined,
+    retryOfMsAgo: 0n,
+    mayBeRetry: false,
+    requireReadQuorum: false,
+    observed: [],
   };
 }
 
@@ -2913,6 +2966,21 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
     }
     if (message.query !== undefined) {
       writer.uint32(106).bytes(message.query);
+    }
+    if (message.retryOfMsAgo !== 0n) {
+      if (BigInt.asUintN(64, message.retryOfMsAgo) !== message.retryOfMsAgo) {
+        throw new globalThis.Error("value provided for field message.retryOfMsAgo of type uint64 too large");
+      }
+      writer.uint32(112).uint64(message.retryOfMsAgo);
+    }
+    if (message.mayBeRetry !== false) {
+      writer.uint32(120).bool(message.mayBeRetry);
+    }
+    if (message.requireReadQuorum !== false) {
+      writer.uint32(128).bool(message.requireReadQuorum);
+    }
+    for (const v of message.observed) {
+      Dot.encode(v!, writer.uint32(138).fork()).join();
     }
     return writer;
   },
@@ -3026,6 +3094,38 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
             message.query = Buffer.from(reader.bytes());
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.retryOfMsAgo = reader.uint64() as bigint;
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.mayBeRetry = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.requireReadQuorum = reader.bool();
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.observed.push(Dot.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3059,6 +3159,12 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
     message.ttlMs = (object.ttlMs !== undefined && object.ttlMs !== null) ? BigInt(object.ttlMs) : undefined;
     message.extendTtl = object.extendTtl ?? false;
     message.query = object.query ?? undefined;
+    message.retryOfMsAgo = (object.retryOfMsAgo !== undefined && object.retryOfMsAgo !== null)
+      ? BigInt(object.retryOfMsAgo)
+      : 0n;
+    message.mayBeRetry = object.mayBeRetry ?? false;
+    message.requireReadQuorum = object.requireReadQuorum ?? false;
+    message.observed = object.observed?.map((e) => Dot.fromPartial(e)) || [];
     return message;
   },
 };
@@ -4558,6 +4664,7 @@ function createBaseWriteReply(): WriteReply {
     acceptsBase: false,
     revision: Buffer.alloc(0),
     answer: undefined,
+    missedReadQuorum: false,
   };
 }
 
@@ -4592,6 +4699,9 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     if (message.answer !== undefined) {
       QueryAnswer.encode(message.answer, writer.uint32(90).fork()).join();
+    }
+    if (message.missedReadQuorum !== false) {
+      writer.uint32(96).bool(message.missedReadQuorum);
     }
     return writer;
   },
@@ -4689,6 +4799,14 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.answer = QueryAnswer.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.missedReadQuorum = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4720,6 +4838,7 @@ export const WriteReply: MessageFns<WriteReply> = {
     message.answer = (object.answer !== undefined && object.answer !== null)
       ? QueryAnswer.fromPartial(object.answer)
       : undefined;
+    message.missedReadQuorum = object.missedReadQuorum ?? false;
     return message;
   },
 };
@@ -6437,7 +6556,7 @@ export const NotEnoughReplicas: MessageFns<NotEnoughReplicas> = {
 };
 
 function createBaseUncertain(): Uncertain {
-  return { dot: undefined, acks: undefined, context: Buffer.alloc(0), change: "" };
+  return { dot: undefined, acks: undefined, context: Buffer.alloc(0), change: "", cause: 0 };
 }
 
 export const Uncertain: MessageFns<Uncertain> = {
@@ -6453,6 +6572,9 @@ export const Uncertain: MessageFns<Uncertain> = {
     }
     if (message.change !== "") {
       writer.uint32(34).string(message.change);
+    }
+    if (message.cause !== 0) {
+      writer.uint32(40).int32(message.cause);
     }
     return writer;
   },
@@ -6502,6 +6624,14 @@ export const Uncertain: MessageFns<Uncertain> = {
             message.change = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.cause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6523,6 +6653,7 @@ export const Uncertain: MessageFns<Uncertain> = {
     message.acks = (object.acks !== undefined && object.acks !== null) ? Acks.fromPartial(object.acks) : undefined;
     message.context = object.context ?? Buffer.alloc(0);
     message.change = object.change ?? "";
+    message.cause = object.cause ?? 0;
     return message;
   },
 };
@@ -7811,13 +7942,16 @@ export const InvalidArgument: MessageFns<InvalidArgument> = {
 };
 
 function createBaseUnresolved(): Unresolved {
-  return { reason: "" };
+  return { reason: "", cause: 0 };
 }
 
 export const Unresolved: MessageFns<Unresolved> = {
   encode(message: Unresolved, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.reason !== "") {
       writer.uint32(10).string(message.reason);
+    }
+    if (message.cause !== 0) {
+      writer.uint32(16).int32(message.cause);
     }
     return writer;
   },
@@ -7843,6 +7977,14 @@ export const Unresolved: MessageFns<Unresolved> = {
             message.reason = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.cause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7861,6 +8003,7 @@ export const Unresolved: MessageFns<Unresolved> = {
   fromPartial(object: DeepPartial<Unresolved>): Unresolved {
     const message = createBaseUnresolved();
     message.reason = object.reason ?? "";
+    message.cause = object.cause ?? 0;
     return message;
   },
 };

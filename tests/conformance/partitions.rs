@@ -1,0 +1,171 @@
+//! Each route reaches five real nodes through a load balancer, which moves it across a network partition.
+
+use crate::{
+    balancer::Balancer,
+    behaviors::Policy,
+    cluster::{await_health, connect, executable},
+    driver::{CLIENTS, Driver, Key, with},
+    eventually,
+    stateless::StatelessDriver,
+};
+use anyhow::{Context as _, Result, ensure};
+use futures::future::{join_all, try_join_all};
+use merganser_client::{Client, Error, proto::KeyspaceSettings};
+use merganser_examples::local::LocalCluster;
+use serde_json::json;
+
+/// The nodes on the small side are the first two.
+const CUT: &str = "cut a b | c d e";
+/// A removal that changes nothing.
+const PROBE: &str = r#"{"remove":"eggs"}"#;
+
+struct Route<'a> {
+    driver: Driver,
+    balancer: Balancer,
+    nodes: &'a [String],
+    observer: &'a Client,
+}
+
+impl Route<'_> {
+    fn is_library(&self) -> bool {
+        CLIENTS.contains(&self.driver.client)
+    }
+
+    /// Returns a key that has exactly one primary on the small side, which is fewer than R.
+    fn key(&self, keyspace: &str) -> Result<Key> {
+        let topology = self.observer.topology();
+        for number in 0..1_000 {
+            let key = format!("{} {number}", self.driver.client);
+            let mut primaries = topology.primaries(keyspace, key.as_bytes());
+            primaries.retain(|member| self.nodes[..2].contains(&member.address.to_string()));
+            if primaries.len() == 1 {
+                return Ok(Key::new(keyspace, key));
+            }
+        }
+        anyhow::bail!("no key of {keyspace} has one primary on the small side")
+    }
+
+    /// A client's second connection reaches another node than its first, and that has another clock.
+    async fn before(&mut self, cluster: &LocalCluster) -> Result<()> {
+        let options =
+            json!({"addresses": [self.balancer.address], "follow_topology": false, "pipelined": true});
+        self.driver.ok(with(connect(cluster), options)).await?;
+        if self.is_library() {
+            let increments = self.key("counters")?.op("increments", json!({"count": 16, "concurrency": 8}));
+            same!(self.driver.ok(increments).await?["errors"], json!({}));
+        }
+        Ok(())
+    }
+
+    /// Moves the client to a node, and waits until that has noticed the partition.
+    async fn move_to(&mut self, node: usize, misses_quorum: bool) -> Result<()> {
+        self.balancer.switch_to(&self.nodes[node]).await;
+        let probe = self.key("sets")?.apply(PROBE);
+        eventually(async || {
+            same!(self.driver.ok(probe.clone()).await?["missed_read_quorum"], misses_quorum);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn during(&mut self) -> Result<()> {
+        let mut set = self.key("sets")?;
+        self.move_to(2, false).await?;
+        let added = self.driver.ok(set.apply(r#"{"add":["milk","tea"]}"#)).await?;
+        if !self.is_library() {
+            set = set.with(json!({"observed": added["observed"]}));
+        }
+
+        self.move_to(0, true).await?;
+        same!(self.driver.ok(set.apply(r#"{"remove":"milk"}"#)).await?["missed_read_quorum"], true);
+        let reply = self.driver.send(&set.with(json!({"require_read_quorum": true})).apply(PROBE)).await?;
+        if self.driver.client == "cli" {
+            // It discovers all nodes, and so fails over to the large side.
+            same!(reply["ok"]["missed_read_quorum"], false);
+        } else {
+            same!(reply["error"], "not_enough_replicas");
+        }
+
+        if self.is_library() {
+            for policy in [Policy::Resolver, Policy::MergeAtRead] {
+                let edit = self.key(policy.keyspace())?.op("document_edit", json!({"field": "n"}));
+                self.driver.ok(edit.clone()).await?;
+                self.driver.ok(edit).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn after(&mut self) -> Result<()> {
+        let query = self.key("sets")?.op("query", json!({"path": "", "read": "all"}));
+        eventually(async || {
+            same!(self.driver.ok(query.clone()).await?["result"], r#"["tea"]"#);
+            Ok(())
+        })
+        .await?;
+        if self.is_library() {
+            for policy in [Policy::Resolver, Policy::MergeAtRead] {
+                let get = self.key(policy.keyspace())?.op("document_get", json!({"read": "all"}));
+                same!(eventually(async || self.driver.ok(get.clone()).await).await?["json"], json!({"n": 2}));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn create_keyspaces(client: &Client) -> Result<()> {
+    let mut keyspaces =
+        vec![("sets", KeyspaceSettings { policy: "lattice:or-set".into(), ..Default::default() })];
+    for policy in [Policy::Lattice, Policy::Resolver, Policy::MergeAtRead] {
+        keyspaces.push((policy.keyspace(), policy.settings()));
+    }
+    for (name, settings) in keyspaces {
+        eventually(async || match client.admin().create_keyspace(name, settings.clone()).await {
+            Ok(_) | Err(Error::AlreadyExists { .. }) => {
+                ensure!(
+                    !client.topology().primaries(name, b"key").is_empty(),
+                    "{name} is not in the topology"
+                );
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+async fn run(cluster: &mut LocalCluster) -> Result<()> {
+    let mut drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
+    drivers.push(Driver::stateless("http", StatelessDriver::http(cluster)?));
+    drivers.push(Driver::stateless("cli", StatelessDriver::cli(cluster)?));
+    let nodes = &cluster.addresses();
+    let observer = &cluster.client()?.connect(nodes.clone()).await?;
+    create_keyspaces(observer).await?;
+    await_health(cluster).await?;
+    let mut routes = Vec::new();
+    for driver in drivers {
+        routes.push(Route { driver, balancer: Balancer::start(nodes.clone()).await?, nodes, observer });
+    }
+
+    try_join_all(routes.iter_mut().map(async |it| it.before(cluster).await.context(it.driver.client)))
+        .await?;
+    cluster.console(CUT).await?;
+    try_join_all(routes.iter_mut().map(async |it| it.during().await.context(it.driver.client))).await?;
+    cluster.console("heal").await?;
+    await_health(cluster).await?;
+    try_join_all(routes.iter_mut().map(async |it| it.after().await.context(it.driver.client))).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn all_routes_change_sides() -> Result<()> {
+    if merganser_long_tests::skipped() {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let mut cluster = LocalCluster::start_in(&executable(), directory.path(), 5).await?;
+    let result = run(&mut cluster).await;
+    cluster.stop().await?;
+    result
+}
