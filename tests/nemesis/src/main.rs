@@ -7,14 +7,18 @@
 //!                 └── load (clients, canaries) ─▶ history ─▶ settle ─▶ check ─▶ report
 //! ```
 //!
-//! It runs the `merganser` binary and accesses the cluster only through the client library, like any
+//! With `--load application`, the clients record a `ledger` instead of a history, and `audit` checks it.
+//!
+//! The nemesis runs the `merganser` binary and accesses the cluster only through the client library, like any
 //! application. The result is an HTML report and an exit code. `docs/internals/testing.md` explains how to
 //! run it and read the report.
 
+mod audit;
 mod check;
 mod cluster;
 mod faults;
 mod history;
+mod ledger;
 mod load;
 mod measure;
 mod options;
@@ -22,13 +26,16 @@ mod report;
 mod run;
 mod settle;
 
-use clap::Parser as _;
-use options::Options;
+use clap::{CommandFactory as _, Parser as _, error::ErrorKind};
+use options::{Load, Options};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let options = Options::parse().expanded();
+    if options.edits > 0 && options.load != Load::Application {
+        Options::command().error(ErrorKind::ArgumentConflict, "--edits needs --load application").exit();
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),

@@ -27,6 +27,14 @@ pub(crate) struct Options {
     /// Inject only these faults [default: all that are possible on this machine].
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) faults: Vec<Kind>,
+    /// Inject only isolations, splits and one-way partitions, in turn, and stop after this many. The run fails if
+    /// --duration ends first.
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["faults", "sizes", "smoke", "no_network"])]
+    #[arg(required_if_eq("load", "application"))]
+    pub(crate) partitions: Option<usize>,
+    /// With --load application, continue the partitions until this many edits are acknowledged.
+    #[arg(long, value_name = "COUNT", default_value_t = 0, requires = "partitions")]
+    pub(crate) edits: u64,
     /// Path of the HTML report. A JSON copy is written next to it.
     #[arg(long, value_name = "FILE", default_value = "nemesis.html")]
     pub(crate) report: PathBuf,
@@ -84,6 +92,9 @@ pub(crate) enum Load {
     /// A few counters and sets throughout the run, so that one node coordinates hundreds of operations on a
     /// key during a network partition.
     Exact,
+    /// Users who edit documents, sets and counters. The final values must match a ledger of their edits. Needs
+    /// --partitions.
+    Application,
 }
 
 /// The kind of file system that holds a node's data.
@@ -119,8 +130,11 @@ impl Options {
         usize::from(self.sizes.iter().copied().max().unwrap_or(self.nodes + u8::from(changes) * SPARES))
     }
 
-    /// Applies the settings that `--smoke` implies.
+    /// Applies the settings that `--smoke` and `--partitions` imply.
     pub(crate) fn expanded(mut self) -> Options {
+        if self.partitions.is_some() {
+            self.faults = vec![Kind::Cut, Kind::Part];
+        }
         if self.smoke {
             self.duration = Duration::from_secs(20);
             self.faults = vec![Kind::Kill, Kind::Pause, Kind::Cut, Kind::Members];

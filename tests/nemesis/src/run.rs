@@ -4,16 +4,18 @@
 //! The cluster is torn down however the run ends.
 
 use crate::{
+    audit,
     check::{self, CheckParams, Findings, Violation},
     cluster::{Cluster, tool},
-    faults::{self, CLOCK_SKEW_US_MAX, Kind, Plan, inflict, rebuild::Rebuild},
+    faults::{self, CLOCK_SKEW_US_MAX, Kind, Plan, inflict, partitions, rebuild::Rebuild},
     history::{Clock, History, Micros, Write, locked},
+    ledger::Ledger,
     load::{
-        self, keyspaces,
+        self, application, keyspaces,
         watchers::{self, Watchers},
     },
     measure::{Measures, Sample},
-    options::Options,
+    options::{Load, Options},
     report::{Report, Run, Verdict, client_impact},
     settle,
 };
@@ -84,7 +86,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     bar.set_message("starting");
     cluster.start().await?;
     let client = cluster.client().await.context("the new cluster does not answer")?;
-    keyspaces::create(&client).await?;
+    keyspaces::create(&client, options.load).await?;
     cluster.add_first_user().await?;
 
     let clock = Clock::start();
@@ -96,6 +98,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     (options.founders()..cluster.len()).for_each(|spare| log.goes_down(spare, 0));
     let shared = Arc::new(load::Shared {
         history: Arc::clone(&history),
+        ledger: Ledger::default(),
         measures: Arc::clone(&measures),
         clock,
         stop: Arc::clone(&stop),
@@ -130,40 +133,59 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     });
     background.spawn(sample(Arc::clone(cluster), Arc::clone(&measures), clock));
     let mut clients = JoinSet::new();
-    let every = Duration::from_secs_f64(CLIENTS as f64 / f64::from(options.rate));
-    for i in 0..CLIENTS {
-        clients.spawn(load::run(Arc::clone(&shared), client.clone(), seed.wrapping_add(i), every));
-    }
-    clients.spawn(watchers::write(Arc::clone(&shared), client.clone(), seed));
-    let watchers = Watchers::start(&client);
     let mut canaries = JoinSet::new();
-    canaries.spawn(load::canary::run(Arc::clone(&shared), client.clone(), Arc::clone(cluster)));
+    let mut watchers = None;
+    if options.load == Load::Application {
+        application::start(&mut clients, &shared, cluster, options.rate).await?;
+    } else {
+        let every = Duration::from_secs_f64(CLIENTS as f64 / f64::from(options.rate));
+        for i in 0..CLIENTS {
+            clients.spawn(load::run(Arc::clone(&shared), client.clone(), seed.wrapping_add(i), every));
+        }
+        clients.spawn(watchers::write(Arc::clone(&shared), client.clone(), seed));
+        watchers = Some(Watchers::start(&client));
+        canaries.spawn(load::canary::run(Arc::clone(&shared), client.clone(), Arc::clone(cluster)));
+    }
 
     let short_run = options.duration < Duration::from_secs(60);
-    let plan = Plan::new(seed, kinds.clone(), usize::from(options.nodes), short_run).through(&options.sizes);
+    let nodes = usize::from(options.nodes);
     let mut faults = JoinSet::new();
-    faults.spawn({
-        let nemesis = Arc::clone(&nemesis);
-        async move { nemesis.run(plan).await }
-    });
-    faults.spawn({
-        let nemesis = Arc::clone(&nemesis);
-        async move { nemesis.administer(seed).await }
-    });
     let mut users = JoinSet::new();
-    users.spawn({
-        let (nemesis, duration) = (Arc::clone(&nemesis), options.duration);
-        async move { nemesis.change_users(seed, duration).await }
-    });
+    if options.partitions.is_some() {
+        let nemesis = Arc::clone(&nemesis);
+        faults.spawn(async move { nemesis.run(partitions::plan(seed, nodes)).await });
+    } else {
+        let plan = Plan::new(seed, kinds.clone(), nodes, short_run).through(&options.sizes);
+        faults.spawn({
+            let nemesis = Arc::clone(&nemesis);
+            async move { nemesis.run(plan).await }
+        });
+        faults.spawn({
+            let nemesis = Arc::clone(&nemesis);
+            async move { nemesis.administer(seed).await }
+        });
+        users.spawn({
+            let (nemesis, duration) = (Arc::clone(&nemesis), options.duration);
+            async move { nemesis.change_users(seed, duration).await }
+        });
+    }
     let end = options.duration.as_micros() as Micros;
+    let has_enough = |partitions| log.ended() >= partitions && shared.ledger.acked() >= options.edits;
     let mut printed = Printed::default();
-    while clock.now() < end {
+    while clock.now() < end && !options.partitions.is_some_and(has_enough) {
         if let Some(done) = faults.try_join_next() {
             done.context("the nemesis panicked")?;
             bail!("the nemesis ended early");
         }
         printed = print_progress(&bar, clock, &measures, &log, printed);
         sleep(Duration::from_millis(250)).await;
+    }
+    if !options.partitions.is_none_or(has_enough) {
+        log.violate(
+            "nemesis",
+            "the end",
+            "--duration ended before --partitions and --edits were reached".into(),
+        );
     }
     faults_stop.store(true, Ordering::Relaxed);
     bar.set_message("undoing the last fault");
@@ -191,18 +213,24 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
     }
     clients.shutdown().await;
     let load_end = clock.now();
+    let ledger = shared.ledger.edits();
+    let keys = history.keys().into_iter().map(|(name, key, _)| (name, key)).chain(ledger.keys().cloned());
     // The canary watchers keep running while the cluster converges.
-    let settled = settle::settle(cluster, &client, &history, clock, options.settle, &|message| {
-        bar.set_message(message)
-    })
-    .await?;
+    let settled =
+        settle::settle(cluster, &client, keys, clock, options.settle, &|message| bar.set_message(message))
+            .await?;
     canaries.shutdown().await;
 
     bar.set_message("checking");
-    nemesis.check_administration().await;
-    nemesis.check_users(&issued).await;
+    if options.partitions.is_none() {
+        nemesis.check_administration().await;
+        nemesis.check_users(&issued).await;
+    }
     let mut findings = Findings::default();
-    watchers.check(&mut findings, options.settle).await;
+    if let Some(watchers) = watchers {
+        watchers.check(&mut findings, options.settle).await;
+    }
+    let evidence = audit::check(&mut findings, cluster, &client, &ledger).await;
     check_conflict_log(&mut findings, &client, &history, &settled).await;
     let mut violations = locked(&log.violations).clone();
     violations.extend(settled.violations.clone());
@@ -225,6 +253,9 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
             cluster.node(node).lock().await.keep_log(&directory)?;
         }
         keep_histories(&directory, &violations, &history, &settled)?;
+        for (file, text) in evidence {
+            std::fs::write(directory.join(file), text)?;
+        }
         eprintln!("the nodes' logs and the histories of violated keys are in {}", directory.display());
     }
     let faults = locked(&log.entries).clone();
@@ -233,6 +264,7 @@ async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow
         verdict: Verdict {
             violations,
             looked: findings.counts,
+            edits: audit::count_edits(&ledger),
             equal_after_s: settled.equal_after.map(|time| time.as_secs_f64()),
             hints_drained_after_s: settled.hints_drained_after.map(|time| time.as_secs_f64()),
         },

@@ -7,7 +7,7 @@
 use crate::{
     check::Violation,
     cluster::{Cluster, network},
-    history::{Clock, History, Saw},
+    history::{Clock, Saw},
     load::{self, KeyRead, keyspaces::Space},
 };
 use futures::{StreamExt as _, stream};
@@ -31,11 +31,11 @@ pub(crate) struct Settled {
 
 type Key = (&'static Space, String);
 
-/// Waits until all replicas are equal.
+/// Waits until all replicas of these keys are equal.
 pub(crate) async fn settle(
     cluster: &Cluster,
     client: &Client,
-    history: &History,
+    keys: impl Iterator<Item = (&'static str, String)>,
     clock: Clock,
     timeout: Duration,
     progress: &impl Fn(String),
@@ -46,9 +46,8 @@ pub(crate) async fn settle(
     for node in cluster.members() {
         nodes.insert(network::name(node), cluster.direct(&cluster.network.client_address(node)).await?);
     }
-    let keys = history.keys().into_iter();
     let mut due: Vec<Key> =
-        keys.filter_map(|(name, key, _)| Some((load::keyspaces::find(name)?, key))).collect();
+        keys.filter_map(|(name, key)| Some((load::keyspaces::find(name)?, key))).collect();
     let total = due.len();
     let mut settled = Settled::default();
     let mut last: BTreeMap<(&'static str, String), String> = BTreeMap::new();

@@ -15,6 +15,7 @@
 pub(crate) mod causal;
 mod conflict_log;
 pub(crate) mod lattice;
+mod ledger;
 pub(crate) mod lww;
 pub(crate) mod watch;
 
@@ -23,9 +24,11 @@ mod causal_test;
 #[cfg(test)]
 mod lattice_test;
 #[cfg(test)]
+mod ledger_test;
+#[cfg(test)]
 mod lww_test;
 
-use crate::history::{KeyHistory, Micros, Saw};
+use crate::history::{KeyHistory, Micros, Outcome, Saw};
 use serde::Serialize;
 use std::ops::Range;
 
@@ -76,6 +79,16 @@ pub(crate) struct CheckCounts {
     pub(crate) watched_keys: u64,
 }
 
+impl CheckCounts {
+    fn add_write(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Acked(_) => self.acked += 1,
+            Outcome::Uncertain(_) => self.uncertain += 1,
+            Outcome::Refused => self.refused += 1,
+        }
+    }
+}
+
 /// The parameters of a run that the checkers need.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CheckParams {
@@ -117,14 +130,9 @@ impl Findings {
         end: &Saw,
         rules: &CheckParams,
     ) {
-        use crate::history::Outcome;
         self.counts.keys += 1;
         for write in &history.writes {
-            match write.outcome {
-                Outcome::Acked(_) => self.counts.acked += 1,
-                Outcome::Uncertain(_) => self.counts.uncertain += 1,
-                Outcome::Refused => self.counts.refused += 1,
-            }
+            self.counts.add_write(write.outcome);
         }
         self.counts.reads += history.reads.len() as u64;
         match kind {

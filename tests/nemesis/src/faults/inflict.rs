@@ -3,7 +3,7 @@
 //! It logs the start and end of each fault, and reports nodes that exit on their own, survive a failed sync
 //! or do not restart. The replies to clients are checked in `check`.
 
-use super::{Action, Fault, Kind, Plan, members::MEMBERS_MIN, rebuild::Rebuild};
+use super::{Action, Fault, Kind, members::MEMBERS_MIN, rebuild::Rebuild};
 use crate::{
     check::Violation,
     cluster::{Cluster, MachineRole, describe_exit, network},
@@ -87,6 +87,11 @@ impl Log {
         locked(&self.entries)[entry].end_us = Some(now);
     }
 
+    /// Returns the number of faults that have ended.
+    pub(crate) fn ended(&self) -> usize {
+        locked(&self.entries).iter().filter(|entry| entry.end_us.is_some()).count()
+    }
+
     pub(super) fn note(&self, entry: usize, note: String) {
         locked(&self.entries)[entry].notes.push(note);
     }
@@ -128,7 +133,7 @@ pub(crate) struct Nemesis {
 
 impl Nemesis {
     /// Injects the plan's faults until `stop` is set. The current fault is undone before returning.
-    pub(crate) async fn run(&self, plan: Plan) {
+    pub(crate) async fn run(&self, plan: impl Iterator<Item = Fault>) {
         self.quiet(Duration::from_secs(3)).await;
         // After a failed membership change the members are not known for certain, so no further change is
         // started.

@@ -15,6 +15,7 @@ mod full_disks;
 pub(crate) mod inflict;
 mod members;
 mod operator;
+pub(crate) mod partitions;
 pub(crate) mod rebuild;
 mod users;
 mod voters;

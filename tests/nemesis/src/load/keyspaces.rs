@@ -36,13 +36,13 @@ impl Space {
     pub(crate) fn weight_in(&self, load: Load) -> u32 {
         match (load, self.kind) {
             (Load::Exact, Kind::Set | Kind::Counter) if !self.is_atomic() => 1,
-            (Load::Exact, _) => 0,
+            (Load::Exact | Load::Application, _) => 0,
             (Load::Mixed, _) => self.weight,
         }
     }
 }
 
-/// All keyspaces. Sets have no hot keys, which would grow without bound.
+/// The keyspaces whose histories are checked. Sets have no hot keys, which would grow without bound.
 pub(crate) const SPACES: &[Space] = &[
     Space { name: "plain", policy: "siblings", kind: Kind::Causal, weight: 34, hot_keys: 8, expires: false },
     Space { name: "register", policy: "lww", kind: Kind::Lww, weight: 20, hot_keys: 8, expires: false },
@@ -79,15 +79,30 @@ pub(crate) const SPACES: &[Space] = &[
 pub(crate) const CANARY: Space =
     Space { name: "canary", policy: "siblings", kind: Kind::Causal, weight: 0, hot_keys: 0, expires: false };
 
+/// The keyspaces of `Load::Application`, whose users choose their own keys and pace.
+const APPLICATION: &[Space] = &[DOCUMENTS, SETS, COUNTERS];
+pub(crate) const DOCUMENTS: Space = Space {
+    name: "documents",
+    policy: "json-merge",
+    kind: Kind::Resolved,
+    weight: 0,
+    hot_keys: 0,
+    expires: false,
+};
+pub(crate) const SETS: Space = Space { name: "sets", policy: "or-set", kind: Kind::Set, ..DOCUMENTS };
+pub(crate) const COUNTERS: Space =
+    Space { name: "counters", policy: "pn-counter", kind: Kind::Counter, ..DOCUMENTS };
+
 /// Returns the keyspace with this name.
 pub(crate) fn find(name: &str) -> Option<&'static Space> {
-    SPACES.iter().find(|space| space.name == name)
+    SPACES.iter().chain(APPLICATION).find(|space| space.name == name)
 }
 
-/// Creates all keyspaces, and waits until all nodes are ready for them.
-pub(crate) async fn create(client: &Client) -> anyhow::Result<()> {
+/// Creates the keyspaces of a load, and waits until all nodes are ready for them.
+pub(crate) async fn create(client: &Client, load: Load) -> anyhow::Result<()> {
     let admin = client.admin();
-    for space in SPACES {
+    let spaces = if load == Load::Application { APPLICATION } else { SPACES };
+    for space in spaces {
         let compaction = if space.name == LEVELED { Compaction::Leveled } else { Compaction::SizeTiered };
         let settings = KeyspaceSettings {
             n: 3,
@@ -109,8 +124,12 @@ pub(crate) async fn create(client: &Client) -> anyhow::Result<()> {
                 break;
             }
             waits += 1;
-            if waits > 600 {
-                bail!("{} are not ready for `{}` after a minute", prepared.waiting.join(", "), space.name);
+            if waits > 3_000 {
+                bail!(
+                    "{} are not ready for `{}` after five minutes",
+                    prepared.waiting.join(", "),
+                    space.name
+                );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

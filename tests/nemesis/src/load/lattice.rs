@@ -67,7 +67,7 @@ pub(super) fn count(result: &[u8]) -> Result<u64, Error> {
         .ok_or_else(|| unexpected_result(result))
 }
 
-fn unexpected_result(result: &[u8]) -> Error {
+pub(super) fn unexpected_result(result: &[u8]) -> Error {
     Error::Server { code: 13, reason: format!("the plugin answered {:?}", String::from_utf8_lossy(result)) }
 }
 

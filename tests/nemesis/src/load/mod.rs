@@ -9,6 +9,7 @@
 //! Each client waits for a reply before it sends its next request, and does not catch up on requests that it
 //! missed.
 
+pub(crate) mod application;
 mod atomic;
 pub(crate) mod canary;
 mod causal;
@@ -19,6 +20,7 @@ pub(crate) mod watchers;
 use crate::{
     check::Kind,
     history::{Clock, History, Logged, Micros, Outcome, Read, Saw, Write, WriteKind, versions},
+    ledger::Ledger,
     measure::{Measures, Op},
     options::Load,
 };
@@ -48,6 +50,7 @@ const EXACT_KEYS: u32 = 3;
 /// What all clients share.
 pub(crate) struct Shared {
     pub(crate) history: Arc<History>,
+    pub(crate) ledger: Ledger,
     pub(crate) measures: Arc<Measures>,
     pub(crate) clock: Clock,
     pub(crate) stop: Arc<AtomicBool>,

@@ -19,7 +19,9 @@ use crate::{
     options::Options,
 };
 use anyhow::Context as _;
+use clap::ValueEnum as _;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// The parameters of a run.
 #[derive(Clone, Debug, Serialize)]
@@ -55,7 +57,7 @@ impl Run {
             merganser: cluster.version.clone(),
             nemesis: env!("CARGO_PKG_VERSION"),
             began,
-            duration_s: options.duration.as_secs(),
+            duration_s: options.duration.as_secs().min(load_end_us / 1_000_000),
             nodes: (0..cluster.len()).map(network::name).collect(),
             rate: options.rate,
             disks: cluster.disks.name(),
@@ -74,7 +76,9 @@ fn command(options: &Options, seed: u64) -> String {
         true => words.push("--smoke".into()),
         false => {
             words.push(format!("--duration {}s", options.duration.as_secs()));
-            if !options.faults.is_empty() {
+            if let Some(partitions) = options.partitions {
+                words.push(format!("--partitions {partitions} --edits {}", options.edits));
+            } else if !options.faults.is_empty() {
                 let names: Vec<&str> = options.faults.iter().map(|kind| kind.name()).collect();
                 words.push(format!("--faults {}", names.join(",")));
             }
@@ -86,6 +90,9 @@ fn command(options: &Options, seed: u64) -> String {
     } else {
         format!("--sizes {}", sizes.join(","))
     });
+    if let Some(load) = options.load.to_possible_value() {
+        words.push(format!("--load {}", load.get_name()));
+    }
     words.push(format!("--rate {} --seed {seed}", options.rate));
     words.extend(options.settings.iter().map(|setting| format!("--set {setting}")));
     if options.no_network {
@@ -99,6 +106,8 @@ fn command(options: &Options, seed: u64) -> String {
 pub(crate) struct Verdict {
     pub(crate) violations: Vec<Violation>,
     pub(crate) looked: CheckCounts,
+    /// The acknowledged edits in the ledger, by keyspace.
+    pub(crate) edits: BTreeMap<&'static str, usize>,
     /// The time from the end of the last fault until all replicas were equal.
     pub(crate) equal_after_s: Option<f64>,
     pub(crate) hints_drained_after_s: Option<f64>,
@@ -161,6 +170,18 @@ impl Report {
     /// Describes how many requests and keys were checked.
     fn counts(&self) -> String {
         let CheckCounts { keys, acked, uncertain, refused, reads, reads_fresh, .. } = self.verdict.looked;
+        if !self.verdict.edits.is_empty() {
+            let edits: Vec<String> =
+                self.verdict.edits.iter().map(|(name, count)| format!("{count} of {name}")).collect();
+            let is_partition = |fault: &&Entry| [Kind::Cut.name(), Kind::Part.name()].contains(&fault.kind);
+            return format!(
+                "{acked} edits acknowledged ({}), {uncertain} uncertain, {refused} refused; {keys} keys; \
+                 {} nodes; {} network partitions",
+                edits.join(", "),
+                self.run.nodes.len(),
+                self.faults.iter().filter(is_partition).count()
+            );
+        }
         let CheckCounts { resolutions, watchers, watched_keys, .. } = self.verdict.looked;
         format!(
             "{acked} writes acknowledged, {uncertain} uncertain, {refused} refused; {reads} reads, \
