@@ -10,7 +10,7 @@
 //! The set is bounded in size, and entries older than the retry window are dropped.
 
 use super::{DotSet, RequestMark, Stamp, Version};
-use crate::base::id::Dot;
+use crate::base::id::{Dot, Millis};
 
 /// How long a client may keep retrying a write.
 pub const RETRY_WINDOW_MS: u64 = 60_000;
@@ -74,8 +74,8 @@ impl DoneSet {
     }
 
     /// Drops the entries that are outside the retry window at `now`.
-    pub(crate) fn forget_older(&mut self, now: Stamp) {
-        self.0.retain(|done| done.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.millis);
+    pub(crate) fn forget_older(&mut self, now: Millis) {
+        self.0.retain(|done| done.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.0);
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(forward.iter().len(), DONE_MAX);
         assert!(forward.iter().any(|done| done.stamp.millis == 100));
         assert!(forward.iter().all(|done| done.stamp.millis != 50));
-        forward.forget_older(Stamp { millis: 99 + RETRY_WINDOW_MS, logical: 0 });
+        forward.forget_older(Millis(99 + RETRY_WINDOW_MS));
         assert_eq!(forward.iter().len(), 2);
         assert_eq!(DoneSet::from_parts(backward.0.iter().rev().copied().collect()), None);
     }

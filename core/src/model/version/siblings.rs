@@ -128,7 +128,6 @@ impl Siblings {
         let replaced =
             self.iter().filter(|(dot, live)| context.contains(*dot) || self.has_shown_attempt(context, live));
         self.remove(&Vec::from_iter(replaced.map(|(dot, _)| *dot)));
-        self.done.forget_older(version.stamp);
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
@@ -207,6 +206,11 @@ impl Siblings {
             let covered = self.iter().filter(|(_, version)| self.seen.covers_first_attempt(version));
             self.remove(&Vec::from_iter(covered.map(|(dot, _)| *dot)));
         }
+    }
+
+    /// Forgets the replaced requests that were outside the retry window at this time.
+    pub(crate) fn forget_requests(&mut self, at: Millis) {
+        self.done.forget_older(at);
     }
 
     /// Removes versions, and remembers their requests.

@@ -241,7 +241,7 @@ impl Write {
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not
     /// show that: after a network partition, heartbeats arrive long before the data.
-    fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+    pub(super) fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
         let heard_at = self.all_heard_at(ctx, membership);
         let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
         let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);

@@ -5,7 +5,7 @@ use crate::model::catalog::Policy;
 use crate::model::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
 use crate::model::storage_key;
-use crate::model::version::codec;
+use crate::model::version::{DotSet, codec};
 use crate::protocol::event::Event;
 use crate::scenario::{Cluster, values};
 use bytes::Bytes;
@@ -228,11 +228,29 @@ fn replacing_any_attempt_replaces_all() {
                 heal(&mut cluster);
                 assert_eq!(values(&cluster.get(node, Level::All)), ["v1"]);
             }
+            cluster.run_for(61_000);
             cluster.wrote(node, Level::One, "v2", context_of(if node == 0 { first } else { second }));
             heal(&mut cluster);
             assert_eq!(values(&cluster.get(2, Level::All)), ["v2"], "{is_marked} {heals_first} {node}");
         }
     }
+}
+
+#[test]
+fn a_retry_succeeds_after_a_retirement() {
+    let mut cluster = begin(&Policy::Siblings);
+    let first = cluster.get(0, Level::All).siblings[0].dots[0];
+    for _ in 0..3 {
+        cluster.crash(0, true);
+        bring_back(&mut cluster);
+        let context = cluster.get(0, Level::All).context;
+        cluster.wrote(0, Level::All, "v2", Basis::Context(context));
+    }
+    cluster.run_for(20_000);
+    assert!(!stored_context(&cluster, 1).contains(first), "the actor is retired");
+    let outcome = again(&mut cluster, 1, "v1", 21_000);
+    assert!(matches!(&outcome, Outcome::Wrote(reply) if reply.dot == first), "{outcome:?}");
+    assert_eq!(values(&cluster.get(2, Level::All)), ["v2"]);
 }
 
 #[test]
@@ -268,16 +286,16 @@ fn retries_keep_the_context_small() {
         let context = cluster.get(0, Level::Quorum).context;
         cluster.wrote(0, Level::Quorum, "v", Basis::Context(context));
     }
-    assert_eq!(first_attempts(&cluster, 0), 64);
+    assert_eq!(stored_context(&cluster, 0).first_attempts(), 64);
     cluster.boot(2);
     cluster.run_for(20_000);
-    assert_eq!([0, 1, 2].map(|node| first_attempts(&cluster, node)), [0; 3]);
+    assert_eq!([0, 1, 2].map(|node| stored_context(&cluster, node).first_attempts()), [0; 3]);
 }
 
-/// Returns how many first attempts the key's context covers on a node's disk.
-fn first_attempts(cluster: &Cluster, node: usize) -> usize {
+/// Returns the key's context on a node's disk.
+fn stored_context(cluster: &Cluster, node: usize) -> DotSet {
     let object = cluster.disks[node].iter().find(|(key, _)| storage_key::parse_object(key).is_some());
-    codec::state(object.expect("the key is stored").1).unwrap().seen().first_attempts()
+    codec::state(object.expect("the key is stored").1).unwrap().seen()
 }
 
 #[test]

@@ -69,6 +69,8 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let replaced =
         mutants::superseded(ctx, &known).or_else(|| write.replaced_by(ctx, &version, siblings, &seen));
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
+    // A primary that has been cut off may still return with another attempt of a replaced request.
+    siblings.forget_requests(write.settled_at(ctx, issuer.membership));
     let spans = siblings.seen().spans().len();
     if spans >= SPANS_ALERT {
         ctx.counters.large_contexts += 1;
