@@ -795,7 +795,7 @@ pub(crate) fn union(call: PluginCall) -> PluginAnswer {
         PluginCall::Validate { value, .. } if value.is_empty() => {
             return PluginAnswer::Rejected { kind: "malformed".into(), message: "no words".into() };
         }
-        PluginCall::Validate { .. } => return PluginAnswer::Valid,
+        PluginCall::Validate { .. } | PluginCall::Fits { .. } => return PluginAnswer::Valid,
         PluginCall::Resolve { siblings, .. } => {
             siblings.into_iter().filter_map(|sibling| sibling.content).collect()
         }

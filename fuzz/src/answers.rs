@@ -102,6 +102,7 @@ fn operation() -> Operation {
         logical: 0,
         op_id: b"i"[..].into(),
         seen: None,
+        attempt: Default::default(),
     }
 }
 

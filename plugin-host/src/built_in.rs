@@ -4,6 +4,8 @@
 
 use std::sync::LazyLock;
 
+use crate::exports::SIZE_CHECK;
+use crate::load;
 use crate::plugin::{PluginHash, World};
 
 /// A plugin that ships with the host.
@@ -17,57 +19,113 @@ pub struct BuiltIn {
     pub wasm: &'static [u8],
     /// The BLAKE3 hash of the module.
     pub hash: PluginHash,
+    /// The first protocol at which every node has the module. Earlier nodes cannot fetch it.
+    pub protocol: u32,
 }
+
+/// The `protocol` of a module that all nodes have.
+const ANY: u32 = 0;
 
 /// The compiled form of the shopping cart resolver that `merganser plugin new` generates, for machines
 /// without a Wasm toolchain. It is not a built-in policy.
 pub const TEMPLATE_CART: &[u8] = include_bytes!("../../plugins/artifacts/template-cart.wasm");
 
 macro_rules! artifact {
-    ($name:literal, $world:ident) => {
-        ($name, World::$world, include_bytes!(concat!("../../plugins/artifacts/", $name, ".wasm")).as_slice())
-    };
-    ($name:literal, $world:ident, $release:literal) => {{
+    ($name:literal, $world:ident, $protocol:expr) => {{
+        let wasm = include_bytes!(concat!("../../plugins/artifacts/", $name, ".wasm"));
+        BuiltIn::new($name, World::$world, wasm, $protocol)
+    }};
+    ($name:literal, $release:literal, $world:ident, $protocol:expr) => {{
         let wasm = include_bytes!(concat!("../../plugins/artifacts/", $release, "/", $name, ".wasm"));
-        (concat!($name, "-", $release), World::$world, wasm.as_slice())
+        BuiltIn::new(concat!($name, "-", $release), World::$world, wasm, $protocol)
     }};
 }
 
 /// Keyspaces pin their module by hash, and the catalog does not store built-in modules. So a released module
 /// stays here when it is replaced, named after the last release in which it was current.
 static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
-    let artifacts = [
-        artifact!("automerge", ReplicatedType),
-        artifact!("automerge", ReplicatedType, "0.1.2"),
-        artifact!("json-merge", ThreeWay),
-        artifact!("json-merge", ThreeWay, "0.1.2"),
-        artifact!("lww", Resolver),
-        artifact!("lww-map", ReplicatedType),
-        artifact!("lww-map", ReplicatedType, "0.1.2"),
-        artifact!("mv-register", Resolver),
-        artifact!("or-set", ReplicatedType),
-        artifact!("or-set", ReplicatedType, "0.1.2"),
-        artifact!("pn-counter", ReplicatedType),
-        artifact!("pn-counter", ReplicatedType, "0.1.2"),
-        artifact!("text-merge", ThreeWay),
-        artifact!("text-merge", ThreeWay, "0.1.2"),
-        artifact!("yjs", ReplicatedType),
-    ];
-    let built_in = |(name, world, wasm)| BuiltIn { name, world, wasm, hash: PluginHash::of(wasm) };
-    artifacts.into_iter().map(built_in).collect()
+    vec![
+        artifact!("automerge", ReplicatedType, 9),
+        artifact!("automerge", "0.1.2", ReplicatedType, ANY),
+        artifact!("automerge", "0.1.3", ReplicatedType, 8),
+        artifact!("json-merge", ThreeWay, 8),
+        artifact!("json-merge", "0.1.2", ThreeWay, ANY),
+        artifact!("lww", Resolver, ANY),
+        artifact!("lww-map", ReplicatedType, 9),
+        artifact!("lww-map", "0.1.2", ReplicatedType, ANY),
+        artifact!("lww-map", "0.1.3", ReplicatedType, 8),
+        artifact!("mv-register", Resolver, ANY),
+        artifact!("or-set", ReplicatedType, 9),
+        artifact!("or-set", "0.1.2", ReplicatedType, ANY),
+        artifact!("or-set", "0.1.3", ReplicatedType, 8),
+        artifact!("pn-counter", ReplicatedType, 9),
+        artifact!("pn-counter", "0.1.2", ReplicatedType, ANY),
+        artifact!("pn-counter", "0.1.3", ReplicatedType, 8),
+        artifact!("text-merge", ThreeWay, 8),
+        artifact!("text-merge", "0.1.2", ThreeWay, ANY),
+        artifact!("yjs", ReplicatedType, 9),
+        artifact!("yjs", "0.1.3", ReplicatedType, 8),
+    ]
 });
 
 impl BuiltIn {
-    /// Returns whether the plugin limits a state by its unpacked size, which the length of a put does not show.
-    pub fn is_limited_by_content(&self) -> bool {
-        matches!(self.name, "automerge" | "yjs")
+    fn new(name: &'static str, world: World, wasm: &'static [u8], protocol: u32) -> BuiltIn {
+        BuiltIn { name, world, wasm, hash: PluginHash::of(wasm), protocol }
+    }
+
+    /// Returns [`Loaded::checks_size`](crate::Loaded::checks_size) without compiling the module.
+    pub fn checks_size(&self) -> bool {
+        load::exports_interface(self.wasm, SIZE_CHECK)
+            || Convention::of(&self.hash) == Some(Convention::FitsQuery)
+    }
+
+    /// Returns the name without the release of a replaced module.
+    pub fn plain_name(&self) -> &'static str {
+        match self.name.rsplit_once('-') {
+            Some((name, release)) if release.contains('.') => name,
+            _ => self.name,
+        }
+    }
+
+    /// Returns the newest module of this plugin that all nodes of a cluster at `protocol` have.
+    pub fn newest_at(&self, protocol: u32) -> Option<&'static BuiltIn> {
+        let modules = built_in().iter().filter(|it| it.plain_name() == self.plain_name());
+        modules.filter(|it| it.protocol <= protocol).max_by_key(|it| it.protocol)
+    }
+}
+
+/// How release 0.1.3 called a built-in module, before the interfaces of `wit-lattice` existed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Convention {
+    /// The unseen writes follow those in `seen`, with their bounds swapped.
+    SwappedSpans,
+    /// The size check is the query `?fits`, which only a rejection as `too-large` fails.
+    FitsQuery,
+}
+
+impl Convention {
+    /// Returns the convention of a released module. No module is ever added here.
+    pub(crate) fn of(hash: &PluginHash) -> Option<Convention> {
+        match hash.to_string().as_str() {
+            // lww-map and or-set
+            "685eb3f2ebb6efce52cb95a957e2d33f81105992b534be4de11562bcd642f705"
+            | "afcc633fde02d45f7a2189643224eca08667178a245cc31fd60dbbe8da1066f1" => {
+                Some(Convention::SwappedSpans)
+            }
+            // automerge and yjs
+            "e0c48dc305a56425cafdb4317c4f1b1790ddab1bde1cd0520cd4da456ed209be"
+            | "d5ac4d540205ebc326fdaab048d5cbd709113830f7693e44be4c7b81cf2d6a62" => {
+                Some(Convention::FitsQuery)
+            }
+            _ => None,
+        }
     }
 }
 
 macro_rules! artifact_of_7e2c27e {
     ($name:literal, $world:ident) => {{
         let wasm = include_bytes!(concat!("../../plugins/artifacts/7e2c27e/", $name, ".wasm")).as_slice();
-        BuiltIn { name: $name, world: World::$world, wasm, hash: PluginHash::of(wasm) }
+        BuiltIn::new($name, World::$world, wasm, ANY)
     }};
 }
 
@@ -87,18 +145,4 @@ pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
 /// Returns all built-in plugins, including replaced ones such as `json-merge-0.1.2`, sorted by name.
 pub fn built_in() -> &'static [BuiltIn] {
     &BUILT_IN
-}
-
-/// Returns the module that a cluster below protocol 8 must use in place of this one, because its nodes may
-/// run a release that lacks it. Returns `None` if the module replaces no other.
-pub fn built_in_before_protocol_8(hash: PluginHash) -> Option<PluginHash> {
-    let current = built_in().iter().find(|plugin| plugin.hash == hash)?;
-    let replaced =
-        built_in().iter().find(|plugin| plugin.name.strip_suffix("-0.1.2") == Some(current.name))?;
-    Some(replaced.hash)
-}
-
-/// Returns whether this is a built-in plugin that no release below protocol 8 has in any version.
-pub fn is_new_in_protocol_8(hash: PluginHash) -> bool {
-    built_in().iter().any(|plugin| plugin.hash == hash && plugin.name == "yjs")
 }

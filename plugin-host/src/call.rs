@@ -90,6 +90,22 @@ pub struct Operation {
     pub op_id: Bytes,
     /// The writes that the client had seen, in order, or `None` if it sent no context.
     pub seen: Option<Vec<Span>>,
+    /// What only a plugin with the interface `attempts` is told.
+    #[serde(default)]
+    pub attempt: Attempt,
+}
+
+/// What the node knows about one attempt to apply an operation; see `plugin-sdk/wit-lattice/lattice.wit`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The writes to the key that are in the state, but that the client had not seen.
+    pub unseen: Vec<Span>,
+    /// Writes that precede the operation but have not reached this node.
+    pub missing: Vec<Span>,
+    /// Whether an earlier attempt may be stored where this node cannot see it.
+    pub is_retry: bool,
+    /// Whether the state includes a fresh read of all the key's replicas.
+    pub may_forget: bool,
 }
 
 /// A call to a plugin.
@@ -139,6 +155,15 @@ pub enum Call {
         #[serde(with = "call_file")]
         state: Bytes,
     },
+    /// Checks the state that a put would leave. Supported by the `lattice` and `replicated-type` worlds. For a plugin
+    /// without a size check, every state is valid.
+    Fits {
+        /// The key and its keyspace.
+        key: KeyInfo,
+        /// The state.
+        #[serde(with = "call_file")]
+        state: Bytes,
+    },
     /// Applies an operation to a state. Supported by the `replicated-type` world.
     Apply {
         /// The key and its keyspace.
@@ -181,6 +206,7 @@ impl Call {
             | Call::ThreeWay { key, .. }
             | Call::Merge { key, .. }
             | Call::Fingerprint { key, .. }
+            | Call::Fits { key, .. }
             | Call::Apply { key, .. }
             | Call::Retire { key, .. }
             | Call::Query { key, .. } => key,
@@ -194,6 +220,7 @@ impl Call {
             Call::Resolve { .. } => "resolve",
             Call::ThreeWay { .. } | Call::Merge { .. } => "merge",
             Call::Fingerprint { .. } => "fingerprint",
+            Call::Fits { .. } => "fits",
             Call::Apply { .. } => "apply",
             Call::Retire { .. } => "retire",
             Call::Query { .. } => "query",
@@ -213,7 +240,7 @@ impl Call {
                 base + left.input_bytes() + right.input_bytes()
             }
             Call::Merge { states, .. } => states.iter().map(|state| state.len() as u64).sum(),
-            Call::Fingerprint { state, .. } => state.len() as u64,
+            Call::Fingerprint { state, .. } | Call::Fits { state, .. } => state.len() as u64,
             Call::Apply { state, operation, .. } => {
                 state.as_ref().map_or(0, Bytes::len) as u64 + operation.input_bytes()
             }
@@ -229,7 +256,7 @@ impl Call {
             Call::Validate { .. } => true,
             Call::Resolve { .. } => world == World::Resolver,
             Call::ThreeWay { .. } => world == World::ThreeWay,
-            Call::Merge { .. } | Call::Fingerprint { .. } => {
+            Call::Merge { .. } | Call::Fingerprint { .. } | Call::Fits { .. } => {
                 matches!(world, World::Lattice | World::ReplicatedType)
             }
             Call::Apply { .. } | Call::Retire { .. } | Call::Query { .. } => world == World::ReplicatedType,

@@ -11,7 +11,8 @@ use wasmtime::component::{
 };
 
 use crate::bindings::merganser::plugin::types::{Description, Kept, Rejection, Verdict};
-use crate::call::{Answer, Call};
+use crate::built_in::Convention;
+use crate::call::{Answer, Attempt, Call, RejectionKind};
 use crate::convert;
 use crate::error::Error;
 use crate::plugin::World;
@@ -45,12 +46,15 @@ enum FirstVerdict {
 /// The short names of the interfaces that are not in the package `merganser:plugin`.
 pub(crate) const THREE_WAY: &str = "three-way";
 pub(crate) const REPORTING: &str = "reporting";
+pub(crate) const ATTEMPTS: &str = "attempts";
+pub(crate) const SIZE_CHECK: &str = "size-check";
 
 /// Returns the full name of an interface.
 pub(crate) fn interface_name(name: &str) -> String {
     match name {
         THREE_WAY => "merganser:three-way/merge@1.0.0".into(),
         REPORTING => "merganser:report/reporting@1.0.0".into(),
+        ATTEMPTS | SIZE_CHECK => format!("merganser:lattice/{name}@1.0.0"),
         _ => format!("merganser:plugin/{name}@1.0.0"),
     }
 }
@@ -77,6 +81,7 @@ type Function = Option<ComponentExportIndex>;
 pub(crate) struct Exports {
     pub(crate) world: World,
     pub(crate) revision: Revision,
+    pub(crate) convention: Option<Convention>,
     describe: Function,
     validate: Function,
     generate: Function,
@@ -85,6 +90,8 @@ pub(crate) struct Exports {
     take_report: Function,
     merge: Function,
     fingerprint: Function,
+    fits: Function,
+    set_attempt: Function,
     apply: Function,
     retire: Function,
     query: Function,
@@ -120,6 +127,7 @@ impl Exports {
         Ok(Exports {
             world,
             revision,
+            convention: None,
             describe: Some(describe),
             validate: index("plugin", "validate")?,
             generate: index("plugin", "generate")?,
@@ -128,11 +136,18 @@ impl Exports {
             take_report: index(REPORTING, "take-report")?,
             merge: index("merge", "merge")?,
             fingerprint: index("merge", "fingerprint")?,
+            fits: index(SIZE_CHECK, "fits")?,
+            set_attempt: index(ATTEMPTS, "set-attempt")?,
             apply: index("operations", "apply")?,
             retire: if revision == Revision::First { None } else { index("operations", "retire")? },
             query: index("operations", "query")?,
             generate_operation: index("operations", "generate-operation")?,
         })
+    }
+
+    pub(crate) fn checks_size(&self) -> bool {
+        matches!(self.world, World::Lattice | World::ReplicatedType)
+            && (self.fits.is_some() || self.convention == Some(Convention::FitsQuery))
     }
 }
 
@@ -213,8 +228,20 @@ impl Running<'_> {
                     self.call(exports.fingerprint, (key, &state[..]))?;
                 Ok(answer.map_or_else(convert::rejected, |print| Answer::Fingerprint(print.map(Bytes::from))))
             }
+            Call::Fits { state, .. } if exports.convention == Some(Convention::FitsQuery) => {
+                Ok(match convert::value(self.call(exports.query, (key, &state[..], &b"?fits"[..]))?) {
+                    too_large @ Answer::Rejected { kind: RejectionKind::TooLarge, .. } => too_large,
+                    _ => Answer::Valid,
+                })
+            }
+            Call::Fits { .. } if exports.fits.is_none() => Ok(Answer::Valid),
+            Call::Fits { state, .. } => {
+                let answer: Result<(), Rejection> = self.call(exports.fits, (key, &state[..]))?;
+                Ok(answer.map_or_else(convert::rejected, |()| Answer::Valid))
+            }
             Call::Apply { state, operation, .. } => {
-                let seen = convert::spans(operation);
+                self.set_attempt(&operation.attempt)?;
+                let seen = convert::seen(operation, exports.convention);
                 let (state, operation) = (state.as_deref(), convert::operation(operation, seen.as_deref()));
                 let answer = match exports.revision {
                     Revision::First => {
@@ -235,6 +262,13 @@ impl Running<'_> {
                 self.call(exports.query, (key, &state[..], &path[..])).map(convert::value)
             }
         }
+    }
+
+    fn set_attempt(&mut self, attempt: &Attempt) -> wasmtime::Result<()> {
+        let Some(function) = self.exports.set_attempt else { return Ok(()) };
+        let (unseen, missing) = (convert::spans(&attempt.unseen), convert::spans(&attempt.missing));
+        let function = self.instance.get_typed_func::<_, ()>(&mut *self.store, function)?;
+        function.call(&mut *self.store, (&unseen[..], &missing[..], attempt.is_retry, attempt.may_forget))
     }
 
     /// The engine checks the Rust types against the component's before it calls.

@@ -42,10 +42,10 @@ mod sandbox;
 mod text;
 
 pub use breaker::{Breaker, BreakerOptions, Change, Permit};
-pub use built_in::{
-    BuiltIn, TEMPLATE_CART, built_in, built_in_before_protocol_8, built_in_of_7e2c27e, is_new_in_protocol_8,
+pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_7e2c27e};
+pub use call::{
+    Answer, Attempt, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats,
 };
-pub use call::{Answer, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats};
 pub use compile::{Cache, Compiler, Priority, admit, child_main};
 pub use error::Error;
 pub use failed_inputs::FailedInput;

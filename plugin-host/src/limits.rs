@@ -11,9 +11,9 @@ use crate::call::Stats;
 
 /// The largest budget. With it, even the smallest input gets the maximum fuel and memory.
 pub const BUDGET_MAX: u32 = 200;
-/// The largest budget of a built-in plugin. Each further [`BUDGET_MAX`] adds the maximum fuel and CPU time once
-/// more. Uploads cannot have it, because nodes of earlier releases would give them less.
-pub(crate) const BUILT_IN_BUDGET_MAX: u32 = 1_000;
+/// The largest budget of a plugin with a size check, whose cost depends on the unpacked size of its input. Each further
+/// [`BUDGET_MAX`] adds the maximum fuel and CPU time once more.
+pub(crate) const UNPACKING_BUDGET_MAX: u32 = 1_000;
 
 /// A sample call should use at most this fraction (1/n) of its fuel, because real data is larger than
 /// samples.
@@ -116,7 +116,7 @@ impl Limits {
 
 /// Returns how many times the maximum fuel and CPU time a budget allows.
 fn maxima(budget: u32) -> u32 {
-    budget.clamp(1, BUILT_IN_BUDGET_MAX).div_ceil(BUDGET_MAX)
+    budget.clamp(1, UNPACKING_BUDGET_MAX).div_ceil(BUDGET_MAX)
 }
 
 #[cfg(test)]
@@ -133,7 +133,7 @@ mod tests {
             assert_eq!(limits.fuel(most.0, most.1), limits.fuel_max);
             assert_eq!(limits.memory_bytes(most.0, most.1), limits.memory_max_bytes);
         }
-        for budget in [BUILT_IN_BUDGET_MAX, u32::MAX] {
+        for budget in [UNPACKING_BUDGET_MAX, u32::MAX] {
             assert_eq!(limits.fuel(budget, u64::MAX), 5 * limits.fuel_max);
             assert_eq!(limits.cpu_time(budget), 5 * limits.cpu_time);
             assert_eq!(limits.memory_bytes(budget, u64::MAX), limits.memory_max_bytes);

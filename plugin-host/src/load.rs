@@ -17,11 +17,11 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wit_component::StringEncoding;
 
 use crate::error::Error;
-use crate::exports::{Exports, REPORTING, interface_name, world_of};
+use crate::exports::{ATTEMPTS, Exports, REPORTING, SIZE_CHECK, interface_name, world_of};
 use crate::imports;
 use crate::log_rate::LogRate;
 use crate::plugin::World;
-use crate::revision::{REPORT_WIT, Revision, THREE_WAY_WIT};
+use crate::revision::{LATTICE_WIT, REPORT_WIT, Revision, THREE_WAY_WIT};
 use crate::sandbox::{self, Guest};
 use crate::text::printable;
 
@@ -130,6 +130,17 @@ pub(crate) fn world_of_module(exports: &[impl AsRef<str>]) -> Result<World, Erro
     world_of(|interface| has_interface(exports, interface))
 }
 
+/// Returns whether a core module exports the interface with this short name.
+pub(crate) fn exports_interface(module: &[u8], interface: &str) -> bool {
+    for payload in wasmparser::Parser::new(0).parse_all(module) {
+        if let Ok(Payload::ExportSection(section)) = payload {
+            let names: Vec<&str> = section.into_iter().flatten().map(|export| export.name).collect();
+            return has_interface(&names, &interface_name(interface));
+        }
+    }
+    false
+}
+
 fn has_interface(exports: &[impl AsRef<str>], interface: &str) -> bool {
     exports.iter().any(|name| name.as_ref().split_once('#').is_some_and(|(of, _)| of == interface))
 }
@@ -151,6 +162,19 @@ pub(crate) fn embed_metadata(
                 package = wit.push_str("report.wit", REPORT_WIT)?;
                 name = "reporting-three-way";
             }
+        }
+        let mut optional = String::new();
+        for interface in [ATTEMPTS, SIZE_CHECK].map(interface_name) {
+            if matches!(world, World::Lattice | World::ReplicatedType) && has_interface(exports, &interface) {
+                optional += &format!("export {interface};");
+            }
+        }
+        if !optional.is_empty() {
+            wit.push_str("lattice.wit", LATTICE_WIT)?;
+            let extended = format!(
+                "package merganser:host; world {name} {{ include merganser:plugin/{name}@1.0.0; {optional} }}"
+            );
+            package = wit.push_str("extended.wit", &extended)?;
         }
         let world = wit.select_world(&[package], Some(name))?;
         wit_component::embed_component_metadata(module, &wit, world, StringEncoding::UTF8)

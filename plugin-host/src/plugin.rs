@@ -89,7 +89,7 @@ pub struct Description {
     /// One or two sentences, at most 1 KiB.
     pub summary: String,
     /// The multiplier for the standard fuel and memory limits of its calls, from 1 to [`crate::BUDGET_MAX`].
-    /// A built-in plugin may have more.
+    /// A plugin with a size check may have more.
     /// A keyspace can override it.
     pub budget: u32,
 }
@@ -105,6 +105,8 @@ pub struct Loaded {
     pub revision: Revision,
     /// The description that the plugin declares.
     pub description: Description,
+    /// Whether the plugin has a size check, so that a put must be merged before it is stored.
+    pub checks_size: bool,
     /// Size of the upload.
     pub size_bytes: usize,
     /// Whether the upload was a plain core module that the host wrapped into a component.

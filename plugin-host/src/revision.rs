@@ -13,7 +13,7 @@ use wit_component::StringEncoding;
 
 use crate::admission;
 use crate::error::Error;
-use crate::exports::{REPORTING, THREE_WAY, interface_name, world_of};
+use crate::exports::{ATTEMPTS, REPORTING, SIZE_CHECK, THREE_WAY, interface_name, world_of};
 use crate::load::{REASON_BYTES_MAX, malformed};
 use crate::plugin::World;
 use crate::text::printable;
@@ -27,7 +27,10 @@ pub(crate) const THREE_WAY_WIT: &str = include_str!("../../plugin-sdk/wit-three-
 /// The package with the optional report of a three-way merge.
 pub(crate) const REPORT_WIT: &str = include_str!("../../plugin-sdk/wit-report/report.wit");
 
-/// The SDK embeds seven metadata sections at most.
+/// The package with the optional interfaces of lattices and replicated types.
+pub(crate) const LATTICE_WIT: &str = include_str!("../../plugin-sdk/wit-lattice/lattice.wit");
+
+/// The SDK embeds about ten metadata sections.
 const METADATA_SECTIONS_MAX: usize = 64;
 
 /// A revision of the contract `merganser:plugin@1.0.0`.
@@ -58,11 +61,13 @@ impl Revision {
         };
         let every = format!(
             "package merganser:host; world every {{ include merganser:plugin/replicated-type@1.0.0; export \
-             merganser:plugin/resolve@1.0.0; {three_way} }}"
+             merganser:plugin/resolve@1.0.0; export merganser:lattice/attempts@1.0.0; export \
+             merganser:lattice/size-check@1.0.0; {three_way} }}"
         );
         let encode = || {
             let mut wit = wit_parser::Resolve::default();
             wit.push_str("plugin.wit", self.wit())?;
+            wit.push_str("lattice.wit", LATTICE_WIT)?;
             if self == Revision::Second {
                 wit.push_str("three-way.wit", THREE_WAY_WIT)?;
                 wit.push_str("report.wit", REPORT_WIT)?;
@@ -237,7 +242,8 @@ impl Functions {
         };
         own.params.len() == expected.params.len()
             && own.params.iter().zip(&expected.params).all(|(own, expected)| same(own.1, expected.1))
-            && own.result.zip(expected.result).is_some_and(|(own, expected)| same(own, expected))
+            && own.result.is_some() == expected.result.is_some()
+            && own.result.zip(expected.result).is_none_or(|(own, expected)| same(own, expected))
     }
 }
 
@@ -251,6 +257,8 @@ fn functions_of(
         Some((interface, _)) => interface,
         None if name == interface_name(THREE_WAY) => THREE_WAY,
         None if name == interface_name(REPORTING) => REPORTING,
+        None if name == interface_name(ATTEMPTS) => ATTEMPTS,
+        None if name == interface_name(SIZE_CHECK) => SIZE_CHECK,
         None => return Vec::new(),
     };
     let functions =

@@ -31,7 +31,16 @@ pub(crate) fn resolve(name: &str, siblings: Vec<Sibling>) -> Answer {
 /// Returns an operation without an id that directly follows its actor's previous one.
 pub(crate) fn operation(body: impl Into<Bytes>, dot: (u64, u64)) -> Operation {
     let (previous, millis) = (dot.1 - 1, 1_700_000_000_000 + dot.1);
-    Operation { body: body.into(), dot, previous, millis, logical: 0, op_id: Bytes::new(), seen: None }
+    Operation {
+        body: body.into(),
+        dot,
+        previous,
+        millis,
+        logical: 0,
+        op_id: Bytes::new(),
+        seen: None,
+        attempt: Default::default(),
+    }
 }
 
 /// Returns a resolver's answer that keeps `value`.
@@ -71,7 +80,7 @@ fn artifacts_are_what_the_list_of_hashes_says() {
         let wasm = std::fs::read(artifacts.join(columns[2])).unwrap();
         assert_eq!([PluginHash::of(&wasm).to_string(), wasm.len().to_string()], columns[..2], "{line}");
     }
-    for plugin in built_in().iter().filter(|plugin| !plugin.name.ends_with("-0.1.2")) {
+    for plugin in built_in().iter().filter(|plugin| plugin.name == plugin.plain_name()) {
         let line = format!("{}  {:>8}  {}.wasm\n", plugin.hash, plugin.wasm.len(), plugin.name);
         assert!(list.contains(&line), "{line}");
     }
@@ -80,18 +89,21 @@ fn artifacts_are_what_the_list_of_hashes_says() {
 #[test]
 fn released_modules_stay_built_in() {
     for (name, released) in [
-        ("automerge", "070a9a92285d4a59"),
-        ("json-merge", "ac029d4f55c96067"),
-        ("lww", "ac4e3c7f86cdc9e0"),
-        ("lww-map", "d8cfc7b281b48685"),
-        ("mv-register", "8347e40c653e712f"),
-        ("or-set", "b129c395fe54b13d"),
-        ("pn-counter", "966c6b25d8710a6d"),
-        ("text-merge", "b24bb499f8a1d092"),
+        ("automerge", ["070a9a92285d4a59", "e0c48dc305a56425"]),
+        ("json-merge", ["ac029d4f55c96067", "83250bb2f9cbdee4"]),
+        ("lww", ["ac4e3c7f86cdc9e0", "ac4e3c7f86cdc9e0"]),
+        ("lww-map", ["d8cfc7b281b48685", "685eb3f2ebb6efce"]),
+        ("mv-register", ["8347e40c653e712f", "8347e40c653e712f"]),
+        ("or-set", ["b129c395fe54b13d", "afcc633fde02d45f"]),
+        ("pn-counter", ["966c6b25d8710a6d", "53915c0b38b5ce51"]),
+        ("text-merge", ["b24bb499f8a1d092", "e35eddcd14ab38a6"]),
+        ("yjs", ["", "d5ac4d540205ebc3"]),
     ] {
-        let current = built_in().iter().find(|plugin| plugin.name == name).unwrap().hash;
-        let hash = merganser_plugin_host::built_in_before_protocol_8(current).unwrap_or(current);
-        assert_eq!(&hash.to_string()[..16], released, "{name}");
+        let current = built_in().iter().find(|plugin| plugin.name == name).unwrap();
+        let hashes =
+            [7, 8].map(|protocol| current.newest_at(protocol).map(|it| it.hash.to_string()[..16].to_owned()));
+        assert_eq!(hashes.map(Option::unwrap_or_default), released, "{name}");
+        assert_eq!(current.newest_at(9).unwrap().hash, current.hash);
     }
 }
 
@@ -100,10 +112,8 @@ fn each_says_who_it_is_and_fulfils_its_world() {
     for plugin in built_in() {
         let loaded = HOST.load(plugin.wasm).expect(plugin.name);
         assert!(HOST.contains(&plugin.hash) && HOST.list().contains(&loaded));
-        assert_eq!(
-            (loaded.description.name.as_str(), loaded.world),
-            (plugin.name.trim_end_matches("-0.1.2"), plugin.world)
-        );
+        assert_eq!((loaded.description.name.as_str(), loaded.world), (plugin.plain_name(), plugin.world));
+        assert_eq!(loaded.checks_size, plugin.checks_size(), "{}", plugin.name);
         assert!(loaded.wrapped && !loaded.description.summary.is_empty(), "{loaded:?}");
     }
 }

@@ -54,6 +54,7 @@ fn costs(name: &str, actors: u64, clients: Clients) -> ([u64; 4], usize) {
             logical: 0,
             op_id: [spread(session).to_be_bytes(), n.to_be_bytes()].concat().into(),
             seen: None,
+            attempt: Default::default(),
         };
         let (key, counts) = (KeyInfo::default(), n > OPERATIONS / 2);
         let call = Call::Apply { key: key.clone(), state: state.clone(), operation };

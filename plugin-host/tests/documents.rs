@@ -152,6 +152,11 @@ fn two_large_documents_are_joined_if_they_fit() {
     // Replicas may exceed the limit of operations together, but a put may not.
     assert_eq!(query(&file(LARGEST), "?fits"), "true");
     let state = merge(&[&file(LARGEST), &file("nulls-300000-bb")]);
+    for module in ["automerge", "automerge-0.1.3"].map(plugin) {
+        let fits = |state| HOST.call(&module, Call::Fits { key: key(), state }).0;
+        assert_eq!(fits(file(LARGEST)), Ok(Answer::Valid));
+        assert!(matches!(fits(state.clone()), Ok(Answer::Rejected { kind: RejectionKind::TooLarge, .. })));
+    }
     let message = too_large(Call::Query { key: key(), state, path: "?fits".into() });
     assert!(message.contains("the limit is 2700000"), "{message}");
 

@@ -30,6 +30,11 @@ pub(crate) fn resolver_with(fields: &str, resolve: &str) -> Vec<u8> {
 /// a pointer to a result: the tag (0 ok) at offset 0, a pointer at 4 and a length at 8. A state takes 8
 /// bytes: pointer and length.
 pub(crate) fn lattice(merge: &str) -> Vec<u8> {
+    lattice_with("", merge)
+}
+
+/// A lattice with more fields in its module.
+pub(crate) fn lattice_with(fields: &str, merge: &str) -> Vec<u8> {
     let functions = format!(
         r#"(func (export "merganser:plugin/merge@1.0.0#merge")
              (param i32 i32 i32 i32 i32 i32) (param $states i32) (param $count i32) (result i32)
@@ -38,7 +43,7 @@ pub(crate) fn lattice(merge: &str) -> Vec<u8> {
            (func (export "merganser:plugin/merge@1.0.0#fingerprint")
              (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (global.get $out))"#
     );
-    module("lattice", &format!("{REALLOC} {functions}"))
+    module("lattice", &format!("{REALLOC} {fields} {functions}"))
 }
 
 /// A resolver with an allocator of its own.

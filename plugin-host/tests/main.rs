@@ -12,6 +12,7 @@ mod guests;
 mod hostile;
 mod laws;
 mod log;
+mod optional_interfaces;
 mod released;
 mod sets_and_maps;
 mod yjs;

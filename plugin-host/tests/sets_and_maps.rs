@@ -31,22 +31,22 @@ impl Random {
     }
 }
 
-fn value(module: &PluginHash, call: Call) -> Bytes {
+pub(crate) fn value(module: &PluginHash, call: Call) -> Bytes {
     match HOST.call(module, call).0 {
         Ok(Answer::Value(value)) => value,
         other => panic!("{other:?}"),
     }
 }
 
-fn apply(state: Option<&Bytes>, operation: Operation) -> Call {
+pub(crate) fn apply(state: Option<&Bytes>, operation: Operation) -> Call {
     Call::Apply { key: KeyInfo::default(), state: state.cloned(), operation }
 }
 
-fn merge(states: &[&Bytes]) -> Call {
+pub(crate) fn merge(states: &[&Bytes]) -> Call {
     Call::Merge { key: KeyInfo::default(), states: states.iter().copied().cloned().collect() }
 }
 
-fn query(state: &Bytes, path: &str) -> Call {
+pub(crate) fn query(state: &Bytes, path: &str) -> Call {
     Call::Query { key: KeyInfo::default(), state: state.clone(), path: path.to_owned().into() }
 }
 
@@ -132,15 +132,14 @@ fn assert_same_answers(name: &str, old: &PluginHash, old_state: &Bytes, new_stat
     }
 }
 
-/// The modules of releases 0.1.1 and 0.1.2 decode and encode the whole state.
 #[test]
-fn results_have_the_released_bytes() {
+fn released_states_are_read_and_continued() {
     for name in ["pn-counter", "or-set", "lww-map"] {
-        let released = plugin(&format!("{name}-0.1.2"));
-        for seed in 0..3 {
+        for (release, seed) in [("0.1.2", 0), ("0.1.3", 1), ("0.1.3", 2)] {
+            let released = plugin(&format!("{name}-{release}"));
             random_history(name, &released, seed, |call, result| {
-                assert_eq!(value(&plugin(name), call.clone()), result, "{name}: {call:?}");
                 assert_same_answers(name, &released, result, result);
+                assert_same_answers(name, &released, result, &value(&plugin(name), call));
             });
         }
     }

@@ -13,6 +13,20 @@ async fn start(policy: &str) -> (Cluster, Client) {
     (cluster, client)
 }
 
+/// Returns a built-in module with an empty custom section appended, which changes only its hash.
+fn copy_of(name: &str) -> Vec<u8> {
+    let module = merganser_plugin_host::built_in().iter().find(|it| it.name == name).unwrap();
+    [module.wasm, b"\0\x02\x01x"].concat()
+}
+
+/// Like [`start`], with a pushed copy of a built-in module.
+async fn start_copy(name: &str) -> (Cluster, Client) {
+    let (cluster, client) = start(name).await;
+    client.admin().upload_plugin("copy", copy_of(name), |_| {}).await.unwrap();
+    attach(&client, "copy", true).await.unwrap();
+    (cluster, client)
+}
+
 async fn attach(client: &Client, policy: &str, force_lattice_change: bool) -> Result<v1::Keyspace, Error> {
     let settings = v1::KeyspaceSettings { policy: policy.into(), ..Default::default() };
     client
@@ -107,11 +121,10 @@ async fn rollback_checks_newer_states() {
 
 #[tokio::test]
 async fn removal_takes_imported_elements_after_another_write() {
-    for (policy, add, left) in [
-        ("lattice:or-set", r#"{"add":"tea"}"#, r#"["jam"]"#),
-        ("lattice:lww-map", r#"{"set":{"tea":1}}"#, r#"{"jam":1}"#),
-    ] {
-        let ((_cluster, client), (_other_cluster, other)) = (start(policy).await, start(policy).await);
+    for (policy, add, left) in
+        [("or-set", r#"{"add":"tea"}"#, r#"["jam"]"#), ("lww-map", r#"{"set":{"tea":1}}"#, r#"{"jam":1}"#)]
+    {
+        let ((_cluster, client), (_other_cluster, other)) = (start_copy(policy).await, start(policy).await);
         let (keys, source) = (client.keyspace("k"), other.keyspace("k"));
         source.apply("a", add).await.unwrap();
         let state = source.get("a").await.unwrap().value().unwrap().unwrap().clone();
@@ -128,4 +141,18 @@ async fn removal_takes_imported_elements_after_another_write() {
         let refused = keys.apply_after("b", r#"{"clear":true}"#, &read.context).await.unwrap_err();
         assert_says(refused, "invalid_value", &["read again"]);
     }
+}
+
+#[tokio::test]
+async fn a_pushed_module_checks_sizes() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
+    let (_cluster, client) = start_copy("automerge").await;
+    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/automerge/tests/data");
+    let [large, more] = ["text-2550000", "nulls-300000-bb"]
+        .map(|name| std::fs::read(format!("{data}/{name}.automerge")).unwrap());
+    let keys = client.keyspace("k");
+    keys.put_blind("a", large).await.unwrap();
+    assert_says(keys.put_blind("a", more).await.unwrap_err(), "invalid_value", &["the limit is 2700000"]);
 }

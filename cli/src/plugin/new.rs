@@ -63,9 +63,18 @@ fn plugin_name(text: &str) -> Result<String, String> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
     let is_built_in = merganser_plugin_host::built_in().iter().any(|plugin| plugin.name == text);
     // Crates that the project itself depends on, or that every Rust program has.
-    let is_taken =
-        ["std", "core", "alloc", "test", "proc_macro", "sdk", "merganser-plugin-sdk", "merganser-causal"]
-            .contains(&text);
+    let is_taken = [
+        "std",
+        "core",
+        "alloc",
+        "test",
+        "proc_macro",
+        "sdk",
+        "merganser-plugin-sdk",
+        "merganser-causal",
+        "merganser-lattice",
+    ]
+    .contains(&text);
     match starts && text.len() <= 64 && text.chars().all(allowed) {
         true if is_built_in => {
             Err(format!("`{text}` is built in and could not be pushed; choose another name"))

@@ -5,7 +5,7 @@
 use crate::base::id::{NodeId, PluginHash};
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::{FALLBACKS_MAX, RingNode};
-use crate::model::catalog::{PluginEntry, Policy, Protocol};
+use crate::model::catalog::{PluginEntry, Protocol};
 use crate::model::version::done::RETRY_WINDOW_MS;
 
 /// A member of the cluster.
@@ -42,8 +42,8 @@ pub struct Config {
     /// Whether the built-in plugins are already compiled. If not, the server compiles those that a keyspace
     /// refers to, and reports each with [`crate::protocol::event::Event::PluginLoaded`].
     pub built_in_compiled: bool,
-    /// The lattice plugins that limit a state by its unpacked size, so that a put of any length may exceed the limit.
-    pub limited_by_content: Vec<PluginHash>,
+    /// The plugins that are known to have a size check before they are loaded.
+    pub size_checking: Vec<PluginHash>,
     /// Default request timeout.
     pub timeout_ms: u64,
     /// Maximum timeout that a request may ask for.
@@ -114,11 +114,6 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns whether only a merge can tell if a put fits into a key with this policy.
-    pub(crate) fn is_limited_by_content(&self, policy: &Policy) -> bool {
-        matches!(policy, Policy::Lattice(plugin) if self.limited_by_content.contains(&plugin.hash))
-    }
-
     /// Creates a configuration with default timeouts and limits.
     pub fn new(node: NodeId, members: Vec<Member>, cluster_secret: Vec<u8>) -> Config {
         Config {
@@ -131,7 +126,7 @@ impl Config {
             protocol: Protocol::NEWEST,
             built_in: Vec::new(),
             built_in_compiled: true,
-            limited_by_content: Vec::new(),
+            size_checking: Vec::new(),
             timeout_ms: 2_000,
             timeout_ms_max: 60_000,
             hedge_ms: 20,

@@ -4,7 +4,7 @@
 //! limits and caches compiled modules.
 
 use crate::base::id::{ActorId, Dot};
-use crate::model::version::{DotSet, Span, Stamp};
+use crate::model::version::{DotSet, Stamp};
 use bytes::Bytes;
 
 /// The largest module that can be uploaded, sent between peers or compiled.
@@ -188,6 +188,8 @@ pub struct PluginFacts {
     pub summary: String,
     /// The size of the uploaded module.
     pub size_bytes: u64,
+    /// Whether the module has a size check, which a put of any length may fail.
+    pub checks_size: bool,
 }
 
 /// The key that a plugin call is about.
@@ -232,7 +234,7 @@ pub struct PluginOperation {
     pub op_id: Bytes,
     /// The dots that the client had seen, or `None` if it sent no context or had seen the whole state.
     pub seen: Option<DotSet>,
-    /// The state's dots that `seen` lacks. Empty unless the plugin is built in.
+    /// The state's dots that `seen` lacks. Empty if `seen` names no write.
     pub unseen: DotSet,
     /// Writes that precede the operation but have not reached this node, such as its client's own.
     pub missing: DotSet,
@@ -240,18 +242,6 @@ pub struct PluginOperation {
     pub is_retry: bool,
     /// Whether the state includes a fresh read of all the key's replicas, so that ids of old operations may go.
     pub may_forget: bool,
-}
-
-impl PluginOperation {
-    /// Returns the plugin's argument `seen`. The plugin interface has no field for `unseen`, so its spans follow with
-    /// their bounds swapped, which makes them contain no dot.
-    pub fn seen_spans(&self) -> Option<Vec<Span>> {
-        let mut spans = self.seen.as_ref()?.spans().to_vec();
-        for span in self.unseen.spans() {
-            spans.push(Span { actor: span.actor, after: span.upto, upto: span.after });
-        }
-        Some(spans)
-    }
 }
 
 /// A call to a plugin function.
@@ -295,6 +285,14 @@ pub enum PluginCall {
         /// Two or more states.
         states: Vec<Bytes>,
     },
+    /// Checks the state that a put would leave. A merge cannot refuse all that is too large, because it must leave
+    /// room for replicas that have diverged.
+    Fits {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The merge of the put and the key's value.
+        state: Bytes,
+    },
     /// Applies an operation and returns the new state.
     Apply {
         /// The key and its keyspace's plugin settings.
@@ -328,7 +326,7 @@ pub enum PluginCall {
 /// The result of a plugin call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PluginAnswer {
-    /// `Validate` accepted the value.
+    /// `Validate` or `Fits` accepted the value.
     Valid,
     /// The result of `Merge`, `Apply`, `Retire` or `Query`.
     Value(Bytes),
@@ -345,7 +343,7 @@ pub enum PluginAnswer {
     Delete,
     /// `Resolve` declined, and the siblings stay. This is not a failure.
     Unresolved(String),
-    /// `Validate`, `Merge`, `Apply`, `Retire` or `Query` rejected its input.
+    /// `Validate`, `Fits`, `Merge`, `Apply`, `Retire` or `Query` rejected its input.
     Rejected {
         /// The error kind that the plugin gave.
         kind: String,

@@ -42,7 +42,8 @@ impl Class {
             // Only a coordinator that has all large puts can refuse the one that would make the value too large.
             (Kind::Lattice, Operation::Put { value, .. }) => (
                 FlowKind::Lattice,
-                value.len() > OPERATION_BYTES_MAX || cluster_view.config.is_limited_by_content(policy),
+                value.len() > OPERATION_BYTES_MAX
+                    || cluster_view.metadata_service.checks_size(cluster_view.config, policy),
             ),
             (Kind::Lattice, _) => (FlowKind::Lattice, false),
             (Kind::Lww, _) => (FlowKind::Register, false),

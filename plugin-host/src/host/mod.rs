@@ -18,7 +18,7 @@ use bytes::Bytes;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
-use crate::built_in::built_in;
+use crate::built_in::Convention;
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
@@ -27,7 +27,7 @@ use crate::exports::Running;
 use crate::failed_inputs::{FailedInput, FailedInputs};
 use crate::journal::{Journal, LogEntry};
 use crate::laws::Settings;
-use crate::limits::{BUDGET_MAX, BUILT_IN_BUDGET_MAX, Limits};
+use crate::limits::{BUDGET_MAX, Limits, UNPACKING_BUDGET_MAX};
 use crate::load::{self, Compiled};
 use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::report::Report;
@@ -161,12 +161,13 @@ impl Host {
         // Keep the marker until `describe` returns: loading native code and the first call can also crash the
         // process.
         let _mark = self.cache.as_ref().map(|cache| cache.mark(&hash)).transpose()?;
-        let compiled = self.compiled(&hash, wasm, priority)?;
+        let mut compiled = self.compiled(&hash, wasm, priority)?;
+        compiled.exports.convention = Convention::of(&hash);
         let compile_ms = started.elapsed().as_millis() as u64;
 
         let (description, _) = self.run(&hash, &compiled, Purpose::Other, 1, 0, |running| running.describe());
         let description = description.map_err(Error::Describe)?;
-        let is_built_in = built_in().iter().any(|plugin| plugin.hash == hash);
+        let checks_size = compiled.exports.checks_size();
         let loaded = Loaded {
             hash,
             world: compiled.exports.world,
@@ -177,8 +178,9 @@ impl Host {
                 summary: printable(&description.summary, 1 << 10),
                 budget: description
                     .budget
-                    .clamp(1, if is_built_in { BUILT_IN_BUDGET_MAX } else { BUDGET_MAX }),
+                    .clamp(1, if checks_size { UNPACKING_BUDGET_MAX } else { BUDGET_MAX }),
             },
+            checks_size,
             size_bytes: wasm.len(),
             wrapped: compiled.wrapped,
             compile_ms,

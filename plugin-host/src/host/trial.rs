@@ -88,6 +88,11 @@ impl Host {
 }
 
 impl Staged {
+    /// Returns the plugin's metadata.
+    pub fn loaded(&self) -> &Loaded {
+        &self.plugin.loaded
+    }
+
     /// Prepares dry runs, for which the code stays in memory only.
     pub fn into_dry_run(self) -> DryRun {
         DryRun { host: Arc::clone(&self.host), plugin: Arc::clone(&self.plugin) }

@@ -364,6 +364,7 @@ fn name_of(call: &Call) -> &'static str {
         Call::Resolve { .. } => "`resolve` failed",
         Call::Merge { .. } | Call::ThreeWay { .. } => "`merge` failed",
         Call::Fingerprint { .. } => "`fingerprint` failed",
+        Call::Fits { .. } => "`fits` failed",
         Call::Apply { .. } => "`apply` failed",
         Call::Retire { .. } => "`retire` failed",
         Call::Query { .. } => "`query` failed",

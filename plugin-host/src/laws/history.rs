@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::call::{Answer, Call, Operation, Span};
+use crate::call::{Answer, Attempt, Call, Operation, Span};
 use crate::laws::case::{Case, Step};
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 
@@ -44,6 +44,7 @@ pub(super) fn evaluate(checker: &Checker<'_>, case: &Case) -> Outcome {
         Err(violated) => return Err(violated),
     }
     retires(checker, case, &merged, &last_operation)?;
+    counts_attempts_once(checker, &merged, &last_operation)?;
     keeps_concurrent_operations(checker, &merged, &last_operation)
 }
 
@@ -100,6 +101,7 @@ fn operation(body: &Bytes, actor: u64, number: u64) -> Operation {
         logical: (number % 2) as u32,
         op_id,
         seen: None,
+        attempt: Attempt { may_forget: number.is_multiple_of(3), ..Attempt::default() },
     }
 }
 
@@ -131,6 +133,7 @@ fn apply_lawfully(
             dot: (actor, counter + 1),
             previous: counter,
             millis: operation.millis + 1,
+            attempt: Attempt { is_retry: true, ..Attempt::default() },
             ..operation.clone()
         };
         match apply(checker, Some(&after), &retry)? {
@@ -178,6 +181,29 @@ fn retires(checker: &Checker<'_>, case: &Case, state: &Bytes, body: &Bytes) -> O
         &checker.read(&merged)?,
         &checker.read(&changed)?,
     )
+}
+
+/// Warns if an operation takes effect twice when both sides of a network partition apply it. A type that ignores the
+/// mark of a retry makes no such promise.
+fn counts_attempts_once(checker: &Checker<'_>, state: &Bytes, body: &Bytes) -> Outcome {
+    let first = operation(body, LATE_ACTORS[0], 1_000);
+    let mut retry = Operation { op_id: first.op_id.clone(), ..operation(body, LATE_ACTORS[1], 1_001) };
+    let unmarked = apply(checker, Some(state), &retry)?;
+    retry.attempt.is_retry = true;
+    if apply(checker, Some(state), &retry)? == unmarked {
+        return Ok(());
+    }
+    let (Some(left), Some(right)) =
+        (apply(checker, Some(state), &first)?, apply_lawfully(checker, Some(state), &retry)?)
+    else {
+        return Ok(());
+    };
+    let both = checker.read(&checker.merge(&[&left, &right])?)?;
+    if both == checker.read(&left)? {
+        return Ok(());
+    }
+    let reason = "the last operation with its retry by another actor, and the retry alone";
+    same(reason, &both, &checker.read(&right)?).map_err(Stop::warning)
 }
 
 /// Warns if two actors' equal operations add up in sequence, but count once when they are concurrent. A

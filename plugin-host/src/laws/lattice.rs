@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::call::Answer;
+use crate::call::{Answer, Call};
 use crate::laws::advice;
 use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
 use crate::laws::law::Law;
@@ -48,7 +48,9 @@ pub(super) fn evaluate(checker: &Checker<'_>, law: Law, states: &[Bytes]) -> Out
             )
         }
         _ => {
-            checker.identity(&checker.merge(&states)?)?;
+            let merged = checker.merge(&states)?;
+            checker.identity(&merged)?;
+            checker.call(|key| Call::Fits { key, state: merged })?;
             if checker.world == World::ReplicatedType { answers_queries(checker, states[0]) } else { Ok(()) }
         }
     }

@@ -12,14 +12,15 @@
 //! skips to those that it needs, and copies the rest. Only [`DotMap::check`] verifies them all. The other methods
 //! never panic on invalid entries, but may give any answer.
 
-use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::marker::PhantomData;
 
+use merganser_lattice::Attempt;
 use merganser_plugin_sdk::{Operation, Rejection};
 
 use crate::codec::{Reader, Writer};
+use crate::entries::{Entries, RawEntry, Spliced, common_prefix, weight};
+use crate::fold::{Effects, Fold};
+use crate::hidden::Filter;
 use crate::history::{History, Outcome};
 use crate::observed::Observed;
 
@@ -27,8 +28,8 @@ use crate::observed::Observed;
 /// states of two sides of a network partition can be merged.
 pub const STATE_BYTES_MAX: usize = 2 << 20;
 
-/// What a write counts for without its payload. Real dots vary in length, and replacing one is no growth.
-const WRITE_WEIGHT: usize = 32;
+/// From this size of the entries, there is no room for the values that a retry outranks.
+const CROWDED_BYTES: usize = STATE_BYTES_MAX / 2;
 
 /// What a write stores beside its dot. Of two payloads under one dot, a join keeps the greater.
 pub trait Payload<'a>: Ord + Sized {
@@ -45,10 +46,23 @@ pub trait Payload<'a>: Ord + Sized {
     fn write(&self, writer: &mut Writer);
     /// Returns the size of the part that the client chose.
     fn size(&self) -> usize;
+    /// Makes this payload win against an earlier one, and marks that one so that it compares greater than before. A
+    /// retry does that instead of replacing the earlier write, so a type that shows only one of a name's writes must
+    /// implement it. Unless the state `has_room`, the earlier payload should also give up its value.
+    fn outrank(&mut self, earlier: &mut Self, has_room: bool) {
+        let _ = (earlier, has_room);
+    }
+    /// Returns whether [`Payload::outrank`] has marked this payload.
+    fn is_outranked(&self) -> bool {
+        false
+    }
 }
 
 /// The live writes of an entry, by dot.
 pub type Writes<P> = BTreeMap<(u64, u64), P>;
+
+/// The dots of hidden writes, by name; see `hidden.rs`.
+type Hidden<'a> = BTreeMap<&'a [u8], Vec<(u64, u64)>>;
 
 /// What an operation does. It replaces or removes only the writes that its client had seen.
 pub enum Change<P> {
@@ -113,71 +127,167 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
 
     /// Returns the number of entries.
     pub fn count(&self) -> usize {
-        self.count
+        let filter = Filter::of(&self.history);
+        if filter.is_empty() {
+            return self.count;
+        }
+        self.visible(&filter).map_or(self.count, |entries| entries.len())
     }
 
     /// Returns the entry with this name.
     pub fn get(mut self, name: &str) -> Result<Option<Entry<'a, P>>, Rejection> {
         self.entries.skip_to(name.as_bytes())?;
-        self.entries.take_named(name.as_bytes())
+        match self.entries.take_named(name.as_bytes())? {
+            Some(raw) => Entry::visible(raw, &Filter::of(&self.history)),
+            None => Ok(None),
+        }
     }
 
     /// Returns all entries, in the order of their names.
-    pub fn entries(mut self) -> Result<Vec<Entry<'a, P>>, Rejection> {
-        let mut all = Vec::new();
-        while let Some(entry) = self.entries.peek()? {
-            self.entries.pass(entry.bytes.len());
-            all.push(entry);
+    pub fn entries(self) -> Result<Vec<Entry<'a, P>>, Rejection> {
+        self.visible(&Filter::of(&self.history))
+    }
+
+    fn visible(&self, filter: &Filter<'_>) -> Result<Vec<Entry<'a, P>>, Rejection> {
+        let (mut entries, mut all) = (Entries::of(self.entries.rest), Vec::new());
+        while let Some(raw) = entries.peek()? {
+            entries.pass(raw.bytes.len());
+            all.extend(Entry::visible(raw, filter)?);
         }
         Ok(all)
     }
 
     /// Returns the state after an operation.
     pub fn apply(mut self, operation: &Operation, change: Change<P>) -> Result<Vec<u8>, Rejection> {
-        if self.history.record_write(operation)? == Outcome::Known {
+        let attempt = Attempt::current();
+        let is_retry = attempt.as_ref().is_some_and(|it| it.is_retry) && !operation.op_id.is_empty();
+        // A second attempt of a removal brings nothing back, so it need not be remembered as one.
+        let is_write = matches!(change, Change::Write(_));
+        if self.history.record_write(operation, is_retry && is_write)? == Outcome::Known {
             return Ok(self.into_bytes());
         }
-        let observed = Observed::new(operation, &self.history);
-        let mut result = Spliced::default();
-        let mut untouched = self.count;
-        let (mut weight_before, mut weight_after) = (0, 0);
-        let named: Vec<(String, Option<P>)> = match change {
-            Change::Write(payloads) => payloads.into_iter().map(|(name, it)| (name, Some(it))).collect(),
-            Change::Remove(names) => names.into_iter().map(|name| (name, None)).collect(),
-            Change::Clear => {
-                while let Some(entry) = self.entries.peek()? {
-                    self.entries.pass(entry.bytes.len());
-                    let mut writes = entry.writes()?;
-                    observed.remove(&mut writes)?;
-                    result.add(entry.name, &writes);
+        let fold = self.history.due_fold(operation.dot.actor, attempt.as_ref());
+        let Attempt { unseen, missing, may_forget, .. } = attempt.unwrap_or_default();
+        if !missing.is_empty() {
+            match &change {
+                Change::Remove(names) if !names.is_empty() => {
+                    self.history.defer(
+                        operation,
+                        names.iter().map(|name| name.clone().into()).collect(),
+                        &missing,
+                    );
                 }
-                return Ok(result.finish(P::MAGIC, &self.history));
+                Change::Clear => self.history.defer(operation, BTreeSet::new(), &missing),
+                Change::Remove(_) | Change::Write(_) => {}
             }
+        }
+        let finished = self.history.finished_removals(may_forget);
+        let hidden = self.compact(fold.as_slice(), &finished, is_write.then_some(operation.dot.order()))?;
+        let observed = Observed::new(operation, &unseen, &self.history);
+        let mut edits: BTreeMap<Vec<u8>, Option<P>> = match change {
+            Change::Write(payloads) => {
+                payloads.into_iter().map(|(name, it)| (name.into(), Some(it))).collect()
+            }
+            Change::Remove(names) => names.into_iter().map(|name| (name.into(), None)).collect(),
+            Change::Clear => return self.clear(&observed, &hidden),
         };
-        for (name, payload) in named {
-            let name = name.as_bytes();
-            result.copy(self.entries.skip_to(name)?, 0);
-            let mut writes = Writes::new();
-            if let Some(entry) = self.entries.take_named(name)? {
-                untouched = untouched.saturating_sub(1);
-                writes = entry.writes()?;
-            }
-            weight_before += weight(name, &writes);
-            if let Some(payload) = payload {
-                observed.replace(&mut writes);
+        let (mut weight_before, mut weight_after) = (0, 0);
+        let state = self.rewrite(edits.keys().cloned().collect(), &hidden, |name, writes| {
+            weight_before += weight(name, writes);
+            if let Some(mut payload) = edits.remove(name).flatten() {
+                if is_retry {
+                    observed.outrank(writes, &mut payload, self.entries.rest.len() < CROWDED_BYTES);
+                } else {
+                    observed.replace(writes);
+                }
                 writes.insert(operation.dot.order(), payload);
             } else {
-                observed.remove(&mut writes)?;
+                observed.remove(writes)?;
             }
-            weight_after += weight(name, &writes);
-            result.add(name, &writes);
-        }
-        result.copy(self.entries.rest, untouched);
-        let state = result.finish(P::MAGIC, &self.history);
+            weight_after += weight(name, writes);
+            Ok(())
+        })?;
         if state.len() > STATE_BYTES_MAX && weight_after > weight_before {
             return Err(Rejection::too_large(P::TOO_LARGE));
         }
         Ok(state)
+    }
+
+    /// Encodes the state without the hidden and the observed writes.
+    fn clear(&self, observed: &Observed<'_>, hidden: &Hidden<'a>) -> Result<Vec<u8>, Rejection> {
+        let (mut entries, mut result) = (Entries::<P>::of(self.entries.rest), Spliced::default());
+        while let Some(raw) = entries.peek()? {
+            entries.pass(raw.bytes.len());
+            let name = raw.name;
+            let mut writes = Entry::without(raw, hidden).writes()?;
+            observed.remove(&mut writes)?;
+            result.add(name, &writes);
+        }
+        Ok(result.finish(P::MAGIC, &self.history))
+    }
+
+    /// Encodes the state without the hidden writes, after `edit` has changed the writes of each of `names`.
+    fn rewrite(
+        &self,
+        names: BTreeSet<Vec<u8>>,
+        hidden: &Hidden<'a>,
+        mut edit: impl FnMut(&[u8], &mut Writes<P>) -> Result<(), Rejection>,
+    ) -> Result<Vec<u8>, Rejection> {
+        let (mut entries, mut result) = (Entries::of(self.entries.rest), Spliced::default());
+        let mut untouched = self.count;
+        let touched: BTreeSet<&[u8]> =
+            names.iter().map(Vec::as_slice).chain(hidden.keys().copied()).collect();
+        for name in touched {
+            result.copy(entries.skip_to(name)?, 0);
+            let mut writes = Writes::new();
+            if let Some(raw) = entries.take_named(name)? {
+                untouched = untouched.saturating_sub(1);
+                writes = Entry::without(raw, hidden).writes()?;
+            }
+            if names.contains(name) {
+                edit(name, &mut writes)?;
+            }
+            result.add(name, &writes);
+        }
+        result.copy(entries.rest, untouched);
+        Ok(result.finish(P::MAGIC, &self.history))
+    }
+
+    /// Makes these folds and forgets these deferred removals. The history may then no longer show which writes are
+    /// hidden, so the caller must drop the returned ones. `new_write` is a dot that is not in the entries yet.
+    fn compact(
+        &mut self,
+        folds: &[Fold],
+        finished: &[(u64, u64)],
+        new_write: Option<(u64, u64)>,
+    ) -> Result<Hidden<'a>, Rejection> {
+        let (mut hidden, mut effects) = (Hidden::new(), Effects::default());
+        if !finished.is_empty() || folds.iter().any(|fold| self.history.has_ids_in(fold)) {
+            let filter = Filter::of(&self.history);
+            let mut entries = Entries::<P>::of(self.entries.rest);
+            while let Some(raw) = entries.peek()? {
+                entries.pass(raw.bytes.len());
+                let dots = filter.hidden(&raw)?;
+                raw.for_each_dot(|dot| {
+                    if !dots.contains(&dot) {
+                        effects.live.push(dot);
+                    }
+                })?;
+                if !dots.is_empty() {
+                    hidden.insert(raw.name, dots);
+                }
+            }
+            effects.live.extend(new_write);
+            effects.live.sort_unstable();
+            effects.duplicates = filter.duplicates;
+        }
+        for fold in folds {
+            self.history.fold(fold, &effects);
+        }
+        for dot in finished {
+            self.history.deferred.remove(dot);
+        }
+        Ok(hidden)
     }
 
     /// Returns the join of two states. It keeps a write if both have it, or if one has it and the other's history
@@ -215,8 +325,15 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
 
     /// Returns the state with the operations of these actors folded; see [`History::retire`].
     pub fn retire(mut self, actors: &[u64]) -> Vec<u8> {
-        self.history.retire(actors);
-        self.into_bytes()
+        let history = self.history.clone();
+        // Folding is optional, so a state with invalid entries stays as it is.
+        self.try_retire(actors).unwrap_or_else(|_| DotMap { history, ..self }.into_bytes())
+    }
+
+    fn try_retire(&mut self, actors: &[u64]) -> Result<Vec<u8>, Rejection> {
+        let hidden = self.compact(&self.history.last_folds(actors), &[], None)?;
+        self.history.retire_cleared(actors);
+        self.rewrite(BTreeSet::new(), &hidden, |_, _| Ok(()))
     }
 
     /// Encodes the state.
@@ -227,174 +344,43 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
     }
 }
 
-/// Returns a measure of an entry's size that only the client's choices affect.
-fn weight<'a>(name: &[u8], writes: &Writes<impl Payload<'a>>) -> usize {
-    if writes.is_empty() {
-        return 0;
-    }
-    name.len() + writes.values().map(|payload| WRITE_WEIGHT + payload.size()).sum::<usize>()
-}
-
-/// Returns the length of the common prefix, rounded down to eight bytes, which Wasm compares as fast as one.
-fn common_prefix(ours: &[u8], theirs: &[u8]) -> usize {
-    let words = ours.as_chunks().0.iter().zip(theirs.as_chunks().0);
-    8 * words.take_while(|(ours, theirs)| u64::from_le_bytes(**ours) == u64::from_le_bytes(**theirs)).count()
-}
-
-/// One encoded entry.
+/// A name with its writes.
 pub struct Entry<'a, P> {
-    name: &'a [u8],
-    /// The whole entry, including its name.
-    bytes: &'a [u8],
-    payload: PhantomData<P>,
+    raw: RawEntry<'a, P>,
+    hidden: Vec<(u64, u64)>,
 }
 
 impl<'a, P: Payload<'a>> Entry<'a, P> {
+    fn without(raw: RawEntry<'a, P>, hidden: &Hidden<'a>) -> Self {
+        Entry { hidden: hidden.get(raw.name).cloned().unwrap_or_default(), raw }
+    }
+
+    /// Returns the entry as readers see it, or `None` if all its writes are hidden.
+    #[inline]
+    fn visible(raw: RawEntry<'a, P>, filter: &Filter<'_>) -> Result<Option<Self>, Rejection> {
+        let mut entry = Entry { hidden: filter.hidden(&raw)?, raw };
+        let mut has_duplicate = false;
+        if !filter.duplicates.is_empty() {
+            entry.raw.for_each_dot(|dot| has_duplicate |= filter.duplicates.contains(dot))?;
+        }
+        if has_duplicate {
+            entry.hidden.extend(filter.duplicates.outranked(&entry.writes()?));
+        }
+        let is_visible = entry.hidden.is_empty() || !entry.writes()?.is_empty();
+        Ok(is_visible.then_some(entry))
+    }
+
     /// Returns the entry's name.
     pub fn name(&self) -> Result<&'a str, Rejection> {
-        Reader::part(self.bytes).text()
+        Reader::part(self.raw.bytes).text()
     }
 
     /// Decodes the entry's writes.
     pub fn writes(&self) -> Result<Writes<P>, Rejection> {
-        let mut reader = Reader::part(self.bytes);
-        reader.bytes()?;
-        let mut writes = Writes::new();
-        for _ in 0..reader.count()? {
-            writes.insert((reader.number64()?, reader.number64()?), P::read(&mut reader)?);
+        let mut writes = self.raw.writes()?;
+        for dot in &self.hidden {
+            writes.remove(dot);
         }
         Ok(writes)
-    }
-}
-
-/// The encoded entries that have not been passed yet.
-struct Entries<'a, P> {
-    rest: &'a [u8],
-    payload: PhantomData<P>,
-}
-
-impl<'a, P: Payload<'a>> Entries<'a, P> {
-    fn of(rest: &'a [u8]) -> Self {
-        Entries { rest, payload: PhantomData }
-    }
-
-    /// Returns the next entry without passing it.
-    #[inline(always)]
-    fn peek(&self) -> Result<Option<Entry<'a, P>>, Rejection> {
-        if self.rest.is_empty() {
-            return Ok(None);
-        }
-        let mut reader = Reader::part(self.rest);
-        let name = reader.bytes()?;
-        for _ in 0..reader.number64()? {
-            reader.skip_number()?;
-            reader.skip_number()?;
-            P::skip(&mut reader)?;
-        }
-        let bytes = &self.rest[..self.rest.len() - reader.rest().len()];
-        Ok(Some(Entry { name, bytes, payload: PhantomData }))
-    }
-
-    /// Passes this many bytes, and returns them.
-    #[inline(always)]
-    fn pass(&mut self, length: usize) -> &'a [u8] {
-        let passed;
-        (passed, self.rest) = self.rest.split_at(length);
-        passed
-    }
-
-    /// Passes the entries that sort before `name`, and returns their bytes.
-    fn skip_to(&mut self, name: &[u8]) -> Result<&'a [u8], Rejection> {
-        let mut ahead = Self::of(self.rest);
-        while let Some(entry) = ahead.peek()?
-            && is_before(entry.name, name)
-        {
-            ahead.pass(entry.bytes.len());
-        }
-        Ok(self.pass(self.rest.len() - ahead.rest.len()))
-    }
-
-    /// Passes the entries that lie wholly within the next `length` bytes, and returns their bytes and number.
-    fn skip_within(&mut self, mut length: usize) -> Result<(&'a [u8], usize), Rejection> {
-        let (mut ahead, mut count) = (Self::of(self.rest), 0);
-        while let Some(entry) = ahead.peek()?
-            && entry.bytes.len() <= length
-        {
-            length -= ahead.pass(entry.bytes.len()).len();
-            count += 1;
-        }
-        Ok((self.pass(self.rest.len() - ahead.rest.len()), count))
-    }
-
-    /// Passes and returns the next entry if it has this name.
-    fn take_named(&mut self, name: &[u8]) -> Result<Option<Entry<'a, P>>, Rejection> {
-        let entry = self.peek()?.filter(|entry| entry.name == name);
-        if let Some(entry) = &entry {
-            self.pass(entry.bytes.len());
-        }
-        Ok(entry)
-    }
-
-    /// Like [`Entries::take_named`], but returns the entry's writes, or none.
-    fn take_writes(&mut self, name: &[u8]) -> Result<Writes<P>, Rejection> {
-        self.take_named(name)?.map_or(Ok(Writes::new()), |entry| entry.writes())
-    }
-}
-
-/// Compares names eight bytes at a time. The standard comparison takes them one by one in Wasm.
-#[inline(always)]
-fn is_before(mut ours: &[u8], mut theirs: &[u8]) -> bool {
-    while let (Some(our), Some(their)) = (ours.split_first_chunk(), theirs.split_first_chunk()) {
-        match u64::from_be_bytes(*our.0).cmp(&u64::from_be_bytes(*their.0)) {
-            Ordering::Equal => (ours, theirs) = (our.1, their.1),
-            order => return order.is_lt(),
-        }
-    }
-    ours < theirs
-}
-
-/// The entries of a result. They are copied only at the end, because their number precedes them.
-#[derive(Default)]
-struct Spliced<'a> {
-    pieces: Vec<Cow<'a, [u8]>>,
-    count: usize,
-}
-
-impl<'a> Spliced<'a> {
-    /// Appends encoded entries, and raises the number of entries by `count`.
-    fn copy(&mut self, entries: &'a [u8], count: usize) {
-        if !entries.is_empty() {
-            self.pieces.push(Cow::Borrowed(entries));
-        }
-        self.count += count;
-    }
-
-    /// Appends an entry, unless it has no writes.
-    fn add<'p>(&mut self, name: &[u8], writes: &Writes<impl Payload<'p>>) {
-        if writes.is_empty() {
-            return;
-        }
-        let mut writer = Writer::part(weight(name, writes));
-        writer.bytes(name);
-        writer.number64(writes.len() as u64);
-        for (&(actor, counter), payload) in writes {
-            writer.number64(actor);
-            writer.number64(counter);
-            payload.write(&mut writer);
-        }
-        self.pieces.push(Cow::Owned(writer.finish()));
-        self.count += 1;
-    }
-
-    fn finish(self, magic: &[u8; 4], history: &History<()>) -> Vec<u8> {
-        let mut writer = Writer::new(magic);
-        history.write(&mut writer);
-        writer.number64(self.count as u64);
-        let mut state = writer.finish();
-        state.reserve_exact(self.pieces.iter().map(|piece| piece.len()).sum());
-        for piece in self.pieces {
-            state.extend_from_slice(&piece);
-        }
-        state
     }
 }

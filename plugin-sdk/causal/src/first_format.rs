@@ -55,7 +55,7 @@ impl<T: Tally> History<T> {
                 spans.insert(
                     0,
                     mark,
-                    Said::Many(Box::new(Folded { sum, ids: Packed::of(&ids::joined(spent)) })),
+                    Said::Many(Box::new(Folded::new(sum, Packed::of(&ids::joined(spent))))),
                 );
             }
             for (counter, said) in recent {
@@ -76,7 +76,7 @@ impl<T: Tally> History<T> {
                     Said::One(Some((known, _)), _) if *known == id => return true,
                     // All later operations of this actor are newer too.
                     Said::One(Some((_, minute)), _) if *minute > MINUTE => break,
-                    Said::One(..) | Said::Many(_) => {}
+                    Said::One(..) | Said::Retry(_) | Said::Many(_) => {}
                 }
             }
         }

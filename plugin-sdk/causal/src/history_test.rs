@@ -6,7 +6,7 @@ use merganser_plugin_sdk::testing::{Choices, operation};
 use merganser_plugin_sdk::{Rejection, Stamp};
 
 use super::*;
-use crate::{RETENTION_MS, Reader, Writer};
+use crate::{IDS_MAX, RETENTION_MS, Reader, Writer};
 
 /// A plain sum with a low limit on unfolded operations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -400,6 +400,8 @@ fn whatever_is_accepted_is_written_as_it_was_read() {
             state.totals();
             let actors: Vec<u64> = state.actors.keys().copied().collect();
             state.retire(&actors);
+            // Folding writes valid ids, but leaves the spans that a reset saw as they are.
+            state.cleared.clear();
             state.check().unwrap();
         }
     }

@@ -233,7 +233,7 @@ impl Names {
         *sequence = sequence.wrapping_add(1);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn write(&mut self, writer: &mut Writer, id: OpId, minute: u64) {
         self.last = Names::place(id.session);
         let is_later = u64::from(minute != self.minute);

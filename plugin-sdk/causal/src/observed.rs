@@ -5,13 +5,18 @@
 //! stands. A client has seen them if it has seen every put and checkpoint. That is so if all the writes that it
 //! has not seen are operations, which the history tells.
 //!
-//! A node lists those unseen writes for its built-in plugins, as spans of `seen` whose bounds are swapped, and
-//! which therefore contain no dot. See `docs/decisions/lattice-retirement.md`.
+//! The node lists those unseen writes in the [`Attempt`](crate::Attempt). See `docs/decisions/lattice-retirement.md`.
 
 use merganser_plugin_sdk::{Operation, Rejection, Span};
 
-use crate::dot_map::Writes;
+use crate::dot_map::{Payload, Writes};
 use crate::history::{History, Outcome};
+use crate::sums::Cleared;
+
+/// How many writes that it has seen a retry leaves under a name. Retries alone could otherwise fill a state.
+const KEPT_BY_RETRY_MAX: usize = 16;
+/// Once the writes that a retry has left have this many bytes of payload, there is no room for further values.
+const KEPT_BY_RETRY_BYTES: usize = 1 << 10;
 
 #[derive(PartialEq)]
 enum Seen {
@@ -34,13 +39,11 @@ struct Unseen {
 }
 
 impl<'a> Observed<'a> {
-    pub(crate) fn new(operation: &'a Operation, history: &'a History<()>) -> Observed<'a> {
+    pub(crate) fn new(operation: &'a Operation, missed: &[Span], history: &'a History<()>) -> Observed<'a> {
         let mut unseen = Vec::new();
-        for &Span { actor, after: upto, upto: after } in operation.seen.iter().flatten() {
-            if after < upto {
-                let are_operations = history.actors.get(&actor).is_some_and(|it| it.covers(after, upto));
-                unseen.push(Unseen { span: Span { actor, after, upto }, are_operations });
-            }
+        for &span in missed {
+            let are_operations = history.covers(span.actor, span.after, span.upto);
+            unseen.push(Unseen { span, are_operations });
         }
         Observed { operation, history, unseen }
     }
@@ -48,6 +51,23 @@ impl<'a> Observed<'a> {
     /// Drops the writes that a new write replaces. One that stays although it was seen is merely concurrent.
     pub(crate) fn replace<P>(&self, writes: &mut Writes<P>) {
         writes.retain(|&dot, _| self.saw(dot) != Seen::Yes);
+    }
+
+    /// Ranks a retry above the writes that it has seen, but leaves them. If it replaced them, two writes that are
+    /// retried in opposite directions would each hide the other (see `duplicates.rs`).
+    pub(crate) fn outrank<'p, P: Payload<'p>>(&self, writes: &mut Writes<P>, retry: &mut P, has_room: bool) {
+        let mut seen: Vec<(u64, u64)> =
+            writes.keys().copied().filter(|&dot| self.saw(dot) == Seen::Yes).collect();
+        seen.sort_by_key(|dot| &writes[dot]);
+        let mut kept_bytes = 0;
+        for (rank, dot) in seen.iter().rev().enumerate() {
+            if rank >= KEPT_BY_RETRY_MAX {
+                writes.remove(dot);
+            } else if let Some(earlier) = writes.get_mut(dot) {
+                retry.outrank(earlier, has_room && kept_bytes < KEPT_BY_RETRY_BYTES);
+                kept_bytes += earlier.size();
+            }
+        }
     }
 
     /// Drops the writes that a removal takes. Fails rather than leave one that the client may have seen.
@@ -82,15 +102,19 @@ impl<'a> Observed<'a> {
 }
 
 impl History<()> {
-    /// Like [`History::record`], but also marks the actor's dots that it has not written to this key. They come
+    /// Like [`History::insert`], but also marks the actor's dots that it has not written to this key. They come
     /// from a state that was put, such as one that was restored in the same cluster. The marks are kept as cleared
     /// spans, for which sets and maps have no other use.
-    pub(crate) fn record_write(&mut self, operation: &Operation) -> Result<Outcome, Rejection> {
+    pub(crate) fn record_write(
+        &mut self,
+        operation: &Operation,
+        is_retry: bool,
+    ) -> Result<Outcome, Rejection> {
         let actor = operation.dot.actor;
         let known = self.actors.get(&actor).map_or(0, |spans| spans.upto());
-        let outcome = self.record(operation, ())?;
+        let outcome = self.insert(operation, is_retry, ())?;
         if outcome == Outcome::New && operation.previous < known {
-            self.cleared.entry(actor).or_default().insert(operation.previous, known, ());
+            self.cleared.entry(actor).or_default().insert(operation.previous, known, Cleared::Sum(()));
         }
         Ok(outcome)
     }

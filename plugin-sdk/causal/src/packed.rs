@@ -20,12 +20,16 @@ use crate::ids::{MINUTE_MAX, OpId, Run};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Packed(Vec<u8>);
 
-/// Any total order will do. Wasm compares eight bytes as fast as one.
+/// Compares bytes where any total order will do. Wasm compares eight bytes as fast as one.
+pub(crate) fn compare_words(ours: &[u8], theirs: &[u8]) -> Ordering {
+    let ((ours, our_rest), (theirs, their_rest)) = (ours.as_chunks(), theirs.as_chunks());
+    let word = |chunk: &[u8; 8]| u64::from_le_bytes(*chunk);
+    ours.iter().map(word).cmp(theirs.iter().map(word)).then_with(|| our_rest.cmp(their_rest))
+}
+
 impl Ord for Packed {
     fn cmp(&self, other: &Packed) -> Ordering {
-        let ((ours, our_rest), (theirs, their_rest)) = (self.0.as_chunks(), other.0.as_chunks());
-        let word = |chunk: &[u8; 8]| u64::from_le_bytes(*chunk);
-        ours.iter().map(word).cmp(theirs.iter().map(word)).then_with(|| our_rest.cmp(their_rest))
+        compare_words(&self.0, &other.0)
     }
 }
 
@@ -117,9 +121,13 @@ impl Packed {
         sessions.iter().map(|session| u64::from_le_bytes(*session))
     }
 
-    pub(crate) fn contains(&self, id: OpId) -> bool {
+    pub(crate) fn has_session(&self, session: u64) -> bool {
         let sessions = self.parts().map_or(&[][..], |(sessions, _)| sessions);
-        sessions.binary_search_by(|session| u64::from_le_bytes(*session).cmp(&id.session)).is_ok()
+        sessions.binary_search_by(|known| u64::from_le_bytes(*known).cmp(&session)).is_ok()
+    }
+
+    pub(crate) fn contains(&self, id: OpId) -> bool {
+        self.has_session(id.session)
             && self.iter().find(|run| id <= run.end()).is_some_and(|run| run.first <= id)
     }
 

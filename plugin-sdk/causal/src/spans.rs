@@ -4,6 +4,17 @@
 //!   one actor:   (0, 40] sum 71    (80, 81] id, +1    (81, 82] id, -3        a join drops nested spans
 //! ```
 
+use std::collections::BTreeMap;
+
+/// Iterates over `(actor, (after, upto), payload)` in order.
+pub(crate) fn of_all<P: Ord>(
+    actors: &BTreeMap<u64, Spans<P>>,
+) -> impl Iterator<Item = (u64, (u64, u64), &P)> + Clone {
+    actors
+        .iter()
+        .flat_map(|(&actor, spans)| spans.iter().map(move |(after, upto, said)| (actor, (after, upto), said)))
+}
+
 /// Spans `(after, upto]`. Of two nested spans only the larger is kept, and of two equal spans the one with
 /// the greater payload. The join is therefore a lattice on any spans, even forged ones that overlap.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +67,11 @@ impl<P: Ord> Spans<P> {
             }
         }
         after >= upto
+    }
+
+    /// Returns the counter after which the first span begins.
+    pub(crate) fn after(&self) -> u64 {
+        self.0.first().map_or(0, |span| span.after)
     }
 
     /// Returns the highest counter.

@@ -15,8 +15,8 @@
 //! *Queries*: the empty path returns the document as JSON; `notes/0/title` an inner value, with text as plain
 //! text; `?heads` the heads; `?since=HASH,HASH` what a client with those heads lacks ([`sync`]); `?status` the
 //! heads, the cost, and whether a fold is due; `?problems` the changes that are not in the document:
-//! quarantined ones (`aside`), each with its reason, and those that wait for dependencies. A node asks `?fits` before
-//! it stores the result of a put, which is rejected if it could no longer be edited.
+//! quarantined ones (`aside`), each with its reason, and those that wait for dependencies. `?fits` is the size check,
+//! which rejects the result of a put if it could no longer be edited.
 //!
 //! *Invalid changes* ([`rules`]) would make Automerge panic. An operation that contains one is rejected if
 //! its dependencies can be found without loading ([`glance`]). Otherwise the change is quarantined when the state
@@ -45,6 +45,7 @@ mod weight;
 use std::collections::BTreeSet;
 
 use automerge::{ActorId, Automerge};
+use merganser_lattice::{SizeCheck, export_size_check};
 use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type};
 
 use chunks::{Chunks, Loose};
@@ -157,7 +158,7 @@ fn grow(known: &Chunks<'_>, new: &Chunks<'_>) -> Result<Vec<u8>, Rejection> {
 }
 
 impl ReplicatedType for AutomergePlugin {
-    /// The maximum for a built-in plugin. Cost depends on the unpacked size, so even a tiny input may need it all.
+    /// The maximum for a plugin with a size check. Cost depends on the unpacked size, so even a tiny input may need it all.
     const BUDGET: u32 = 1_000;
 
     fn merge(_: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection> {
@@ -230,7 +231,14 @@ impl ReplicatedType for AutomergePlugin {
     }
 }
 
+impl SizeCheck for AutomergePlugin {
+    fn fits(_: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
+        Size::of(&Chunks::of(&[state])?)?.check_growth()
+    }
+}
+
 export_replicated_type!(AutomergePlugin);
+export_size_check!(AutomergePlugin);
 
 /// Supplies zeros as randomness. Automerge draws a random actor when it loads a document, but this plugin
 /// never makes a change under it, so a fixed actor is safe, and the same on every node.

@@ -36,8 +36,18 @@ pub struct LwwMap;
 struct Write<'a> {
     millis: u64,
     logical: u32,
+    rank: Rank,
     /// JSON text.
     text: Cow<'a, str>,
+}
+
+/// What retries have done to a write. It is encoded above the 32 bits of the logical time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Current,
+    Outranked,
+    /// Outranked, and without its text.
+    Emptied,
 }
 
 impl<'a> Payload<'a> for Write<'a> {
@@ -46,8 +56,14 @@ impl<'a> Payload<'a> for Write<'a> {
 
     fn read(reader: &mut Reader<'a>) -> Result<Write<'a>, Rejection> {
         let millis = reader.number(MILLIS_MAX)? as u64;
-        let logical = reader.number(u32::MAX.into())? as u32;
-        Ok(Write { millis, logical, text: reader.text()?.into() })
+        let logical = reader.number64()?;
+        let rank = match logical >> u32::BITS {
+            0 => Rank::Current,
+            1 => Rank::Outranked,
+            2 => Rank::Emptied,
+            _ => return Err(Rejection::malformed("number is out of range")),
+        };
+        Ok(Write { millis, logical: logical as u32, rank, text: reader.text()?.into() })
     }
 
     #[inline(always)]
@@ -59,12 +75,28 @@ impl<'a> Payload<'a> for Write<'a> {
 
     fn write(&self, writer: &mut Writer) {
         writer.number64(self.millis);
-        writer.number64(self.logical.into());
+        writer.number64((self.rank as u64) << u32::BITS | u64::from(self.logical));
         writer.bytes(self.text.as_bytes());
     }
 
     fn size(&self) -> usize {
         self.text.len()
+    }
+
+    fn outrank(&mut self, earlier: &mut Self, has_room: bool) {
+        let next = match earlier.logical.checked_add(1) {
+            Some(logical) => (earlier.millis, logical),
+            None => ((earlier.millis + 1).min(MILLIS_MAX as u64), 0),
+        };
+        (self.millis, self.logical) = next.max((self.millis, self.logical));
+        earlier.rank = earlier.rank.max(Rank::Outranked);
+        if !has_room {
+            (earlier.rank, earlier.text) = (Rank::Emptied, "".into());
+        }
+    }
+
+    fn is_outranked(&self) -> bool {
+        self.rank != Rank::Current
     }
 }
 
@@ -89,7 +121,10 @@ fn current(state: &[u8]) -> Result<Cow<'_, [u8]>, Rejection> {
         let millis = reader.number(MILLIS_MAX)? as u64;
         let (dot, text) = ((reader.number64()?, reader.number64()?), reader.text()?);
         if !text.is_empty() {
-            fields.insert(name, Writes::from([(dot, Write { millis, logical: 0, text: text.into() })]));
+            fields.insert(
+                name,
+                Writes::from([(dot, Write { millis, logical: 0, rank: Rank::Current, text: text.into() })]),
+            );
         }
     }
     reader.finish()?;
@@ -102,16 +137,21 @@ fn apply(state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejecti
 }
 
 fn check_text(write: &Write<'_>) -> Result<(), Rejection> {
-    if canonical(&write.text)? != write.text {
+    let is_valid = if write.rank == Rank::Emptied {
+        write.text.is_empty()
+    } else {
+        canonical(&write.text)? == write.text
+    };
+    if !is_valid {
         return Err(Rejection::malformed("a field is not JSON in its one form"));
     }
     Ok(())
 }
 
-/// Returns the text of the field's latest write.
-fn latest<'a>(field: &Entry<'a, Write<'a>>) -> Result<Cow<'a, str>, Rejection> {
-    let latest = field.writes()?.into_iter().max_by_key(|(dot, write)| (write.millis, write.logical, *dot));
-    latest.map(|(_, write)| write.text).ok_or_else(|| Rejection::malformed("a field has no write"))
+/// Returns the text of the field's latest write that has one.
+fn latest<'a>(field: &Entry<'a, Write<'a>>) -> Result<Option<Cow<'a, str>>, Rejection> {
+    let writes = field.writes()?.into_iter().filter(|(_, write)| write.rank != Rank::Emptied);
+    Ok(writes.max_by_key(|(dot, write)| (write.millis, write.logical, *dot)).map(|(_, write)| write.text))
 }
 
 fn parse<'a>(op: &[u8], at: Stamp) -> Result<Change<Write<'a>>, Rejection> {
@@ -143,7 +183,8 @@ fn verb<'a>(json: &mut Json<'_>, at: Stamp) -> Result<Change<Write<'a>>, Rejecti
     let change = match verb.as_str() {
         "set" => {
             let (millis, logical) = (at.millis.min(MILLIS_MAX as u64), at.logical);
-            let write = |(name, text)| (name, Write { millis, logical, text: Cow::Owned(text) });
+            let write =
+                |(name, text)| (name, Write { millis, logical, rank: Rank::Current, text: Cow::Owned(text) });
             Change::Write(json.fields(0)?.into_iter().map(write).collect())
         }
         "remove" if json.takes(b'[') => {
@@ -213,15 +254,16 @@ impl ReplicatedType for LwwMap {
         let state = State::open(Some(&state))?;
         let path = std::str::from_utf8(path).map_err(|_| Rejection::malformed("path is not UTF-8"))?;
         if !path.is_empty() {
-            let text = state.get(path)?.as_ref().map(latest).transpose()?;
+            let text = state.get(path)?.as_ref().map(latest).transpose()?.flatten();
             return Ok(text.as_deref().unwrap_or("null").into());
         }
         let mut whole = String::from("{");
         for field in state.entries()? {
+            let Some(text) = latest(&field)? else { continue };
             whole.push_str(if whole.len() > 1 { "," } else { "" });
             write_text(&mut whole, field.name()?);
             whole.push(':');
-            whole.push_str(&latest(&field)?);
+            whole.push_str(&text);
         }
         whole.push('}');
         Ok(whole.into())

@@ -1,6 +1,6 @@
 //! Native tests of the set.
 
-use merganser_causal::STATE_BYTES_MAX;
+use merganser_causal::{Attempt, STATE_BYTES_MAX};
 use merganser_plugin_sdk::{RejectionKind, Span, laws, testing::key};
 
 use super::*;
@@ -60,9 +60,12 @@ fn apply_after(
     unseen: &[[u64; 3]],
 ) -> Result<String, RejectionKind> {
     let seen = seen.iter().map(|&[actor, after, upto]| Span { actor, after, upto });
-    let unseen = unseen.iter().map(|&[actor, after, upto]| Span { actor, after: upto, upto: after });
-    let operation = Operation { seen: Some(seen.chain(unseen).collect()), ..operation(op, 99, 1) };
-    let state = OrSet::apply(&key("cart"), Some(state), &operation).map_err(|rejection| rejection.kind)?;
+    let unseen = unseen.iter().map(|&[actor, after, upto]| Span { actor, after, upto }).collect();
+    let operation = Operation { seen: Some(seen.collect()), ..operation(op, 99, 1) };
+    let attempt = Attempt { unseen, ..Attempt::default() };
+    let state = attempt
+        .run(|| OrSet::apply(&key("cart"), Some(state), &operation))
+        .map_err(|rejection| rejection.kind)?;
     assert_eq!(OrSet::validate(&key("cart"), &state), Ok(()));
     Ok(elements(&state))
 }

@@ -28,10 +28,15 @@ impl Tally for Sums {
     type One = i64;
     const ONE_BY_ONE_MAX: usize = 128;
 
+    #[inline(always)]
     fn add(&mut self, other: &Sums) {
-        // Neither term exceeds `SUM_MAX`, so the addition cannot overflow.
-        self.plus = (self.plus + other.plus).min(SUM_MAX);
-        self.minus = (self.minus + other.minus).min(SUM_MAX);
+        // Neither term exceeds `SUM_MAX`, so the addition cannot overflow. It is slow in Wasm, and one half is usually 0.
+        if other.plus > 0 {
+            self.plus = (self.plus + other.plus).min(SUM_MAX);
+        }
+        if other.minus > 0 {
+            self.minus = (self.minus + other.minus).min(SUM_MAX);
+        }
     }
 }
 

@@ -20,6 +20,7 @@ mod samples;
 mod values;
 mod wire;
 
+use merganser_lattice::{SizeCheck, export_size_check};
 use merganser_plugin_sdk::{KeyInfo, Operation, Rejection, ReplicatedType, export_replicated_type, log};
 
 use config::Config;
@@ -35,6 +36,14 @@ const MERGED_SIZE_MAX: usize = 4_100_000;
 pub struct Yjs;
 
 export_replicated_type!(Yjs);
+export_size_check!(Yjs);
+
+impl SizeCheck for Yjs {
+    /// A put has the same limit as a merge. Offering the check makes the node merge a put before it stores it.
+    fn fits(_: &KeyInfo, _: &[u8]) -> Result<(), Rejection> {
+        Ok(())
+    }
+}
 
 impl ReplicatedType for Yjs {
     /// For memory: a run of a few bytes takes over a hundred once it is decoded.

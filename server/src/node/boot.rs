@@ -66,7 +66,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     let core = CoreConfig {
         built_in: resolve::built_in(),
         built_in_compiled: false,
-        limited_by_content: resolve::limited_by_content(),
+        size_checking: resolve::size_checking(),
         timeout_ms: limits.timeout_ms,
         timeout_ms_max: limits.timeout_ms_max,
         hedge_ms: limits.hedge_ms,

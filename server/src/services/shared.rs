@@ -8,13 +8,16 @@ use crate::net::invitations::Invitations;
 use crate::node::disk_work::DiskWork;
 use crate::node::inbox::DriverHandle;
 use crate::observability::metrics::Metrics;
+use crate::services::messages::problem::node_stopping;
 use crate::services::throttle::Throttle;
 use crate::services::timing::RequestClock;
+use merganser_core::model::catalog::Protocol;
 use merganser_plugin_host::Host;
 use merganser_proto::v1::TopologyReply;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::watch;
+use tonic::Status;
 
 /// State shared by all services.
 #[derive(Clone)]
@@ -38,4 +41,17 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<Mutex<Config>>,
     /// `None` if storage runs without threads, as in simulations.
     pub(crate) disk_work: Option<Arc<DiskWork>>,
+}
+
+impl Shared {
+    /// Returns the protocol for which the cluster is finalized, or will be by its next change.
+    pub(crate) async fn coming_protocol(&self) -> Result<Protocol, Status> {
+        if self.directory.finalized.get() < Protocol::NEWEST
+            && self.driver.snapshot().await.ok_or_else(node_stopping)?.is_new_cluster
+        {
+            return Ok(Protocol::NEWEST);
+        }
+        // Another call may have made the first change meanwhile.
+        Ok(self.directory.finalized.get())
+    }
 }

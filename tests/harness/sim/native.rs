@@ -133,7 +133,7 @@ pub(super) fn replicated_type<T: ReplicatedType>(call: &PluginCall) -> PluginAns
             to_answer(T::retire(&key(of), state, &actors))
         }
         PluginCall::Query { key: of, state, path } => to_answer(T::query(&key(of), state, path)),
-        PluginCall::Resolve { .. } | PluginCall::Patch { .. } => unsupported_call(),
+        PluginCall::Resolve { .. } | PluginCall::Fits { .. } | PluginCall::Patch { .. } => unsupported_call(),
     }
 }
 

@@ -16,7 +16,7 @@
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
 use crate::base::ring::{PlanVersion, ReplicaMap, Ring};
 use crate::cluster::membership::Membership;
-use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry};
+use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry, Policy};
 use crate::model::config::Config;
 use crate::model::layout::{Layout, Ledger, Metadata};
 use crate::model::plugin::World;
@@ -80,6 +80,8 @@ pub(crate) struct MetadataService {
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
     built_in: Vec<PluginEntry>,
     built_in_compiled: bool,
+    /// The loaded modules that have a size check.
+    size_checking: BTreeSet<PluginHash>,
     ready: BTreeSet<PluginHash>,
     loading: BTreeMap<PluginHash, Loading>,
     waits: Vec<WaitingOperator>,
@@ -129,6 +131,7 @@ impl MetadataService {
             },
             built_in: config.built_in.clone(),
             built_in_compiled: config.built_in_compiled,
+            size_checking: BTreeSet::new(),
             loading: BTreeMap::new(),
             waits: Vec::new(),
             proposals: Proposals::default(),
@@ -329,8 +332,14 @@ impl MetadataService {
         self.is_loading() || used.any(|plugin| is_compiling(plugin.hash))
     }
 
-    pub(crate) fn is_built_in(&self, hash: PluginHash) -> bool {
+    fn is_built_in(&self, hash: PluginHash) -> bool {
         self.built_in.iter().any(|plugin| plugin.hash == hash)
+    }
+
+    /// Returns whether only the plugin can tell if a put fits into a key with this policy.
+    pub(crate) fn checks_size(&self, config: &Config, policy: &Policy) -> bool {
+        let Policy::Lattice(plugin) = policy else { return false };
+        self.size_checking.contains(&plugin.hash) || config.size_checking.contains(&plugin.hash)
     }
 
     pub(crate) fn by_name(&self, name: &str) -> Option<Arc<KeyspaceEntry>> {

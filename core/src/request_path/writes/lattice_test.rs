@@ -409,7 +409,7 @@ fn a_put_that_would_exceed_the_limit_is_refused() {
 fn limited_by_content() -> (Cluster, [usize; 3]) {
     let (mut cluster, primaries) = cluster_with(settings(None));
     for node in &mut cluster.nodes {
-        node.node_services.config.limited_by_content = vec![named("join").hash];
+        node.node_services.config.size_checking = vec![named("join").hash];
     }
     cluster.plugin_override = rejects_huge;
     (cluster, primaries)
@@ -475,10 +475,9 @@ fn a_put_that_is_merged_first_awaits_a_slow_validation() {
 fn a_put_that_merges_but_does_not_fit_is_refused() {
     let (mut cluster, [first, ..]) = limited_by_content();
     cluster.plugin_override = |call| {
-        let PluginCall::Query { state, path, .. } = call else { return None };
-        let kind = if state.ends_with(b"large") { "too-large" } else { "malformed" };
-        let rejected = PluginAnswer::Rejected { kind: kind.into(), message: String::new() };
-        (path == "?fits").then_some(MockReply::Answer(rejected))
+        let PluginCall::Fits { state, .. } = call else { return None };
+        let rejected = PluginAnswer::Rejected { kind: "too-large".into(), message: String::new() };
+        state.ends_with(b"large").then_some(MockReply::Answer(rejected))
     };
     for word in ["a", "b"] {
         cluster.wrote(first, Level::All, word, Basis::Unsaid);

@@ -70,7 +70,8 @@ fn each_key_travels_once_in_a_chunk_also_where_every_old_holder_is_a_source() {
 #[test]
 fn no_arc_begins_while_a_joiner_compiles_a_built_in_plugin_that_a_keyspace_uses() {
     let (name, version, summary) = Default::default();
-    let facts = PluginFacts { world: World::Resolver, name, version, summary, size_bytes: 1 };
+    let facts =
+        PluginFacts { world: World::Resolver, name, version, summary, size_bytes: 1, checks_size: false };
     for result in [Ok(facts), Err("refused".to_owned())] {
         let mut cluster = filled(3);
         cluster.keyspace("carts", Policy::Resolver(named("union")));

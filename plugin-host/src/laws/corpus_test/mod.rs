@@ -80,6 +80,7 @@ impl Subject for Native {
             Call::Fingerprint { state, .. } => {
                 Answer::Fingerprint((self.fingerprint)(text(state)).map(Bytes::from))
             }
+            Call::Fits { .. } => Answer::Valid,
             Call::Apply { state, operation, .. } => {
                 value((self.apply)(state.as_deref().map(text), operation))
             }

@@ -170,6 +170,7 @@ impl Spans {
             PluginCall::Resolve { .. } => "plugin resolve",
             PluginCall::Merge { .. } => "plugin merge",
             PluginCall::Apply { .. } => "plugin apply",
+            PluginCall::Fits { .. } => "plugin fits",
             PluginCall::Retire { .. } => "plugin retire",
             PluginCall::Query { .. } => "plugin query",
             PluginCall::Patch { .. } => "apply patch",

@@ -3,7 +3,7 @@
 use merganser_core::base::id::{NodeId, PluginHash};
 use merganser_core::model::catalog::{PluginEntry, Revision};
 use merganser_core::model::plugin::{self as core, MergeReport, PluginAnswer, PluginCall, PluginFacts};
-use merganser_core::model::version::{Span, Stamp};
+use merganser_core::model::version::{DotSet, Span, Stamp};
 use merganser_plugin_host::{self as host, Answer, BuiltIn, Call, Failure, Loaded};
 
 pub(super) fn hash(hash: PluginHash) -> host::PluginHash {
@@ -17,6 +17,7 @@ pub(super) fn call(call: PluginCall) -> Call {
             Call::Resolve { key: key_info(key), siblings: siblings.into_iter().map(sibling).collect() }
         }
         PluginCall::Merge { key, states } => Call::Merge { key: key_info(key), states },
+        PluginCall::Fits { key, state } => Call::Fits { key: key_info(key), state },
         PluginCall::Apply { key, state, operation: applied } => {
             Call::Apply { key: key_info(key), state, operation: operation(applied) }
         }
@@ -33,10 +34,20 @@ fn key_info(key: core::KeyInfo) -> host::KeyInfo {
     host::KeyInfo { keyspace: key.keyspace, key: key.key, config: key.config, budget: key.budget }
 }
 
-fn operation(operation: core::PluginOperation) -> host::Operation {
+fn spans(dots: &DotSet) -> Vec<host::Span> {
     let span = |span: &Span| host::Span { actor: span.actor.0, after: span.after, upto: span.upto };
+    dots.spans().iter().map(span).collect()
+}
+
+fn operation(operation: core::PluginOperation) -> host::Operation {
     host::Operation {
-        seen: operation.seen_spans().map(|seen| seen.iter().map(span).collect()),
+        seen: operation.seen.as_ref().map(spans),
+        attempt: host::Attempt {
+            unseen: spans(&operation.unseen),
+            missing: spans(&operation.missing),
+            is_retry: operation.is_retry,
+            may_forget: operation.may_forget,
+        },
         body: operation.body,
         dot: (operation.dot.actor.0, operation.dot.counter),
         previous: operation.previous,
@@ -94,6 +105,7 @@ pub(super) fn facts(loaded: Loaded) -> PluginFacts {
         version: loaded.description.version,
         summary: loaded.description.summary,
         size_bytes: loaded.size_bytes as u64,
+        checks_size: loaded.checks_size,
     }
 }
 

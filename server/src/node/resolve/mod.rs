@@ -469,8 +469,8 @@ pub(crate) fn built_in() -> Vec<merganser_core::model::catalog::PluginEntry> {
 }
 
 /// Returns the built-in plugins whose puts must be merged before they are stored.
-pub(crate) fn limited_by_content() -> Vec<PluginHash> {
-    let limited = host::built_in().iter().filter(|plugin| plugin.is_limited_by_content());
+pub(crate) fn size_checking() -> Vec<PluginHash> {
+    let limited = host::built_in().iter().filter(|plugin| plugin.checks_size());
     limited.map(|plugin| PluginHash(plugin.hash.0)).collect()
 }
 

@@ -37,6 +37,7 @@ impl Subject {
             Call::Apply { .. } => 4,
             Call::Retire { .. } => 5,
             Call::Query { .. } => 6,
+            Call::Fits { .. } => 7,
         };
         let mut hasher = blake3::Hasher::new();
         // The budget is included so that raising it takes effect at once.

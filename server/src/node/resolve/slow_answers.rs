@@ -36,7 +36,10 @@ impl SlowAnswers {
     /// attempt has a new dot, and a resolution that will be stored must be computed anew (R3).
     pub(super) fn offer(&mut self, plugin: PluginHash, call: &Call, answer: Option<&Answer>, fuel: u64) {
         if fuel < BRIEF_FUEL
-            || !matches!(call, Call::Validate { .. } | Call::Merge { .. } | Call::Query { .. })
+            || !matches!(
+                call,
+                Call::Validate { .. } | Call::Merge { .. } | Call::Fits { .. } | Call::Query { .. }
+            )
         {
             return;
         }

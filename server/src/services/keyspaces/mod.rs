@@ -17,7 +17,8 @@ use crate::services::shared::Shared;
 use bytes::Bytes;
 use merganser_core::base::ring::ReplicationFactor;
 use merganser_core::model::catalog::{
-    ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
+    ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Protocol,
+    Right, Settings,
 };
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView};
 use merganser_core::protocol::event::Durability;
@@ -152,7 +153,7 @@ impl KeyspacesService {
         if self.is_three_way(&base.policy).await? {
             base.ancestors = ANCESTORS_DEFAULT;
             // Whoever configures write-back expects siblings to be stored.
-            if change.write_back_delay_ms.is_none() && self.has_protocol_8().await? {
+            if change.write_back_delay_ms.is_none() && self.0.coming_protocol().await? >= Protocol::V8 {
                 change.merge_at_write.get_or_insert(true);
             }
         } else if change.merge_at_write == Some(true) {

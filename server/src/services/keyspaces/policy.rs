@@ -6,12 +6,13 @@ use crate::services::conflicts::LatticeChange;
 use crate::services::kv::Headers;
 use crate::services::messages::problem::{self, node_stopping};
 use crate::services::plugin_config;
+use crate::services::plugins::needs_protocol;
 use merganser_core::base::id::PluginHash;
 use merganser_core::model::catalog::{
     Change, KeyspaceEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use merganser_core::model::plugin::World;
-use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest, PluginView};
+use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host as host;
 use std::time::Instant;
 use tonic::{Code, Status};
@@ -53,35 +54,22 @@ impl KeyspacesService {
         };
         let mut plugin = PluginRef { name: entry.name, hash: entry.hash };
         // Nodes of earlier releases lack the newer built-in modules, and cannot fetch them.
-        if host::is_new_in_protocol_8(host::PluginHash(plugin.hash.0)) && !self.has_protocol_8().await? {
-            return Err(problem::admin_status(AdminProblem::Refused(format!(
-                "{} needs protocol 8; once all nodes are upgraded and none will be rolled back, run `merganser \
-                 cluster finalize`",
-                plugin.name
-            ))));
-        }
-        if let Some(earlier) = host::built_in_before_protocol_8(host::PluginHash(plugin.hash.0))
-            && !self.has_protocol_8().await?
-        {
-            if !lower.trim_end().ends_with(&plugin.name) {
-                return Err(problem::admin_status(AdminProblem::Refused(format!(
-                    "this module of {} needs protocol 8; run `merganser cluster finalize` first",
-                    plugin.name
-                ))));
+        if let Some(module) = host::built_in().iter().find(|it| it.hash.0 == plugin.hash.0) {
+            let Protocol(protocol) = self.0.coming_protocol().await?;
+            if module.protocol > protocol {
+                // A plain name means the newest module that the cluster can use, but a hash means exactly one.
+                if !lower.trim_end().ends_with(module.plain_name()) {
+                    return Err(needs_protocol(&format!("this module of {}", plugin.name), module.protocol));
+                }
+                let earlier =
+                    (protocol..module.protocol).find_map(|at| module.newest_at(at)).unwrap_or(module);
+                if earlier.protocol > protocol {
+                    return Err(needs_protocol(&plugin.name, earlier.protocol));
+                }
+                plugin.hash = PluginHash(earlier.hash.0);
             }
-            plugin.hash = PluginHash(earlier.0);
         }
         Ok(if resolves { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) })
-    }
-
-    /// Returns whether the cluster is finalized for protocol 8, or will be by its next change.
-    pub(super) async fn has_protocol_8(&self) -> Result<bool, Status> {
-        if self.0.directory.finalized.get() >= Protocol::V8 {
-            return Ok(true);
-        }
-        let is_new = self.0.driver.snapshot().await.ok_or_else(node_stopping)?.is_new_cluster;
-        // Another call may have made the first change meanwhile.
-        Ok(is_new || self.0.directory.finalized.get() >= Protocol::V8)
     }
 
     pub(super) async fn is_three_way(&self, policy: &Policy) -> Result<bool, Status> {

@@ -71,7 +71,14 @@ pub(in crate::cluster::metadata) fn push(
 }
 
 pub(in crate::cluster::metadata) fn facts(world: World) -> PluginFacts {
-    PluginFacts { world, name: "own".into(), version: "1".into(), summary: String::new(), size_bytes: 2 }
+    PluginFacts {
+        world,
+        name: "own".into(),
+        version: "1".into(),
+        summary: String::new(),
+        size_bytes: 2,
+        checks_size: false,
+    }
 }
 
 pub(in crate::cluster::metadata) fn resolver(name: &str, hash: PluginHash) -> Policy {

@@ -156,6 +156,9 @@ impl MetadataService {
         match result {
             Ok(facts) => {
                 let is_new = self.ready.insert(hash);
+                if facts.checks_size {
+                    self.size_checking.insert(hash);
+                }
                 // It may have been removed meanwhile, or be refused now.
                 self.may_have_unused_modules = true;
                 for (ticket, name, law_check) in uploads.unwrap_or_default() {

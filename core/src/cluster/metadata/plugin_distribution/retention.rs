@@ -47,6 +47,7 @@ impl MetadataService {
             return;
         }
         self.ready.retain(|hash| !gone.contains(hash));
+        self.size_checking.retain(|hash| !gone.contains(hash));
         self.loading.retain(|hash, _| !gone.contains(hash));
         self.remove_modules(ctx, gone.into_iter().collect());
         ctx.effects.push(Effect::KeepPlugins { hashes: needed });

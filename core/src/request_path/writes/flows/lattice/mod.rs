@@ -214,7 +214,8 @@ impl Write {
                 let entry = &draft.target.entry;
                 let has_value = is_applying || live.iter().next().is_some();
                 Ok(may_exceed_limit(&live, entry.epoch, value.len())
-                    || (has_value && ctx.config.is_limited_by_content(&entry.settings.policy)))
+                    || (has_value
+                        && cluster_view.metadata_service.checks_size(ctx.config, &entry.settings.policy)))
             }
             Change::Delete { .. } => Ok(false),
         }

@@ -29,10 +29,6 @@ use crate::runtime::plugin_calls::{cause, key_info, plugin_failed, reason, withi
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
-/// What a plugin that limits a state by its content is asked about the result of a put. Its merge cannot refuse all that
-/// is too large, because it must leave room for replicas that have diverged.
-const FITS_QUERY: Bytes = Bytes::from_static(b"?fits");
-
 impl Lattice {
     /// Issues the write's dot, and returns its plugin call.
     pub(crate) fn start_call(
@@ -86,14 +82,13 @@ impl Lattice {
         let key = key_info(&draft.target);
         let call = match (&write.change, shown.map(|fragment| fragment.value.clone())) {
             (Change::Op { body, .. }, state) => {
-                let is_built_in = is_built_in(issuer.metadata_service, &draft.target);
                 let operation = PluginOperation {
                     missing: write.missing(&issuer.cluster_view(), &known),
                     is_retry: write.attempt.is_some_and(|attempt| attempt.may_be_retry)
                         && !mutant!(ctx, OperationRetryUnmarked),
                     may_forget: shared.full_reads.take(&draft.target.storage_key, &live)
                         || mutant!(ctx, ForgetsIdsWhileApart),
-                    ..write.operation(body, issued, shown, is_built_in)
+                    ..write.operation(body, issued, shown)
                 };
                 PluginCall::Apply { key, state, operation }
             }
@@ -143,7 +138,8 @@ impl Lattice {
         write.may_take_effect(ctx, &issuer.cluster_view())?;
         let is_put = matches!(write.change, Change::Put { .. });
         let query_answer = match query_answer {
-            Some(answer) if is_put => check_fit(ctx, &draft.target, answer).map(|()| None)?,
+            Some(PluginAnswer::Valid) if is_put => None,
+            Some(refusal) if is_put => value_of(ctx, &draft.target, refusal).map(|_| None)?,
             Some(answer) => Some(write.answer_of(ctx, answer, result.expires_at)?),
             None => None,
         };
@@ -157,10 +153,15 @@ impl Lattice {
             return Ok(Commit::Needs(OperationStep::Again));
         }
         write.details.answer = query_answer;
-        let is_limited = ctx.config.is_limited_by_content(&draft.target.entry.settings.policy);
-        let may_not_fit = is_put && is_limited && applying.result.is_none();
-        if let Some(path) = write.unanswered_query().or(may_not_fit.then_some(FITS_QUERY)) {
-            let call = PluginCall::Query { key: key_info(&draft.target), state: result.value.clone(), path };
+        let checks_size =
+            issuer.metadata_service.checks_size(ctx.config, &draft.target.entry.settings.policy);
+        let path = write.unanswered_query();
+        if path.is_some() || (is_put && checks_size && applying.result.is_none()) {
+            let (key, state) = (key_info(&draft.target), result.value.clone());
+            let call = match path {
+                Some(path) => PluginCall::Query { key, state, path },
+                None => PluginCall::Fits { key, state },
+            };
             let applying = Applying { result: Some(result), ..applying.clone() };
             return Ok(Commit::Needs(OperationStep::Call(Box::new(applying), Box::new(call))));
         }
@@ -212,13 +213,7 @@ impl Change {
 
 impl Write {
     /// Returns an operation as the plugin receives it.
-    fn operation(
-        &self,
-        body: &Bytes,
-        issued: Issued,
-        base: Option<&Fragment>,
-        is_built_in: bool,
-    ) -> PluginOperation {
+    fn operation(&self, body: &Bytes, issued: Issued, base: Option<&Fragment>) -> PluginOperation {
         let Issued { dot, previous, stamp } = issued;
         // A replicated type stores ids to recognise retries, and an assigned id has none.
         let retried_by = self.attempt.map(|attempt| attempt.id).filter(|id| !id.is_assigned());
@@ -227,9 +222,9 @@ impl Write {
         // actors. A client that has read the whole value has seen them too, which `None` tells the plugin.
         let is_partial = |seen: &&DotSet| base.is_none_or(|it| !it.written().within(seen));
         let seen = self.context.as_ref().map(|context| &context.seen).filter(is_partial).cloned();
-        // Otherwise the built-in types can tell from the writes that the client has missed.
+        // Otherwise the plugin can tell from the writes that the client has missed.
         let unseen = match (&seen, base) {
-            (Some(seen), Some(base)) if is_built_in && !seen.is_empty() => base.claim.minus(seen),
+            (Some(seen), Some(base)) if !seen.is_empty() => base.claim.minus(seen),
             _ => DotSet::new(),
         };
         let (body, missing, is_retry, may_forget) = (body.clone(), DotSet::new(), false, false);
@@ -308,10 +303,6 @@ fn is_replicated_type(metadata_service: &MetadataService, target: &Target) -> bo
     plugin.and_then(|plugin| metadata_service.world_of(plugin.hash)) == Some(World::ReplicatedType)
 }
 
-fn is_built_in(metadata_service: &MetadataService, target: &Target) -> bool {
-    target.entry.settings.policy.plugin().is_some_and(|plugin| metadata_service.is_built_in(plugin.hash))
-}
-
 /// Returns the state after an operation, or the error for the client.
 pub(crate) fn value_of(
     ctx: &mut StepContext,
@@ -329,14 +320,6 @@ pub(crate) fn value_of(
             plugin_failed(ctx, &target.entry, format!("apply: {reason}"));
             Err(Problem::Unresolved { cause, reason })
         }
-    }
-}
-
-/// Checks the answer to [`FITS_QUERY`]. A plugin that does not know this query has only the limits of its merge.
-fn check_fit(ctx: &mut StepContext, target: &Target, answer: PluginAnswer) -> Result<(), Problem> {
-    match answer {
-        PluginAnswer::Rejected { kind, .. } if kind != "too-large" => Ok(()),
-        answer => value_of(ctx, target, answer).map(drop),
     }
 }
 
