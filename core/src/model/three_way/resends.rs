@@ -2,7 +2,7 @@
 
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::version::{DotSet, EditId, Lineage, Past, Siblings, StoredRequest};
+use crate::model::version::{EditId, Lineage, Past, Siblings, StoredRequest};
 
 /// For each edit that more than one write has applied, the dots of those writes, its *copies*.
 #[derive(Clone)]
@@ -75,17 +75,12 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
     if state.seen().first_attempts() == 0 {
         return false;
     }
-    for (dot, version) in state.values().filter(|(_, version)| version.lists_requests()) {
+    let received = state.received();
+    for (dot, version) in state.values() {
         let lineage = Lineage::of_version(*dot, version);
-        let mut awaited = lineage.dots.minus(state.seen());
+        let awaited = lineage.dots.minus(&received);
         if awaited.is_empty() {
             continue;
-        }
-        // The context also lacks the dots of retired actors, but their edits are known.
-        let edits = Past::of(*dot, version).edits;
-        let known = Vec::from_iter(edits.iter().map(|edit| edit.dot).filter(|dot| awaited.contains(*dot)));
-        for dot in known {
-            awaited = awaited.minus(&DotSet::single(dot, 0));
         }
         let is_in_doubt = |write: StoredRequest| {
             state.seen().has_retry_of(write.mark)

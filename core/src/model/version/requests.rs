@@ -7,7 +7,7 @@
 //! The list is in the record's head, because counts, scans and garbage collection read no more. Unlike the list of
 //! edits, it therefore is short, and a delete has one too.
 
-use super::{DotSet, RequestMark, Version};
+use super::{DotSet, RequestMark, Siblings, Version};
 use crate::base::id::{ActorId, Dot};
 use crate::base::wire::{Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -32,9 +32,14 @@ impl StoredRequest {
     }
 }
 
-/// A list of writes. It stays encoded, because a key with one version never needs it.
+/// What a version knows of the requests in its lineage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Requests(pub(super) Bytes);
+pub struct Requests {
+    /// The newest writes. They stay encoded, because most reads do not need them.
+    pub(crate) list: Bytes,
+    /// The writes whose requests are unknown, because the coordinator had not received them.
+    pub(crate) unreceived: DotSet,
+}
 
 impl Requests {
     /// Returns up to `limit` writes, taking the newest of each list in turn.
@@ -56,12 +61,12 @@ impl Requests {
                 buffer.put_slice(&mark.0);
             }
         }
-        Requests(buffer.freeze())
+        Requests { list: buffer.freeze(), unreceived: DotSet::new() }
     }
 
     /// Returns the writes. It stops at a malformed one.
     fn iter(&self) -> impl Iterator<Item = StoredRequest> {
-        let (mut rest, mut actor) = (&self.0[..], None);
+        let (mut rest, mut actor) = (&self.list[..], None);
         std::iter::from_fn(move || {
             if take_array(&mut rest)? != [0] {
                 actor = Some(ActorId(u64::from_be_bytes(take_array(&mut rest)?)));
@@ -91,6 +96,21 @@ impl Version {
     }
 }
 
+impl Siblings {
+    /// Returns the writes that are not awaited. The context alone lacks those of retired actors.
+    pub(crate) fn received(&self) -> DotSet {
+        let mut received = self.seen().clone();
+        for ancestry in self.iter().chain(self.hidden()).filter_map(|(_, version)| version.ancestry.as_ref())
+        {
+            match &ancestry.requests {
+                Some(requests) => received.join(&ancestry.lineage.dots.minus(&requests.unreceived)),
+                None => received.join(&ancestry.lineage.dots),
+            }
+        }
+        received
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,13 +131,13 @@ mod tests {
     #[test]
     fn damaged_list_keeps_its_start() {
         let lists = [vec![write(1, 9), write(2, 7)]];
-        let (first, whole) = (Requests::join(&lists, 1).0, Requests::join(&lists, 2).0);
+        let (first, whole) = (Requests::join(&lists, 1).list, Requests::join(&lists, 2).list);
         let mut damaged = Vec::from_iter((first.len()..whole.len()).map(|length| whole.slice(..length)));
         for span_length in [0, 6] {
             damaged.push([&first[..], &[0, 5, span_length], &[0; 16]].concat().into());
         }
         for list in damaged {
-            assert_eq!(Vec::from_iter(Requests(list).iter()), [write(1, 9)]);
+            assert_eq!(Vec::from_iter(Requests { list, ..Requests::default() }.iter()), [write(1, 9)]);
         }
     }
 }

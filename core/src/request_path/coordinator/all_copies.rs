@@ -5,6 +5,7 @@ use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{NodeId, OpId};
 use crate::base::record::Record;
 use crate::cluster::view;
+use crate::model::catalog::Protocol;
 use crate::model::quorum::Requirement;
 use crate::model::request::{Acks, Inspection, Outcome, Problem};
 use crate::model::version::{Context, KeyState, codec};
@@ -80,6 +81,13 @@ impl Coordinator {
             if state.has_expiry() {
                 cluster_view.check_lattice_expiry("state")?;
             }
+        }
+        if cluster_view.metadata_service.catalog().protocol() < Protocol::V9
+            && let Ok(KeyState::Causal(siblings)) = codec::outline(&record.head)
+            && siblings.iter().any(|(_, version)| version.lists_requests())
+        {
+            let reason = "needs protocol 9; once all nodes are upgraded, run `merganser cluster finalize`";
+            return Err(Problem::InvalidArgument { field: "state", reason: reason.into() });
         }
         required.check(cluster_view.reachable(&required.primaries))?;
         let (primaries, others) =

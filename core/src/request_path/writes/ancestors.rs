@@ -15,7 +15,7 @@
 use super::pins::{self, PINNED_BYTES_MAX, REPAIR_MS_MAX, REPLICATION_MS_MAX};
 use super::shown_values::ShownValues;
 use super::{Change, Write};
-use crate::base::id::{Dot, Millis};
+use crate::base::id::{Dot, Millis, NodeId};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::{MemberState, Membership};
@@ -186,18 +186,22 @@ impl Write {
         read: &Lineage,
         own: Option<StoredRequest>,
     ) -> Requests {
-        let (seen, heard_at) = (self.seen(), self.all_heard_at(ctx, membership));
+        let (seen, settled_at) = (self.seen(), self.settled_at(ctx, membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
         let mut lists = vec![Vec::from_iter(own)];
         for (_, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
             // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
-            let is_replicated = version.stamp.millis.saturating_add(REPLICATION_MS_MAX) < heard_at.0;
+            let is_replicated = version.stamp.millis < settled_at.0;
             if !(is_last && is_replicated) {
                 lists.push(version.requests().filter(|write| read.dots.contains(write.dot)).collect());
             }
         }
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
-        Requests::join(&lists, if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 })
+        let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
+        Requests {
+            unreceived: self.unreceived(ctx, membership, siblings, read),
+            ..Requests::join(&lists, limit)
+        }
     }
 
     /// Returns the dots that a new version replaces, if they differ from those that its client has `seen`.
@@ -230,21 +234,32 @@ impl Write {
         Some(replaced)
     }
 
-    /// Returns the time since which every other primary has sent a message.
-    fn all_heard_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
-        let others = self.primaries.iter().filter(|node| **node != ctx.config.node);
-        others
-            .map(|node| membership.last_message_at(*node, ctx.now))
-            .min()
-            .unwrap_or(membership.wall_time(ctx.now))
+    /// Returns the writes in the lineage `read` whose versions this node has not received.
+    fn unreceived(
+        &self,
+        ctx: &StepContext,
+        membership: &Membership,
+        siblings: &Siblings,
+        read: &Lineage,
+    ) -> DotSet {
+        let is_connected = |node: &NodeId| {
+            *node == ctx.config.node
+                || (membership.is_reachable(*node) && membership.heard_for_ms(*node) >= REPLICATION_MS_MAX)
+        };
+        // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
+        let is_healed = self.primaries.iter().all(is_connected);
+        read.dots.minus(&if is_healed { siblings.seen_or_inherited() } else { siblings.received() })
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not
     /// show that: after a network partition, heartbeats arrive long before the data.
     pub(super) fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
-        let heard_at = self.all_heard_at(ctx, membership);
-        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
-        let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);
+        let mut heard_at = membership.wall_time(ctx.now);
+        let mut is_repaired = true;
+        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
+            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
+            is_repaired &= membership.heard_for_ms(*node) >= REPAIR_MS_MAX;
+        }
         if mutant!(ctx, UnpinsOnHeartbeat) {
             return heard_at;
         }

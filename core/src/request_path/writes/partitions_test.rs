@@ -475,6 +475,28 @@ fn editor_brings_a_retry_to_its_first_attempt() {
 }
 
 #[test]
+fn retired_writes_are_not_awaited() {
+    let settings = Settings { write_back_delay_ms: Some(1), ..merge_at_write() };
+    let scene = &mut Scene::new(&settings, None);
+    // Each actor's last write is a write-back, which has no edit id.
+    for round in 0..3 {
+        for node in 0..3 {
+            scene.cluster.boot(node);
+            scene.cluster.run_for(3_000);
+        }
+        for field in ["a", "b"] {
+            let create = scene.put(&format!("{field}={round}"), Basis::Blind, None, None);
+            scene.send(0, &create);
+        }
+        scene.cluster.run_for(10_000);
+    }
+    assert_eq!(scene.stored(0).unwrap().seen().actors(), 1);
+    let create = scene.put("c=1", Basis::Blind, None, None);
+    scene.retry(0, &create);
+    assert_eq!(scene.heal(), "a=2 b=2 c=1");
+}
+
+#[test]
 fn editors_keep_saving_beside_each_other() {
     check(merge_at_write(), "ada=70 ben=70 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");

@@ -541,7 +541,8 @@ fn put_version(
     if let Some(ancestry) = &version.ancestry {
         if let Some(requests) = &ancestry.requests {
             head.put_u8(LISTS_REQUESTS);
-            head.bytes(&requests.0);
+            head.bytes(&requests.list);
+            put_dots(head, &requests.unreceived);
         }
         ancestry.lineage.put(head);
     }
@@ -639,7 +640,7 @@ fn read_requests(head: &mut Reader) -> Result<Option<Requests>, Malformed> {
     if !head.read("lineage", take_tag)? {
         return Ok(None);
     }
-    Ok(Some(Requests(head.bytes("requests")?)))
+    Ok(Some(Requests { list: head.bytes("requests")?, unreceived: read_dots(head)? }))
 }
 
 pub(crate) fn put_receipt(buffer: &mut BytesMut, receipt: &Receipt) {
