@@ -93,11 +93,13 @@ async fn foreign_or_expired_cursor_leaves_no_gap() {
         shell.ok("keyspace create k --n 1 --change-feed 1s").await;
     }
     shell.ok("changes k --cursor-file FILE").await;
-    other.keeps_cursor("changes k --cursor-file FILE", Stdio::null(), 1, "delete the file").await;
+    let old_cursor = fs::read(&shell.file).unwrap();
+    other.ok("keyspace create other --n 1 --change-feed 1s").await;
+    other.keeps_cursor("changes other --cursor-file FILE", Stdio::null(), 1, "delete the file").await;
+    assert!(other.ok("changes k --cursor-file FILE").await.starts_with(NEW_LISTING));
     other.cluster.stop().await.unwrap();
 
     // Before and after the log is trimmed, the old cursor leads to the change.
-    let old_cursor = fs::read(&shell.file).unwrap();
     shell.ok("put k a 1 --blind").await;
     eventually("the cursor expires", async || {
         fs::write(&shell.file, &old_cursor)?;
