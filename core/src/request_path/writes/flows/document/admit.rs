@@ -44,7 +44,10 @@ impl Document {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
-        let work = Work::new(cx.ctx, cx.write, state, wall, is_behind);
+        // No node has a document that was deleted and collected, so a patch's tests fail instead of waiting for it.
+        let patches_collected =
+            cx.write.is_patch() && is_unrelated && self.has_read_all && siblings.is_empty();
+        let work = Work::new(cx.ctx, cx.write, state, wall, is_behind && !patches_collected);
         let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
             && let Some(issued) = cx.write.earlier_dot(attempt.find_edit(edit, &pasts, wall))?
