@@ -19,6 +19,13 @@ const ROUNDS_MAX: u32 = 100;
 const DOUBLINGS_MAX: u32 = 5;
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
+/// What an update changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Updated {
+    Value,
+    Document,
+}
+
 /// What one round of an update writes.
 pub(crate) enum Round {
     Edit(Bytes),
@@ -39,20 +46,27 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(Vec<Bytes>) -> Result<V, E>,
     ) -> Result<Written, E> {
-        self.update_in_rounds(key.as_ref(), "", |entry| Ok(Round::Edit(change(entry.values())?.into()))).await
+        self.update_in_rounds(key.as_ref(), Updated::Value, |entry| {
+            Ok(Round::Edit(change(entry.values())?.into()))
+        })
+        .await
     }
 
     pub(crate) async fn update_in_rounds<E: From<Error>>(
         &self,
         key: &[u8],
-        default_content_type: &str,
+        updated: Updated,
         mut decide: impl FnMut(&Entry) -> Result<Round, E>,
     ) -> Result<Written, E> {
         self.refuse_request_id("an update")?;
         for number in 1..=ROUNDS_MAX {
             let began = Instant::now();
             let mut entry = self.get(key).await?;
-            entry.keep_metadata(default_content_type);
+            entry.keep_metadata(if updated == Updated::Document { "application/json" } else { "" });
+            // Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+            if updated == Updated::Document && (entry.merges_at_write || entry.context.base().is_some()) {
+                entry.keyspace = entry.keyspace().with_optional_conditions().to_ref();
+            }
             let round = decide(&entry)?;
             match round {
                 Round::Edit(value) => match entry.put_edit(value).await {

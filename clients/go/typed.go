@@ -16,14 +16,10 @@ import (
 type replicated struct {
 	keyspace *Keyspace
 	key      string
-	own      *observed // the dots of this handle's operations, which the client keeps only for its most recent keys
 }
 
 func (r replicated) apply(ctx context.Context, operation []byte) error {
-	key := observedKey{r.keyspace.name, r.key}
-	w := r.keyspace.WithObserved(r.own.dots(key)...).newApply(r.key, operation)
-	w.onSuccess = func(written *Written) { r.own.record(key, written.GetDot()) }
-	_, err := w.run(ctx)
+	_, err := r.keyspace.Apply(ctx, r.key, operation)
 	return err
 }
 
@@ -56,7 +52,7 @@ func (r replicated) query(ctx context.Context, path string, target any) error {
 type Counter struct{ replicated }
 
 // Counter returns the counter at key.
-func (k *Keyspace) Counter(key string) Counter { return Counter{replicated{k, key, &observed{}}} }
+func (k *Keyspace) Counter(key string) Counter { return Counter{replicated{k, key}} }
 
 // Add adds amount, which may be negative.
 func (c Counter) Add(ctx context.Context, amount int64) error {
@@ -91,7 +87,7 @@ func (c Counter) Value(ctx context.Context) (total int64, err error) {
 type Set struct{ replicated }
 
 // Set returns the set at key.
-func (k *Keyspace) Set(key string) Set { return Set{replicated{k, key, &observed{}}} }
+func (k *Keyspace) Set(key string) Set { return Set{replicated{k, key}} }
 
 // Add adds members.
 func (s Set) Add(ctx context.Context, members ...string) error { return s.change(ctx, "add", members) }
@@ -128,7 +124,7 @@ func (s Set) Has(ctx context.Context, member string) (has bool, err error) {
 type Map struct{ replicated }
 
 // Map returns the map at key.
-func (k *Keyspace) Map(key string) Map { return Map{replicated{k, key, &observed{}}} }
+func (k *Keyspace) Map(key string) Map { return Map{replicated{k, key}} }
 
 // Set sets a field to the JSON encoding of value.
 func (m Map) Set(ctx context.Context, field string, value any) error {

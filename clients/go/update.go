@@ -55,6 +55,10 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 			return nil, err
 		}
 		entry.keepMetadata(defaultContentType)
+		if !entry.mergesAtWrite && entry.base == nil {
+			// Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+			entry.keyspace = entry.keyspace.with(func(k *Keyspace) { k.mayDropCondition = false })
+		}
 		if next.isResolution {
 			failure = errorf(ErrUnresolved, "the key %q still had siblings after %d rounds", key, number)
 			if _, err = entry.PutIfUnchanged(ctx, next.value); err == nil {

@@ -32,7 +32,7 @@ fn each_readme_shows_its_example() -> Result<()> {
 
 #[tokio::test]
 async fn automerge_syncs_with_a_released_module() -> Result<()> {
-    if merganser_long_tests::skipped() || Driver::start("typescript").await.is_none() {
+    if merganser_long_tests::skipped_unless_exhaustive() || Driver::start("typescript").await.is_none() {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;

@@ -159,16 +159,18 @@ pub(crate) async fn batch_items_carry_bases_and_ids(driver: &mut Driver, script:
     Ok(())
 }
 
-/// Only a document's own condition gives way to missing primaries, and only if two attempts agree on that.
+/// Only a document's own condition gives way to missing primaries, and only where a plugin merges.
 pub(crate) async fn a_document_stays_writable(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
-    for (command, context, condition) in [
-        (increment(), "read", ""),
-        (with(increment(), json!({"if_unchanged": true})), "", "read"),
-        (ada().op("update", json!({"append": "tea"})), "", "read"),
+    for (command, accepts_base, context, condition) in [
+        (increment(), true, "read", ""),
+        (increment(), false, "", "read"),
+        (with(increment(), json!({"if_unchanged": true})), true, "", "read"),
+        (ada().op("update", json!({"append": "tea"})), true, "", "read"),
     ] {
         let too_few = Answer::failure("not_enough_replicas");
-        script.answer([Answer::Get(found(&[BASE], "read")), too_few.clone(), too_few]);
+        let read = v1::GetReply { accepts_base, ..found(&[BASE], "read") };
+        script.answer([Answer::Get(read), too_few.clone(), too_few]);
         driver.ok(command).await?;
         let [_, _, second, third] = script.exactly()?;
         same!(second.put()?.if_unchanged_since, "read");

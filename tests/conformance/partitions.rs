@@ -53,6 +53,8 @@ impl Route<'_> {
         if self.is_library() {
             let increments = self.key("counters")?.op("increments", json!({"count": 16, "concurrency": 8}));
             same!(self.driver.ok(increments).await?["errors"], json!({}));
+            let document = self.key(Policy::MergeAtRead.keyspace())?.with(json!({"write": "all"}));
+            self.driver.ok(document.put("{}", "blind")).await?;
         }
         Ok(())
     }

@@ -240,9 +240,9 @@ impl Keyspace {
         Keyspace::new(Options { observed: dots.into_iter().collect(), ..self.clone_options() })
     }
 
-    /// Returns the handle for a document's update. Unless the caller has asked for a condition, its puts go on without
-    /// one when R primaries cannot check it, because the plugin merges concurrent edits.
-    pub(crate) fn for_document_update(&self) -> Keyspace {
+    /// Returns a handle whose puts go on without their conditions when R primaries cannot check them, unless the caller
+    /// has asked for conditional updates.
+    pub(crate) fn with_optional_conditions(&self) -> Keyspace {
         let may_drop_condition = self.options.conditional_updates.is_none();
         Keyspace::new(Options { may_drop_condition, ..self.clone_options() })
     }

@@ -11,7 +11,9 @@ import type * as wire from "./generated/merganser/v1/kv.js";
 export type Revision = string;
 
 /** The node's reply, with the revision as a string: `<` would compare two buffers as UTF-8, in the wrong order. */
-interface WriteReply extends Omit<wire.WriteReply, "revision"> {
+interface WriteReply extends Omit<wire.WriteReply, "revision" | "missedReadQuorum"> {
+  /** True if an operation was applied after reading fewer than R primaries; see `requireReadQuorum`. */
+  missedReadQuorum?: boolean;
   /** Undefined unless the keyspace is atomic. */
   revision?: Revision;
 }

@@ -176,13 +176,14 @@ class Document(_View[Mode]):
             return _text_of("on_conflict", resolved, numbers)
 
         written = await update(
-            self._scope.with_optional_conditions() if if_unchanged is None else self._scope,
+            self._scope,
             self._key,
             edit,
             if_unchanged=if_unchanged,
             ttl=ttl,
             content_type=None,
             default_content_type="application/json",
+            may_drop_condition=if_unchanged is None,
             resolve=None if on_conflict is None else partial(resolve, on_conflict),
         )
         if on_merge is not None and written.merge is not None:

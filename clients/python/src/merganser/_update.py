@@ -48,6 +48,7 @@ async def update(
     ttl: Duration | None,
     content_type: str | None,
     default_content_type: str = "",
+    may_drop_condition: bool = False,
     resolve: Callable[[Entry[Any]], Awaitable[Data]] | None = None,
 ) -> Entry[Any]:
     """Reads a key and puts `change(entry)`, starting over if the node refuses that for a concurrent write.
@@ -71,7 +72,10 @@ async def update(
 
     for number in range(1, _ROUNDS_MAX + 1):
         began = monotonic()
-        entry: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key)))
+        reply = await scope.get(scope.get_request(key))
+        # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+        is_optional = may_drop_condition and (reply.merges_at_write or reply.accepts_base)
+        entry: Entry[Any] = Entry(scope.with_optional_conditions() if is_optional else scope, key, reply)
         if resolve is not None and entry.found and len(entry.siblings) > 1:
             request = put_request(entry, await resolve(entry), True)
             try:
