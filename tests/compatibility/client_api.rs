@@ -11,6 +11,7 @@ const HEAD: &str = "\
 use bytes::Bytes;
 use futures::Stream;
 use merganser_client::proto as v1;
+use serde_json::Value;
 use std::{collections::*, path::*, sync::Arc, time::*};
 use tonic::transport::{Channel, Endpoint};
 ";
@@ -22,7 +23,11 @@ pub(crate) fn sample_program(recording: &Recording) -> String {
     let files = files_below(&recording.source.join("client/src"));
     let mut count = 0;
     for file in files {
-        let source = fs::read_to_string(file).unwrap();
+        let mut source = fs::read_to_string(file).unwrap();
+        // In such a file, the name means the message, and not the client's handle.
+        if source.contains("use merganser_proto::v1::{Keyspace,") {
+            source = source.replace("Keyspace", "v1::Keyspace");
+        }
         let lines: Vec<&str> = source.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
         for (at, line) in lines.iter().enumerate() {
             let words: Vec<&str> = line.split(' ').collect();

@@ -11,6 +11,8 @@ mod client_api;
 mod config;
 mod data;
 mod dev;
+mod documents;
+mod fixture;
 mod flags;
 mod http;
 mod json;

@@ -5,7 +5,7 @@ use crate::{
     client_api,
     dev::Dev,
     release::{Recording, Release, program, releases_dir},
-    releases::{release_0_1_0, release_0_1_1, release_0_1_2},
+    releases::{release_0_1_0, release_0_1_1, release_0_1_2, release_0_1_3},
 };
 use merganser_client::Client;
 use std::{fs, time::Duration};
@@ -88,5 +88,13 @@ async fn released_examples_run() {
     release_0_1_2::examples::quickstart::run(&client).await.unwrap();
     assert_eq!(release_0_1_2::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
     let carts = release_0_1_2::examples::shopping_cart::run(&client).await.unwrap();
+    assert_eq!((&*carts.set, &*carts.resolved), CARTS);
+
+    let dev = Dev::start(program());
+    let client = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
+    let client = client.connect(dev.addresses("client")).await.unwrap();
+    release_0_1_3::examples::quickstart::run(&client).await.unwrap();
+    assert_eq!(release_0_1_3::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
+    let carts = release_0_1_3::examples::shopping_cart::run(&client).await.unwrap();
     assert_eq!((&*carts.set, &*carts.resolved), CARTS);
 }

@@ -7,6 +7,7 @@
 #
 #   data.tar.gz          every policy, stopped with undelivered hints and unequal catalogs
 #   datacenters.tar.gz   two datacenters with ancestors, value files and a conflict log, and two backups of them
+#   documents.tar.gz     diverged documents, atomic keys, Yjs, remembered request ids, a change feed and a backup
 set -euo pipefail
 
 program=$(realpath "$1")
@@ -72,6 +73,7 @@ save_directories() {
         [ ! -e $node/OWNER ] || cp $node/OWNER fixture/$node/
     done
 }
+save_clock() { echo $((($(date +%s) + 1) * 1000 + clock_offset_ms)) >fixture/clock-ms; }
 pack() {
     local archive=$here/releases/$version/$1
     mkdir -p "$(dirname "$archive")"
@@ -253,7 +255,7 @@ stop TERM a b
 save_directories
 # This fails if a node has no value file.
 ls fixture/{a,b,c}/*.val
-echo $((($(date +%s) + 1) * 1000 + clock_offset_ms)) >fixture/clock-ms
+save_clock
 
 answer_for_keys() {
     patiently at a query counters visits --read ALL --strict
@@ -278,3 +280,92 @@ patiently at a backup restore fixture/backup
 answer_for_keys
 stop TERM a b c
 pack datacenters.tar.gz
+
+supports put --refuse-overlap || exit 0
+mkdir -p ../documents/fixture
+cd ../documents
+datacenters=()
+configure
+start a b c
+patiently create documents json-merge
+create atomic atomic
+create notes yjs
+create counters pn-counter
+create sets or-set
+create fed lww --change-feed 24h
+is_ready() { at a --json keyspace show "$1" | grep '"waiting": *\[\]'; }
+for keyspace in documents notes counters sets; do patiently is_ready $keyspace; done
+
+# In each update, one Yjs client inserts its number into the text "t".
+for client in 1 2 3; do printf '\1\1%b\0\4\1\1t\1%s\0' "\\0$client" $client >fixture/update-$client; done
+# Each key exists twice, so that a test finds it untouched both before and after `cluster finalize`.
+keys=(before after)
+for key in "${keys[@]}"; do
+    mkdir "fixture/$key"
+    # The tea is added and removed, so only its edit id keeps a resent put from adding it again.
+    at a put documents "$key" '{"milk":1,"oats":1,"rye":1}' --blind --write ALL
+    at a get documents "$key" --read ALL --context-file "fixture/$key/resent"
+    cp "fixture/$key/resent" "fixture/$key/editor"
+    cp "fixture/$key/resent" context
+    at a put documents "$key" '{"milk":1,"oats":1,"rye":1,"tea":1}' --context-file context --write ALL
+    at a patch documents "$key" '{"tea":null}' --write ALL
+    # This put is merged, so the editor's context does not cover the stored version.
+    at a put documents "$key" '{"milk":2,"oats":1,"rye":1}' --context-file "fixture/$key/editor" --write ALL
+
+    at a put atomic "$key" first --if-absent
+    at a get atomic "$key" --context-file "fixture/$key/outdated"
+    at b put atomic "$key" second --read-first --if-unchanged
+    at a put atomic "$key-deleted" value --if-absent
+    at a del atomic "$key-deleted" --read-first
+    at a apply notes "$key" --file fixture/update-1 --write ALL
+    echo "$key" | md5sum | head -c 32 >"fixture/$key/request-id"
+    at a apply counters "$key" +5 --request-id "$(cat "fixture/$key/request-id")" --ttl 36000d --write ALL
+    at a apply sets "$key" '{"add":["milk","tea"]}' --write ALL
+    at a get sets "$key" --read ALL --context-file "fixture/$key/set" >/dev/null
+done
+at a put fed removed value --blind --write ALL
+at a changes fed --cursor-file cursor
+for key in "${keys[@]}"; do cp cursor "fixture/$key/"; done
+at a put fed changed value --blind --write ALL
+at a del fed removed --read-first --write ALL
+at a backup create fixture/backup --keyspace documents --keyspace atomic --keyspace notes
+for node in a b c; do at $node node flush; done
+
+# Each side removes a field, and then makes more edits than a version keeps ancestors. So only a pin keeps the base
+# that their join needs.
+diverge() {
+    for key in "${keys[@]}"; do
+        patiently at "$1" patch documents "$key" "{\"$2\":null}" --write "$3"
+        for number in $(seq 40); do at "$1" patch documents "$key" "{\"$1\":$number}" --write "$3"; done
+    done
+}
+stop KILL c
+diverge a oats QUORUM
+for key in "${keys[@]}"; do
+    at a put atomic "$key" third --read-first --if-unchanged
+    at a get atomic "$key" --context-file "fixture/$key/current"
+done
+stop TERM a
+stop KILL b
+start c
+diverge c rye ONE
+for key in "${keys[@]}"; do
+    patiently at c apply notes "$key" --file fixture/update-2 --write ONE
+    patiently at c apply sets "$key" '{"add":"figs"}' --write ONE
+done
+stop TERM c
+save_directories
+save_clock
+
+start a b c
+for keyspace in documents notes counters sets; do patiently is_ready $keyspace; done
+for key in "${keys[@]}"; do
+    answers=fixture/$key/answers
+    patiently at a get documents "$key" --read ALL --strict
+    answer get atomic "$key"
+    answer get atomic "$key-deleted"
+    for keyspace in notes counters sets; do answer query $keyspace "$key" --read ALL --strict; done
+    for keyspace in documents atomic notes counters sets fed; do answer keyspace show $keyspace; done
+done
+stop TERM a b c
+pack documents.tar.gz

@@ -1,0 +1,185 @@
+//! Runs nodes of this build on the data directories that `record-data.sh` has saved.
+
+use crate::release::{program, releases_dir};
+use merganser_ports::Port;
+use serde_json::Value;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command, Output};
+use std::time::{Duration, Instant, SystemTime};
+
+pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
+/// The first client port in a fixture's configuration. Peer ports are 100 higher.
+const RECORDED_PORT: usize = 27_401;
+/// Long enough for three nodes to compile all built-in plugins on a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(900);
+/// Fields of an answer that depend on which nodes answered, and when.
+const VARYING: [&str; 6] = ["acks", "context", "ready", "waiting", "warnings", "thin"];
+
+/// An unpacked fixture, and the nodes that run on it.
+pub(crate) struct Cluster {
+    pub(crate) dir: tempfile::TempDir,
+    /// For each node: the client, peer and admin port.
+    ports: Vec<[u16; 3]>,
+    nodes: Vec<Child>,
+    clock_offset_ms: i64,
+}
+
+impl Cluster {
+    /// Unpacks a release's fixture, and reserves ports for its nodes.
+    pub(crate) fn unpack(release: &str, fixture: &str) -> Cluster {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = File::open(releases_dir().join(release).join(fixture)).unwrap();
+        tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
+        let ports = NODES.map(|_| std::array::from_fn(|_| Port::any().unwrap().leak().port())).to_vec();
+        for node in NODES {
+            let path = dir.path().join(format!("{node}.toml"));
+            let mut config = fs::read_to_string(&path).unwrap();
+            for (recorded, [client, peer, _]) in (RECORDED_PORT..).zip(&ports) {
+                config = config.replace(&format!(":{recorded}"), &format!(":{client}"));
+                config = config.replace(&format!(":{}", recorded + 100), &format!(":{peer}"));
+            }
+            fs::write(path, config).unwrap();
+        }
+        Cluster { dir, ports, nodes: Vec::new(), clock_offset_ms: 0 }
+    }
+
+    /// Lets the nodes' clocks continue from the end of the recording, because a conflict log expires.
+    pub(crate) fn rewind_clocks(&mut self) {
+        let recorded = fs::read_to_string(self.dir.path().join("clock-ms")).unwrap();
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+        self.clock_offset_ms = recorded.trim().parse::<i64>().unwrap() - now_ms;
+    }
+
+    pub(crate) fn program(&self) -> Command {
+        let mut command = Command::new(program());
+        command.current_dir(self.dir.path());
+        command
+    }
+
+    pub(crate) fn serve(&self, node: usize) -> Command {
+        let mut command = self.program();
+        command.args(["serve", "--config", &format!("{}.toml", NODES[node])]);
+        command.args(["--set", &format!("listen.admin=127.0.0.1:{}", self.ports[node][2])]);
+        command.args(["--set", &format!("node.clock_offset_ms={}", self.clock_offset_ms)]);
+        // As in the recording, tombstones are not collected.
+        command.args(["--set", "storage.ballast_mb=0", "--set", "repair.collect_period_ms=0"]);
+        command
+    }
+
+    pub(crate) fn log(&self, node: usize) -> PathBuf {
+        self.dir.path().join(format!("{}.log", NODES[node]))
+    }
+
+    pub(crate) fn start(&mut self) {
+        for node in 0..NODES.len() {
+            let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
+            self.nodes.push(self.serve(node).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        }
+    }
+
+    pub(crate) fn kill(&mut self) {
+        for mut node in self.nodes.drain(..) {
+            // A node that has ended by itself cannot be killed.
+            let _ = node.kill().and_then(|()| node.wait());
+        }
+    }
+
+    pub(crate) fn run(&self, node: usize, arguments: &str) -> Output {
+        let address = format!("127.0.0.1:{}", self.ports[node][0]);
+        let mut command = self.program();
+        command
+            .args(["--json", "--timeout", "60s", "--node", &address])
+            .args(arguments.split(' '))
+            .output()
+            .unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns what it printed.
+    pub(crate) fn write(&self, node: usize, arguments: &str) -> Vec<u8> {
+        let output = self.run(node, arguments);
+        assert!(output.status.success(), "{arguments}: {output:?}");
+        output.stdout
+    }
+
+    /// Repeats a command until it prints `expected`: hints have to arrive, and plugins to compile.
+    pub(crate) fn expect(&mut self, node: usize, arguments: &str, expected: &Value) {
+        self.wait_for(node, arguments, &expected.to_string(), |answer| contains(answer, expected));
+    }
+
+    /// Repeats a command until its answer meets a condition, which `expected` describes.
+    pub(crate) fn wait_for(
+        &mut self,
+        node: usize,
+        arguments: &str,
+        expected: &str,
+        holds: impl Fn(&Value) -> bool,
+    ) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let output = self.run(node, arguments);
+            if serde_json::from_slice(&output.stdout).is_ok_and(|answer| holds(&answer)) {
+                return;
+            }
+            let ended = self.nodes.iter_mut().position(|node| node.try_wait().unwrap().is_some());
+            if ended.is_some() || Instant::now() > deadline {
+                let log = fs::read_to_string(self.log(ended.unwrap_or(node))).unwrap();
+                panic!("{arguments} at {}: expected {expected}, got {output:?}\n{log}", NODES[node]);
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+
+    pub(crate) fn expect_recorded_answers(&mut self, file: &str, more_than: usize) {
+        let answers = fs::read_to_string(self.dir.path().join(file)).unwrap();
+        assert!(answers.lines().count() > more_than);
+        for (arguments, answer) in answers.lines().map(|line| line.split_once('\t').unwrap()) {
+            let answer = serde_json::from_str(answer).unwrap();
+            (0..NODES.len()).for_each(|node| self.expect(node, arguments, &answer));
+        }
+    }
+
+    pub(crate) fn wait_until_connected(&mut self) {
+        let connected = NODES.map(|name| {
+            let mut links = serde_json::json!({ "a": "up", "b": "up", "c": "up" });
+            links[name] = "self".into();
+            serde_json::json!({ "answer": { "joining": false, "links": links } })
+        });
+        self.expect(0, "cluster status", &serde_json::json!({ "nodes": connected }));
+    }
+
+    pub(crate) fn expect_query(&mut self, key: &str, result: &str) {
+        let expected = serde_json::json!({ "result": { "data": result } });
+        self.expect(2, &format!("query {key} --read ALL"), &expected);
+    }
+
+    pub(crate) fn sibling_values(&self, key: &str) -> Vec<String> {
+        let output = self.run(2, &format!("get {key} --siblings --read ALL"));
+        let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let siblings = answer["siblings"].as_array().unwrap().iter();
+        let mut values: Vec<String> =
+            siblings.map(|sibling| sibling["value"]["data"].as_str().unwrap().to_owned()).collect();
+        values.sort();
+        values
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Returns whether `answer` matches `expected`, ignoring added fields and those in `VARYING`.
+fn contains(answer: &Value, expected: &Value) -> bool {
+    match (answer, expected) {
+        (Value::Object(answer), Value::Object(expected)) => expected
+            .iter()
+            .filter(|(name, _)| !VARYING.contains(&name.as_str()))
+            .all(|(name, expected)| answer.get(name).is_some_and(|answer| contains(answer, expected))),
+        (Value::Array(answer), Value::Array(expected)) => {
+            answer.len() == expected.len() && answer.iter().zip(expected).all(|(a, b)| contains(a, b))
+        }
+        _ => answer == expected,
+    }
+}
