@@ -318,6 +318,8 @@ pub enum Mutant {
     AwaitsCollectedWrites,
     /// An editor whose lineage grows too long begins an era that cannot be joined with its siblings.
     EditorBeginsEra,
+    /// A document that was created after a delete is joined only if the deleted value is still kept.
+    SuccessorNeedsBase,
     /// A merge at write discards an edit without a log entry.
     MergeNotLogged,
     /// A put is merged although it overlaps with another and asked to be refused then.

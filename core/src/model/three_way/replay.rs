@@ -31,7 +31,16 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let (start, steps) = steps::find(state, &pasts, mutant)?;
+    let mut found = steps::find(state, &pasts, mutant);
+    if found.is_none()
+        && state.iter().any(|(_, version)| version.lists_requests())
+        && !mutant!(mutant, SuccessorNeedsBase)
+    {
+        // A delete keeps no base. The document that follows it can still be joined as a concurrent creation.
+        pasts.iter_mut().for_each(Past::begin_at_creation);
+        found = steps::find(state, &pasts, mutant);
+    }
+    let (start, steps) = found?;
 
     let mut siblings = vec![restore(&mut pasts, start)?];
     let mut bases = Vec::new();

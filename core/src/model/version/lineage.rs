@@ -71,8 +71,19 @@ impl Lineage {
 
     /// Returns the lineage of whatever a client makes of all these siblings.
     pub(crate) fn of_siblings(siblings: &Siblings) -> Lineage {
-        Lineage::union(siblings.iter().map(|(dot, version)| Lineage::of_version(*dot, version)).collect())
-            .shortened()
+        let lineage_of = |(dot, version): &(Dot, Version)| Lineage::of_version(*dot, version);
+        let mut all = Vec::from_iter(siblings.iter().map(lineage_of));
+        // If a version follows a merge that has yet to arrive, the union begins an era that could never be joined with
+        // that merge. A delete adds nothing to the value, so it is left out instead.
+        let is_awaiting =
+            |one: &Lineage| one.follows_merge() && !all.iter().any(|other| one.starts_within(&other.dots));
+        if all.iter().any(is_awaiting)
+            && siblings.values().next().is_some()
+            && Lineage::union(all.clone()).dots.is_empty()
+        {
+            all = siblings.values().map(lineage_of).collect();
+        }
+        Lineage::union(all).shortened()
     }
 
     /// Returns the lineage of a merge. Lineages of different eras begin a new one.

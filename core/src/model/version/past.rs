@@ -143,6 +143,15 @@ impl Past {
         self.values[index].clone()
     }
 
+    /// If the document was created after a delete, makes its lineages begin there, as if the key had been new.
+    pub(crate) fn begin_at_creation(&mut self) {
+        let Some(index) = delete_before_all(self.ancestors.iter()) else { return };
+        let deleted = self.ancestors[index].lineage.clone();
+        for ancestor in &mut self.ancestors {
+            ancestor.lineage = Lineage { era: None, dots: ancestor.lineage.dots.minus(&deleted.dots) };
+        }
+    }
+
     /// Returns the total size of the values that [`Past::value`] has restored.
     pub(crate) fn restored_bytes(&self) -> usize {
         self.restored_bytes
@@ -204,6 +213,17 @@ impl Past {
         }
         buffer.freeze()
     }
+}
+
+/// Returns the index of the delete that all these values descend from, if there is one.
+pub(crate) fn delete_before_all<'a>(ancestors: impl Iterator<Item = &'a Ancestor> + Clone) -> Option<usize> {
+    ancestors.clone().position(|delete| {
+        !delete.has_value
+            && delete.lineage != Lineage::default()
+            && ancestors
+                .clone()
+                .all(|value| value.lineage.era == delete.lineage.era && delete.lineage.within(&value.lineage))
+    })
 }
 
 fn put_edit(buffer: &mut BytesMut, edit: Option<StoredEdit>) {

@@ -23,6 +23,7 @@ use crate::model::catalog::Protocol;
 use crate::model::version::{
     Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Lineage, PAST_ENTRIES_MAX, Parent,
     Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit, StoredRequest, Version,
+    delete_before_all,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
@@ -149,6 +150,10 @@ impl Write {
 
         let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();
         let mut order = read.latest_within(&lineages);
+        if self.target.entry.settings.merge_at_write {
+            // It shows replay that the document owes nothing to the writes before it.
+            order.extend(delete_before_all(candidates.iter().map(|(ancestor, _)| ancestor)));
+        }
         order.extend(pins::kept(candidates.iter().map(|(ancestor, _)| ancestor)));
         for ((dot, _), past) in unexpired().zip(&pasts) {
             if !seen.contains(*dot)

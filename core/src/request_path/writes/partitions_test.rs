@@ -523,6 +523,31 @@ fn editor_outlives_a_deleted_merge() {
 }
 
 #[test]
+fn successor_of_an_editors_delete_is_joined() {
+    check(merge_at_write(), "a=1 cy=1 id=1 n=9", &[Mutant::SuccessorNeedsBase], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ada, "a=1");
+        // She has not seen the merged version, so that survives.
+        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+        scene.send(b, &delete);
+        scene.count(b, "n", 9);
+    });
+}
+
+#[test]
+fn edit_beside_a_delete_is_joined() {
+    check(merge_at_write(), "a=1 b=1 ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ada, "a=1");
+        scene.delete(b);
+        scene.save(b, &mut ada, "b=1");
+        scene.update(b, "ben=1");
+    });
+}
+
+#[test]
 fn stale_put_copies_nothing_into_a_successor() {
     // The second time, no node remembers the old writes, and another actor creates the key.
     for restarts in [false, true] {
