@@ -154,5 +154,12 @@ async fn a_pushed_module_checks_sizes() {
         .map(|name| std::fs::read(format!("{data}/{name}.automerge")).unwrap());
     let keys = client.keyspace("k");
     keys.put_blind("a", large).await.unwrap();
-    assert_says(keys.put_blind("a", more).await.unwrap_err(), "invalid_value", &["the limit is 2700000"]);
+    // The key is unresolved until the first put has been validated.
+    let refused = loop {
+        let error = keys.put_blind("a", more.clone()).await.unwrap_err();
+        if error.code() != "unresolved" {
+            break error;
+        }
+    };
+    assert_says(refused, "invalid_value", &["the limit is 2700000"]);
 }
