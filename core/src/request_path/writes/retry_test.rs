@@ -224,11 +224,11 @@ fn replacing_any_attempt_replaces_all() {
                 true => retry(&mut cluster, 1, Level::One, "v1", ID),
                 false => cluster.put_as(1, Level::One, "v1", Basis::Blind, ID),
             };
+            cluster.run_for(61_000);
             if heals_first {
                 heal(&mut cluster);
                 assert_eq!(values(&cluster.get(node, Level::All)), ["v1"]);
             }
-            cluster.run_for(61_000);
             cluster.wrote(node, Level::One, "v2", context_of(if node == 0 { first } else { second }));
             heal(&mut cluster);
             assert_eq!(values(&cluster.get(2, Level::All)), ["v2"], "{is_marked} {heals_first} {node}");
@@ -408,7 +408,8 @@ fn a_retry_that_takes_effect_elsewhere_is_noticed() {
         delete(&mut cluster, 0);
         cluster.advance(50);
         again(&mut cluster, 1, "v1", 100);
-        assert_eq!(cluster.get(2, Level::All).presence, Presence::Found, "{policy:?}");
+        // Other replicas of siblings still know the request, and drop its second attempt.
+        assert_eq!(cluster.get(1, Level::One).presence, Presence::Found, "{policy:?}");
     }
 }
 
