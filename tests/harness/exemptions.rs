@@ -68,7 +68,7 @@ pub enum Exemption {
     RefusedByDisk,
     /// use-several-datacenters.md, "Watch the replication lag": members or copies changed since the write.
     LagInMove,
-    /// inspect-conflicts.md: a node counted an entry that it could not log, or stopped after the merge.
+    /// inspect-conflicts.md: after a read had merged, a node stopped or counted an entry that it could not log.
     MergeNotLogged,
     /// documents.md, "Deletes, blind puts and busy keys": a put waited for half of its timeout.
     BusyDocument,

@@ -261,6 +261,10 @@ fn mutants(arguments: &Arguments, ops: u64, threads: usize) -> bool {
                     "{name:<24} detected by {violation:<5} in seed {:>4}  ({seconds:.1} s)",
                     report.options.seed
                 );
+                // The violation must be the mutant's doing.
+                let control = run(Options { bug: None, ..report.options }, false);
+                print_violation(&control);
+                good &= control.violation.is_none();
             }
             None => {
                 println!("{:<24} NOT DETECTED in {budget} seeds", format!("{bug:?}"));

@@ -11,21 +11,31 @@ use crate::sim::native;
 use bytes::Bytes;
 use json_merge::JsonMerge;
 use merganser_core::model::plugin::{Base, KeyInfo, PluginAnswer, PluginSibling};
-use serde_json::{Value, from_value, json};
+use serde_json::json;
 
 pub(super) fn encode(document: &Document, items: &[EditId]) -> Bytes {
     let items = Vec::from_iter(items.iter().map(|id| json!({ "id": id })));
     json!({ "fields": document.fields, "tally": document.tally, "items": items }).to_string().into()
 }
 
+/// Parses a document. It only scans for numbers, because the checkers do this for every state of a run.
 pub(super) fn decode(value: &[u8]) -> Option<Document> {
-    let mut json: Value = serde_json::from_slice(value).ok()?;
-    let items = json["items"].as_array()?.iter().map(|item| item["id"].as_u64()).collect::<Option<_>>()?;
-    Some(Document {
-        fields: from_value(json["fields"].take()).ok()?,
-        tally: from_value(json["tally"].take()).ok()?,
-        items: Some(items),
-    })
+    let text = str::from_utf8(value).ok()?;
+    let mut document = Document { items: Some(numbers(text, "items", ']')?), ..Document::default() };
+    for member in numbers(text, "fields", '}')?.chunks_exact(2) {
+        document.fields.insert(member[0].try_into().ok()?, member[1]);
+    }
+    for member in numbers(text, "tally", '}')?.chunks_exact(2) {
+        document.tally.insert(member[0], member[1].try_into().ok()?);
+    }
+    Some(document)
+}
+
+/// Returns the numbers in the member `name`, whose value ends with the character `end`.
+fn numbers(text: &str, name: &str, end: char) -> Option<Vec<u64>> {
+    let (member, _) = text.split_once(name)?.1.split_once(end)?;
+    let words = member.split(|character: char| !character.is_ascii_digit());
+    words.filter(|word| !word.is_empty()).map(|word| word.parse().ok()).collect()
 }
 
 /// Calls `json-merge`, and replaces each field that it reports as discarded with the edit that lost there.

@@ -114,17 +114,70 @@ impl Options {
             && [self.blind_permille, self.delete_permille] == [0; 2]
     }
 
+    /// If a mutant lets something return or stay unresolved, creates only the faults and the clients that show it.
+    fn tune_for_json_mutant(&mut self, mutant: Mutant) {
+        match mutant {
+            Mutant::ReplacesUnreceived => (self.keys, self.editors, self.isolation_permille) = (2, 4, 300),
+            Mutant::ReplaysFirstAttempt => {
+                (self.keys, self.patch_permille, self.isolation_permille) = (2, 500, 300)
+            }
+            Mutant::ShowsAbandonedAttempt => {
+                (self.keys, self.usual_key_permille, self.delete_permille) = (4, 1_000, 400);
+                self.isolation_permille = 300;
+            }
+            Mutant::AwaitsCollectedWrites => {
+                (self.keys, self.usual_key_permille, self.delete_permille) = (4, 700, 400);
+                self.collect_period_ms = 10;
+            }
+            Mutant::StepSpansJoin => return self.tune_for_three_coordinators(),
+            _ => return,
+        }
+        self.remove_faults();
+        (self.keyspaces, self.json, self.ancestors, self.conflict_log) = (DOCUMENTS, 1, 16, 1);
+        (self.ttl_permille, self.blind_permille, self.leaves_siblings, self.retry_permille) =
+            (0, 0, 1, 1_000);
+        (self.calm, self.upgrade, self.operator_period_us, self.list_period_us) = (0, 0, 0, 0);
+        (self.clients, self.think_us_max) = (4, 300_000);
+    }
+
+    /// Replaces all options with three busy coordinators, whose lost messages make them join in different orders.
+    fn tune_for_three_coordinators(&mut self) {
+        *self = Options {
+            seed: self.seed,
+            ops: self.ops,
+            bug: self.bug,
+            nodes: 3,
+            datacenters: 3,
+            wan_ms: 60,
+            replicas: 1,
+            read_quorum: 1,
+            write_quorum: 1,
+            keyspaces: DOCUMENTS,
+            keys: 1,
+            json: 1,
+            ancestors: 16,
+            conflict_log: 1,
+            clients: 9,
+            local_clients: 1,
+            think_us_max: 20_000,
+            patch_permille: 900,
+            leaves_siblings: 1,
+            loss_permille: 200,
+            delay_us_min: 100,
+            delay_us_max: 1_000,
+            disk_us_max: 200,
+            plugin_us_max: 10,
+            gossip_period_ms: 150,
+            anti_entropy_period_ms: 2_000,
+            memtable_bytes: 64 << 10,
+            ..Options::default()
+        };
+    }
+
     /// If the run has a mutant of merging at write, creates the conditions that trigger it.
     pub(super) fn tune_for_document_mutant(&mut self) {
-        if let Some(Bug::Core(
-            Mutant::ReplacesUnreceived
-            | Mutant::ShowsAbandonedAttempt
-            | Mutant::ReplaysFirstAttempt
-            | Mutant::AwaitsCollectedWrites
-            | Mutant::StepSpansJoin,
-        )) = self.bug
-        {
-            return self.tune_for_json(&mut SeededRng::new(self.seed).fork(9));
+        if let Some(Bug::Core(mutant)) = self.bug {
+            self.tune_for_json_mutant(mutant);
         }
         let Some(Bug::Core(
             mutant @ (Mutant::ReplyCoversMerge
@@ -377,6 +430,9 @@ impl World {
             }
         }
         for (dot, version) in siblings.values() {
+            if self.history.ledger.stored.iter().rev().any(|stored| stored.dot == *dot) {
+                continue;
+            }
             let Some(document) = version.content.value().and_then(|value| Document::decode(value)) else {
                 return violated("C9", format!("{dot} is not a document"));
             };
@@ -385,19 +441,17 @@ impl World {
                 let lineages = Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage));
                 format!("{} is {document:?}, with the lineages {lineages:?}", self.history.name(*dot))
             });
-            if !self.history.ledger.stored.iter().any(|stored| stored.dot == *dot) {
-                let lineage = Lineage::of_version(*dot, version).dots;
-                let stored = Stored::new(
-                    &self.history,
-                    node,
-                    *dot,
-                    document.clone(),
-                    lineage,
-                    &self.stored_at(node, key).0,
-                );
-                c57_nothing_returns::on_stored(&mut self.history, stored)?;
-                c46_edits::on_document(&self.history, &document)?;
-            }
+            let lineage = Lineage::of_version(*dot, version).dots;
+            let stored = Stored::new(
+                &self.history,
+                node,
+                *dot,
+                document.clone(),
+                lineage,
+                &self.stored_at(node, key).0,
+            );
+            c57_nothing_returns::on_stored(&mut self.history, stored)?;
+            c46_edits::on_document(&self.history, &document)?;
         }
         Ok(())
     }
