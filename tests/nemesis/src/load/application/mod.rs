@@ -90,11 +90,10 @@ async fn add_and_remove(user: &User) -> Option<()> {
     let key = user.key(&SETS, format!("{}-{}", user.epoch(), rand::random_range(0..SETS_AT_ONCE)));
     let member = user.id();
     let add = key.keys.apply(&key.name, format!(r#"{{"add":"{member:016x}"}}"#));
-    let added = key.edit(Op::Apply, &[Change::add(member)], add).await?;
+    key.edit(Op::Apply, &[Change::add(member)], add).await?;
     if !member.is_multiple_of(MEMBERS_KEPT) {
         user.pause().await?;
-        let remove =
-            key.keys.apply_after(&key.name, format!(r#"{{"remove":"{member:016x}"}}"#), &added.context);
+        let remove = key.keys.apply(&key.name, format!(r#"{{"remove":"{member:016x}"}}"#));
         key.edit(Op::Apply, &[Change::Remove(Part::Item(member))], remove).await?;
     }
     Some(())
