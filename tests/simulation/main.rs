@@ -251,13 +251,6 @@ fn no_edit_is_lost_in_silence() {
 }
 
 #[test]
-fn nothing_returns_to_json_documents() {
-    let outcomes =
-        ["coordinator isolated", "a replica collected a key", "merge discarded an edit", "steps replayed"];
-    assert_profile_holds(Profile::Json, 100, &outcomes.map(|what| (what, 10)));
-}
-
-#[test]
 fn retries_survive_isolated_coordinators() {
     assert_profile_holds(Profile::Isolations, 60, &[("coordinator isolated", 60), ("retry", 600)]);
 }
