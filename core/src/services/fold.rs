@@ -88,7 +88,10 @@ pub fn fold(storage_key: &[u8], fragments_newest_first: &[Record]) -> Result<Rec
             return Err(Malformed("fold of two kinds"));
         }
         // A reused dot is reported when the state is received. Here the newer bytes win.
-        let _ = state.sync(&older);
+        match (&mut state, &older) {
+            (KeyState::Causal(newer), KeyState::Causal(older)) => newer.fold(older),
+            _ => drop(state.sync(&older)),
+        }
     }
     Ok(codec::record(&state))
 }

@@ -141,9 +141,20 @@ impl Siblings {
     /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
-        let mut reused = Vec::new();
         let mut duplicates = self.replaced_attempts_in(other);
         duplicates.extend(other.replaced_attempts_in(self));
+        self.merge(other, &duplicates)
+    }
+
+    /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it looks for no
+    /// duplicate attempts: the fragment may list a request that the copy had forgotten when it stored a newer version,
+    /// and the disk must return what was written.
+    pub(crate) fn fold(&mut self, older: &Siblings) {
+        self.merge(older, &[]);
+    }
+
+    fn merge(&mut self, other: &Siblings, duplicates: &[Dot]) -> Vec<Dot> {
+        let mut reused = Vec::new();
         self.done.join(&other.done);
         if self.seen == other.seen && self.same_dots(other) {
             for ((dot, mine), (_, theirs)) in self.versions.iter_mut().zip(&other.versions) {
@@ -194,7 +205,7 @@ impl Siblings {
         }
         self.versions = joined;
         self.seen.join(&other.seen);
-        self.remove(&duplicates);
+        self.remove(duplicates);
         self.drop_first_attempts();
         self.check();
         reused
