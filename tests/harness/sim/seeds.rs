@@ -192,6 +192,14 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         (options.upgrade, options.forget_ms) = (2, 0);
         options.faults |= FaultKind::Partition.bit() | FaultKind::OneWayPartition.bit();
     }
+    if bug == Bug::Core(Mutant::RebuildingAnswers) {
+        // Disks are replaced while clients read many keys from one replica, and repair is slow.
+        (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (3, 3, 1, 3);
+        (options.keyspaces, options.keys, options.interval_keyspaces, options.none_keyspaces) = (1, 8, 0, 0);
+        (options.faults, options.fault_period_us, options.fault_us_max) =
+            (FaultKind::DiskLoss.bit(), 600_000, 20_000);
+        (options.think_us_max, options.anti_entropy_period_ms) = (40_000, 2_000);
+    }
     if bug == Bug::AnothersDiskStarts {
         options.faults |= FaultKind::AnothersDisk.bit();
     }

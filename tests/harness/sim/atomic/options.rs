@@ -92,7 +92,11 @@ impl Options {
         (self.anti_entropy_period_ms, self.forget_ms, self.operator_period_us) = (2_000, 0, 0);
         (self.disk_full_permille, self.abandon_permille, self.retry_permille) = (0, 200, 800);
         match mutant {
-            ForgottenIsChanged => self.retry_window_ms = 1,
+            ForgottenIsChanged => {
+                // Other writes succeed between an abandoned attempt and its retry.
+                (self.retry_window_ms, self.clients, self.think_us_max) = (1, 4, 200_000);
+                (self.round_loss_permille, self.round_delay_permille, self.abandon_permille) = (0, 0, 400);
+            }
             LocalMajority => self.place_in_datacenters(2, rng),
             _ => {}
         }
