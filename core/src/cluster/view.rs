@@ -46,6 +46,7 @@ impl View {
 }
 
 /// A finished view, or the plugin call that is needed first.
+#[expect(clippy::large_enum_variant, reason = "a step is only returned, and never stored")]
 pub(crate) enum ViewStep {
     Ready(View),
     CallPlugin(PluginCall),
