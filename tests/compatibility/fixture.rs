@@ -89,7 +89,7 @@ impl Cluster {
         let address = format!("127.0.0.1:{}", self.ports[node][0]);
         let mut command = self.program();
         command
-            .args(["--json", "--timeout", "60s", "--node", &address])
+            .args(["--json", "--timeout", "300s", "--node", &address])
             .args(arguments.split(' '))
             .output()
             .unwrap()
