@@ -291,7 +291,9 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         let rng = &mut SeededRng::new(options.seed).fork(9);
         options.tune_for_scopes(rng);
         options.tune_for_moves(rng);
-        (options.hint_period_ms, options.loss_permille, options.sloppy_permille) = (1_000, 100, 1_000);
+        (options.hint_period_ms, options.loss_permille, options.sloppy_permille) = (3_000, 100, 1_000);
+        (options.keyspaces, options.keys, options.arcs, options.forget_ms) = (1, 20, 1, 0);
+        (options.faults, options.disk_full_permille) = (FaultKind::FalseLinkDown.bit(), 0);
     }
     if let Bug::Core(Mutant::ExpiryByClockAlone | Mutant::JoinExpiresEarly) = bug {
         options.tune_for_expiry(&mut SeededRng::new(options.seed).fork(9));
