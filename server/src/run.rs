@@ -490,6 +490,8 @@ impl<N: Network> Parts<N> {
         });
         let api = http::Api::new(&config, &shared, services.clone(), Arc::clone(&monitoring), http_seed);
         let (router, health) = grpc::server(&config, shared, services, http::SplitLayer(Arc::clone(&api)));
+        // A check that overtakes the task below would otherwise find no such service.
+        set_health(&health, ServingStatus::NotServing).await;
         let (serving_seen, told) = (self.driver.serving.subscribe(), health.clone());
         let health_follows = tokio::spawn(follow(serving_seen, told));
         tokio::spawn(Arc::clone(&monitoring.readiness).publish(self.driver.serving.subscribe(), self.ready));
