@@ -91,7 +91,7 @@ pub struct Operation {
     /// The writes that the client had seen, in order, or `None` if it sent no context.
     pub seen: Option<Vec<Span>>,
     /// What only a plugin with the interface `attempts` is told.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Attempt::is_default")]
     pub attempt: Attempt,
 }
 
@@ -106,6 +106,12 @@ pub struct Attempt {
     pub is_retry: bool,
     /// Whether the state includes a fresh read of all the key's replicas.
     pub may_forget: bool,
+}
+
+impl Attempt {
+    fn is_default(&self) -> bool {
+        *self == Attempt::default()
+    }
 }
 
 /// A call to a plugin.
