@@ -288,7 +288,8 @@ async fn wait_until_ready(nodes: &mut [Node], tls: Option<&Tls>) -> Result<Clien
 }
 
 async fn all_up(addresses: &[String], tls: Option<&Tls>) -> Result<Client> {
-    let mut builder = Client::builder().attempts_max(1).timeout(Duration::from_secs(5));
+    let mut builder =
+        Client::builder().in_flight_max(usize::MAX).attempts_max(1).timeout(Duration::from_secs(5));
     if let Some(tls) = tls {
         builder = builder.tls(tls.clone());
     }

@@ -210,7 +210,11 @@ impl Workload<'_> {
 
     /// Checks that the second datacenter has every record.
     async fn check_other_datacenter(&self) -> Result<()> {
-        let client = Client::builder().pipelined(true).connect(&self.cluster.addresses()[NODES..]).await?;
+        let client = Client::builder()
+            .in_flight_max(usize::MAX)
+            .pipelined(true)
+            .connect(&self.cluster.addresses()[NODES..])
+            .await?;
         let keys = client.keyspace(self.records.policy.keyspace());
         let check = async |record| {
             let entry = keys.get(self.records.key(record)).await?;

@@ -248,7 +248,8 @@ async fn repair_backlog(cluster: &Cluster, client: &Client, since: Duration) -> 
 
 /// Returns how many of the sampled keys are missing on the node at `address`.
 async fn sample(outage: &Outage, address: &str) -> Result<u64> {
-    let client = Client::builder().follow_topology(false).connect([address]).await?;
+    let client =
+        Client::builder().in_flight_max(usize::MAX).follow_topology(false).connect([address]).await?;
     let keys = client.keyspace(Policy::Lww.keyspace()).with_read(Quorum::One);
     let mut missing = 0;
     for number in 0..SAMPLES {

@@ -142,7 +142,8 @@ fn key_of(number: u64) -> String {
 }
 
 pub(crate) async fn connect(addresses: &[String]) -> Result<Client> {
-    let builder = Client::builder().pipelined(true).timeout(Duration::from_secs(10));
+    let builder =
+        Client::builder().in_flight_max(usize::MAX).pipelined(true).timeout(Duration::from_secs(10));
     Ok(builder.connect(addresses.iter()).await?)
 }
 

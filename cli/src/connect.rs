@@ -81,7 +81,8 @@ impl Global {
             let hint = "set it to HOST:PORT of one or more nodes, separated by commas, or unset it";
             return Err(Failure::usage("MERGANSER_NODE has an empty address", hint).into());
         }
-        let mut builder = Client::builder();
+        // Each command limits its own concurrency, some by a flag.
+        let mut builder = Client::builder().in_flight_max(usize::MAX);
         if let Some(timeout) = self.timeout {
             builder = builder.timeout(timeout);
         }

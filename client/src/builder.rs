@@ -102,6 +102,13 @@ impl Builder {
         self
     }
 
+    /// Sets the maximum number of requests in flight, at least 1. Further ones wait, and their timeout starts
+    /// afterwards. Default: 256.
+    pub fn in_flight_max(mut self, requests: usize) -> Builder {
+        self.settings.in_flight_max = requests;
+        self
+    }
+
     /// Sets whether small requests share a stream, which costs much less CPU time than a call for each. With
     /// true, even a lone request waits for a stream. Default: they do while several are in flight.
     pub fn pipelined(mut self, pipelined: bool) -> Builder {

@@ -138,7 +138,7 @@ impl Client {
         timeout: Duration,
         request: &Request,
     ) -> Result<Outcome, Error> {
-        self.request_counted(target, timeout, request, &AtomicU32::new(0), Sending::default()).await
+        Ok(self.request_counted(target, timeout, request, Sending::default()).await?.0)
     }
 
     /// Retries a request that was first sent by other means, such as a batch, at `sent_before`.
@@ -150,18 +150,36 @@ impl Client {
         sent_before: Instant,
     ) -> Result<Outcome, Error> {
         let sending = Sending { sent_before: Some(sent_before), ..Sending::default() };
-        self.request_counted(target, timeout, request, &AtomicU32::new(0), sending).await
+        // A batch limits its own retries.
+        Ok(self.send(target, timeout, request, sending).await?.0)
     }
 
-    /// Like [`Client::request`], and counts the attempts in `attempts`.
+    /// Like [`Client::request`], and also returns the number of attempts.
     pub(crate) async fn request_counted(
         &self,
         target: Target<'_>,
         timeout: Duration,
         request: &Request,
-        attempts: &AtomicU32,
+        sending: Sending,
+    ) -> Result<(Outcome, u32), Error> {
+        if let Some(_permits) = self.shared.limiter.try_inline() {
+            return self.send(target, timeout, request, sending).await;
+        }
+        let (client, request) = (self.clone(), request.clone());
+        let (keyspace, key) = (target.0.to_owned(), target.1.to_vec());
+        // The box keeps a waiting request small.
+        let send = async move { Box::pin(client.send((&keyspace, &key), timeout, &request, sending)).await };
+        self.shared.limiter.spawn(timeout, send).await
+    }
+
+    async fn send(
+        &self,
+        target: Target<'_>,
+        timeout: Duration,
+        request: &Request,
         Sending { sent_before, may_drop_condition }: Sending,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<(Outcome, u32), Error> {
+        let attempts = &AtomicU32::new(0);
         let repeat = match request {
             Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
                 RetryMode::Read
@@ -211,7 +229,8 @@ impl Client {
                 outcome
             }
         });
-        outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))
+        let outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
+        Ok((outcome, attempts.load(Ordering::Relaxed)))
     }
 
     /// Like [`Client::request_counted`], for a patch.
@@ -219,9 +238,20 @@ impl Client {
         &self,
         timeout: Duration,
         patch: &PatchRequest,
-        attempts: &AtomicU32,
         sent_before: Option<Instant>,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<(Outcome, u32), Error> {
+        let (client, patch) = (self.clone(), patch.clone());
+        let send = async move { Box::pin(client.send_patch(timeout, &patch, sent_before)).await };
+        self.shared.limiter.spawn(timeout, send).await
+    }
+
+    async fn send_patch(
+        &self,
+        timeout: Duration,
+        patch: &PatchRequest,
+        sent_before: Option<Instant>,
+    ) -> Result<(Outcome, u32), Error> {
+        let attempts = AtomicU32::new(0);
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged: false };
         let began = Instant::now();
         self.call_with_retries(Some((&patch.keyspace, &patch.key)), times, RetryMode::Write, |link, limit| {
@@ -233,6 +263,7 @@ impl Client {
             async move { link.patch(patch, limit, self.traceparent()).await.map(Outcome::Write) }
         })
         .await
+        .map(|outcome| (outcome, attempts.load(Ordering::Relaxed)))
     }
 
     /// Like [`Client::call_in_turn`], with the nodes of the client's datacenter in the best order for `target`.

@@ -234,6 +234,9 @@ impl From<v1::WriteReply> for Written {
 }
 
 /// The result of reading a key. It keeps the causal context, so that writes through it replace what was read.
+///
+/// If a write was uncertain or its future was dropped, the next [`Entry::put`] or [`Entry::delete`] retries it first, so
+/// that both take effect in order.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub(crate) keyspace: KeyspaceRef,
@@ -246,7 +249,7 @@ pub struct Entry {
     pub(crate) acks: v1::Acks,
     pub(crate) report: Option<Box<v1::MergeReport>>,
     pub(crate) merges_at_write: bool,
-    /// The last write, if it was uncertain, and its value (`None` for a delete).
+    /// The last write, if it was uncertain or dropped, and its value (`None` for a delete).
     pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,
 }
 

@@ -37,7 +37,7 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
-//! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
+//! | Request loop | `client`, `limiter`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `stream`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
 //! | Errors | `error`, `tls_failure` |
@@ -63,6 +63,7 @@ mod hedge;
 mod keyspace;
 mod keyspace_ref;
 mod level;
+mod limiter;
 mod limits;
 mod link;
 mod node_time;

@@ -223,7 +223,7 @@ impl Link {
         };
         let mut was_late = false;
         while let Some(until) = until_of(&mut request) {
-            *until = Some(self.node_deadline(deadline).await?);
+            *until = Some(self.write_deadline(deadline).await?);
             match (self.send(request.clone(), traceparent).await, &mut request) {
                 // The node has restarted since it reported its clock, or that report was badly delayed.
                 (Err(Error::Late), _) if !was_late && self.forget_time().await => was_late = true,
@@ -245,7 +245,7 @@ impl Link {
         let mut base = patch.base.take();
         let mut was_late = false;
         loop {
-            patch.until = Some(self.node_deadline(deadline).await?);
+            patch.until = Some(self.write_deadline(deadline).await?);
             let reply = self.kv().patch(traced(patch.clone(), traceparent)).await;
             match reply.map_err(|status| self.error(&status)) {
                 Err(Error::Late) if !was_late && self.forget_time().await => was_late = true,
@@ -253,6 +253,12 @@ impl Link {
                 reply => return Ok(reply?.into_inner()),
             }
         }
+    }
+
+    /// Like [`Link::node_deadline`], but fails before the attempt times out, which would make an unsent write uncertain.
+    pub(crate) async fn write_deadline(&self, deadline: Instant) -> Result<v1::Moment, Error> {
+        let converted = tokio::time::timeout_at(deadline, self.node_deadline(deadline)).await;
+        converted.unwrap_or_else(|_| Err(self.not_sent(&Status::unavailable("no response in time"))))
     }
 
     /// Converts `deadline` to the node's clock, erring on the early side. Fetches the node's clock if

@@ -184,7 +184,7 @@ impl WriteAttempts {
     }
 }
 
-fn uncertain_without_details(cause: String) -> Uncertain {
+pub(crate) fn uncertain_without_details(cause: String) -> Uncertain {
     let context = Context::from_bytes("");
     Uncertain {
         dot: None,

@@ -1,8 +1,8 @@
 //! The state that all clones of a client share: settings, connections, topology and background tasks.
 
 use crate::{
-    error::Error, hedge::Hedge, link::Link, observed::Observed, routing::Topology, seeds::Seeds,
-    settings::Settings,
+    error::Error, hedge::Hedge, limiter::Limiter, link::Link, observed::Observed, routing::Topology,
+    seeds::Seeds, settings::Settings,
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -27,6 +27,7 @@ pub(crate) struct Shared {
     /// The second half of the most recent request id.
     sequence: AtomicU64,
     pub(crate) hedge: Hedge,
+    pub(crate) limiter: Arc<Limiter>,
     pub(crate) observed: Observed,
     follower: Mutex<Option<AbortHandle>>,
     /// The task that probes members that have never responded; see `reach`.
@@ -39,6 +40,7 @@ impl Shared {
         let client_id = random.random();
         Shared {
             hedge: Hedge::new(settings.hedge_after),
+            limiter: Arc::new(Limiter::new(settings.in_flight_max)),
             seeds: RwLock::new(Seeds::new(seeds, settings.local_datacenter.clone())),
             settings,
             links: Mutex::default(),

@@ -6,6 +6,8 @@ use crate::{
     entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written},
     error::Error,
     keyspace::Keyspace,
+    retry::{is_retryable, uncertain_without_details},
+    uncertain::{PendingWrite, WriteRequest},
 };
 use bytes::Bytes;
 use merganser_proto::v1::{self, pipeline_request::Request};
@@ -116,25 +118,27 @@ impl Entry {
     /// state.
     pub async fn put(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
         let value = value.into();
+        self.settle().await?;
         // If the read found no versions, there may be no context to send.
         let basis = if self.context.is_empty() { Basis::Blind } else { Basis::Context(&self.context) };
-        let written = self.put_on(basis, value.clone()).await;
-        self.record_write(written, Some(value))
+        let put = self.keyspace().put_request(&self.key, value.clone(), basis)?;
+        self.write(Request::Put(put), Some(value)).await
     }
 
     /// Like [`Entry::put`], but only if the key has not changed since this entry was read or written.
     /// Otherwise writes nothing and fails with [`Error::Changed`]; call [`Entry::refresh`] and decide again.
     pub async fn put_if_unchanged(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
         let value = value.into();
-        let written = self.put_on(Basis::Unchanged(&self.context), value.clone()).await;
-        self.record_write(written, Some(value))
+        let put = self.keyspace().put_request(&self.key, value.clone(), Basis::Unchanged(&self.context))?;
+        self.write(Request::Put(put), Some(value)).await
     }
 
     /// Deletes all versions in this entry. Any other version stays, such as the result of a merged put;
     /// [`Written::siblings`] is then above 1.
     pub async fn delete(&mut self) -> Result<Written, Error> {
-        let written = self.keyspace().delete(&self.key, &self.context).await;
-        self.record_write(written, None)
+        self.settle().await?;
+        let delete = self.keyspace().delete_request(&self.key, Basis::Context(&self.context));
+        self.write(Request::Delete(delete), None).await
     }
 
     /// Retries the last write if it failed with [`Error::Uncertain`]. The retry has the same request id, so a
@@ -151,10 +155,41 @@ impl Entry {
         Ok(())
     }
 
-    async fn put_on(&self, basis: Basis<'_>, value: Bytes) -> Result<Written, Error> {
+    async fn write(&mut self, request: Request, value: Option<Bytes>) -> Result<Written, Error> {
+        // This is recorded in advance, because the caller may drop the future.
+        let mut dropped = uncertain_without_details("the call was dropped".into());
+        dropped.pending = Some(PendingWrite {
+            keyspace: self.keyspace.clone(),
+            request: WriteRequest::Plain(request.clone()),
+            first_sent: Instant::now(),
+        });
+        let earlier = self.uncertain.replace((dropped, value.clone()));
+        match self.keyspace().send(request).await {
+            written @ (Ok(_) | Err(Error::Uncertain(_))) => self.record_write(written, value),
+            refused => {
+                self.uncertain = earlier;
+                refused
+            }
+        }
+    }
+
+    /// Retries an uncertain write, because the next one can replace it only with its context.
+    async fn settle(&mut self) -> Result<(), Error> {
+        let Some((uncertain, value)) = &self.uncertain else { return Ok(()) };
+        let Some(pending) = &uncertain.pending else { return Ok(()) };
         let keyspace = self.keyspace();
-        let put = keyspace.put_request(&self.key, value, basis)?;
-        keyspace.send(Request::Put(put)).await
+        // With a chosen request id, the next write is itself the retry.
+        if keyspace.has_request_id() {
+            return Ok(());
+        }
+        let resent = keyspace.send_write(&pending.request, Some(pending.first_sent)).await;
+        match resent {
+            Ok(written) => self.record_write(Ok(written), value.clone()).map(drop),
+            Err(error) if is_retryable(&error) => {
+                Err(Error::not_sent("the entry's previous write could not be confirmed"))
+            }
+            Err(_) => Err(Error::Changed { context: Context::from_bytes("") }),
+        }
     }
 
     /// Sends the put of an update. Overlaps are defined only against a base, so a missing key or one with

@@ -257,6 +257,29 @@ async fn an_entry_retries_its_uncertain_write_and_takes_over_its_context() {
 }
 
 #[tokio::test]
+async fn an_entry_completes_a_dropped_write() {
+    let [node] = nodes(["a"]).await;
+    let mut entry = client(std::slice::from_ref(&node)).await.keyspace("carts").get("k").await.unwrap();
+    assert!(futures::FutureExt::now_or_never(entry.put("one")).is_none());
+    entry.put("two").await.unwrap();
+    let seen = node.seen();
+    let [.., Asked::Put(one), Asked::Put(two)] = &seen[..] else { panic!("{seen:?}") };
+    assert_eq!([&one.value, &two.value], ["one", "two"]);
+    assert_ne!(one.context, two.context);
+}
+
+#[tokio::test]
+async fn unpolled_requests_hold_up_no_other() {
+    let [node] = nodes(["a"]).await;
+    let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");
+    let mut gets: Vec<_> = (0..300).map(|_| Box::pin(carts.get("k"))).collect();
+    for get in &mut gets {
+        assert!(futures::FutureExt::now_or_never(get).is_none());
+    }
+    carts.put_blind("k", "v").await.unwrap();
+}
+
+#[tokio::test]
 async fn pipelined_replies_find_their_requests_in_any_order() {
     let [node] = nodes(["a"]).await;
     let carts = pipelined(std::slice::from_ref(&node)).await.keyspace("carts");

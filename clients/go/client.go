@@ -8,7 +8,7 @@
 // All attempts of a write carry the same request id. Failures are an [*Error], whose [Code] works with
 // errors.Is. A write that may or may not take effect fails with an [*UncertainError].
 //
-// Everything but an Entry and a [Batch] is safe for concurrent use.
+// Everything but a [Batch] and the contents of an Entry is safe for concurrent use.
 package merganser
 
 import (
@@ -38,6 +38,7 @@ type Client struct {
 	settings
 	links    []*link
 	router   router
+	limiter  *limiter
 	observed observed
 	located  bool // whether Connect has found a node of the client's datacenter
 	idPrefix [8]byte
@@ -54,6 +55,7 @@ func Connect(ctx context.Context, addresses string, options ...Option) (*Client,
 		timeout:        10 * time.Second,
 		attemptTimeout: 3 * time.Second,
 		maxAttempts:    10,
+		maxInFlight:    256,
 		// With this header a drained node refuses requests instead of forwarding them.
 		headers: []string{"merganser-failover", "1"},
 		dial: []grpc.DialOption{
@@ -73,6 +75,7 @@ func Connect(ctx context.Context, addresses string, options ...Option) (*Client,
 			return nil, wrap(ErrInvalidArgument, err)
 		}
 	}
+	c.limiter = newLimiter(c.maxInFlight)
 	err := c.addLinks(addresses)
 	if err == nil {
 		err = c.locate(ctx)

@@ -4,12 +4,18 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"sync"
 
 	pb "merganser.example/merganser/merganserv1"
 )
 
 // Entry is the result of reading a key. Writes through it replace what was read, and it then holds what was
-// written, so no read is needed between two writes. It is not safe for concurrent use.
+// written, so no read is needed between two writes.
+//
+// Overlapping writes take effect in the order of the calls. If one was uncertain, the next retries it first. The
+// methods with IfUnchanged instead refer to what the entry held when they were called. Do not read an entry while
+// another goroutine writes through it.
 type Entry struct {
 	Key string
 	// Siblings are the versions, with their content types and expiry. A resolved conflict has one.
@@ -27,6 +33,9 @@ type Entry struct {
 	found         bool
 	base          []byte
 	mergesAtWrite bool
+	uncertain     *UncertainError // the last write, until it is confirmed
+	turns         *limiter
+	mutex         *sync.Mutex // lets a conditional write read Context and base before its turn
 }
 
 func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
@@ -34,6 +43,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 		Key: key, Siblings: reply.GetSiblings(), Context: reply.GetContext(), Resolution: reply.GetResolution(),
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
 		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
+		turns: newLimiter(1), mutex: new(sync.Mutex),
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -94,31 +104,74 @@ func (e *Entry) Base() []byte { return e.base }
 // Put replaces the entry's versions with value. A concurrent write becomes a sibling, or is merged by the
 // keyspace's policy. In an atomic keyspace, it makes every write through the entry fail with [ErrChanged].
 func (e *Entry) Put(ctx context.Context, value []byte) (*Written, error) {
-	return e.put(ctx, value, Replacing(e.Context))
+	return e.inTurn(ctx, func() (*Written, error) {
+		if err := e.settle(ctx); err != nil {
+			return nil, err
+		}
+		return e.put(ctx, value, Replacing(e.Context).WithBase(e.base))
+	})
 }
 
 // PutIfUnchanged is like [Entry.Put], but fails with [ErrChanged] if the key has changed; see [IfUnchanged].
 func (e *Entry) PutIfUnchanged(ctx context.Context, value []byte) (*Written, error) {
-	return e.put(ctx, value, IfUnchanged(e.Context))
+	basis := e.condition()
+	return e.inTurn(ctx, func() (*Written, error) { return e.put(ctx, value, basis) })
 }
 
 // Delete deletes the entry's versions. If the entry has no Context, it does nothing. Any other version stays, such as
 // the result of a merged put; Siblings in the result is then above 1.
 func (e *Entry) Delete(ctx context.Context) (*Written, error) {
-	if len(e.Context) == 0 {
-		return &Written{}, nil
-	}
-	return e.write(ctx, e.keyspace.newDelete(e.Key, Replacing(e.Context)), nil)
+	return e.inTurn(ctx, func() (*Written, error) {
+		if err := e.settle(ctx); err != nil {
+			return nil, err
+		}
+		if len(e.Context) == 0 {
+			return &Written{}, nil
+		}
+		return e.write(ctx, e.keyspace.newDelete(e.Key, Replacing(e.Context)), nil)
+	})
 }
 
 // DeleteIfUnchanged is like [Entry.Delete], but fails with [ErrChanged] if the key has changed. If the entry
 // has no Context, it fails with [ErrContextRequired].
 func (e *Entry) DeleteIfUnchanged(ctx context.Context) (*Written, error) {
-	return e.write(ctx, e.keyspace.newDelete(e.Key, IfUnchanged(e.Context)), nil)
+	basis := e.condition()
+	return e.inTurn(ctx, func() (*Written, error) { return e.write(ctx, e.keyspace.newDelete(e.Key, basis), nil) })
+}
+
+func (e *Entry) condition() Basis {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	return IfUnchanged(e.Context).WithBase(e.base)
+}
+
+func (e *Entry) inTurn(ctx context.Context, send func() (*Written, error)) (_ *Written, err error) {
+	if err := e.turns.enter(ctx, e.keyspace.client.timeout); err != nil {
+		return nil, err
+	}
+	defer func() { e.turns.leave(err) }()
+	return send()
+}
+
+// settle retries an uncertain write, because the next one can replace it only with its context.
+func (e *Entry) settle(ctx context.Context) *Error {
+	// With a chosen request id, the next write is itself the retry.
+	if e.uncertain == nil || e.keyspace.requestID != nil {
+		return nil
+	}
+	const reason = "not sent, because the entry's previous write could not be confirmed"
+	switch _, err := e.uncertain.resend(ctx); {
+	case err == nil:
+		return nil
+	case isTransient(err):
+		return &Error{Code: ErrUnavailable, Message: reason, cause: ctx.Err()}
+	default:
+		return errorf(ErrChanged, "%s; read the key again", reason)
+	}
 }
 
 func (e *Entry) put(ctx context.Context, value []byte, basis Basis) (*Written, error) {
-	basis.base, basis.baseOnDemand = e.base, e.mergesAtWrite
+	basis.baseOnDemand = e.mergesAtWrite
 	version := &pb.Sibling{Content: &pb.Sibling_Value{Value: bytes.Clone(value)}, ContentType: e.keyspace.contentType}
 	return e.write(ctx, e.keyspace.newPut(e.Key, value, basis), []*pb.Sibling{version})
 }
@@ -126,13 +179,15 @@ func (e *Entry) put(ctx context.Context, value []byte, basis Basis) (*Written, e
 // write sends w, after which the entry has the given versions.
 func (e *Entry) write(ctx context.Context, w *write, versions []*pb.Sibling) (*Written, error) {
 	before := e.Context
+	w.entry = e
 	w.onSuccess = func(written *Written) {
 		// A retry must not take the entry back behind a later write.
 		if bytes.Equal(e.Context, before) {
-			*e = Entry{
-				Key: e.Key, Siblings: versions, Context: written.GetContext(), Acks: written.GetAcks(),
-				keyspace: e.keyspace, found: len(versions) > 0, mergesAtWrite: e.mergesAtWrite,
-			}
+			e.mutex.Lock()
+			defer e.mutex.Unlock()
+			e.Siblings, e.found = versions, len(versions) > 0
+			e.Context, e.Acks = written.GetContext(), written.GetAcks()
+			e.Revision, e.Resolution, e.base, e.uncertain = "", nil, nil, nil
 			if e.found {
 				e.Revision = RevisionOf(written)
 			}
@@ -141,5 +196,9 @@ func (e *Entry) write(ctx context.Context, w *write, versions []*pb.Sibling) (*W
 			}
 		}
 	}
-	return w.run(ctx)
+	written, err := w.run(ctx)
+	if uncertain, ok := errors.AsType[*UncertainError](err); ok {
+		e.uncertain = uncertain
+	}
+	return written, err
 }

@@ -62,7 +62,8 @@ type Error struct {
 	Problem *pb.Problem
 
 	cause         error
-	unknownEffect bool // whether this attempt may have changed anything
+	last          *Error // for an uncertain write, the failure of its last attempt
+	unknownEffect bool   // whether this attempt may have changed anything
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("merganser: %s: %s", string(e.Code), e.describe()) }

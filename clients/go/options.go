@@ -26,6 +26,7 @@ const (
 type settings struct {
 	timeout, attemptTimeout time.Duration
 	maxAttempts             int
+	maxInFlight             int
 	datacenter              string
 	headers                 []string
 	dial                    []grpc.DialOption
@@ -50,6 +51,14 @@ func AttemptTimeout(timeout time.Duration) Option {
 // MaxAttempts limits the attempts of a request; 1 disables retries. The default is 10.
 func MaxAttempts(attempts int) Option {
 	return func(s *settings) error { return setPositive(&s.maxAttempts, attempts, "the number of attempts") }
+}
+
+// MaxInFlight limits the requests in flight. Further ones wait, and their [Timeout] starts afterwards; the deadline
+// of a context includes the wait. The default is 256.
+func MaxInFlight(requests int) Option {
+	return func(s *settings) error {
+		return setPositive(&s.maxInFlight, requests, "the number of requests in flight")
+	}
 }
 
 func setPositive[T int | time.Duration](setting *T, value T, name string) error {

@@ -54,6 +54,17 @@ func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request
 	return &request{client: c, mode: mode, deadline: deadline, attemptTimeout: c.attemptTimeout, nodes: c.nodesFor(key)}
 }
 
+// run sends a request for one key in its turn. effect is what earlier calls may have done with the same write.
+func (k *Keyspace) run(ctx context.Context, mode mode, key string, effect writeEffect, send func(attempt) *Error) (err *Error) {
+	if err := k.client.limiter.enter(ctx, k.client.timeout); err != nil {
+		return effect.outcome(err)
+	}
+	defer func() { k.client.limiter.leave(err.orNil()) }()
+	r := k.newRequest(ctx, mode, key)
+	r.effect = effect
+	return r.run(ctx, send)
+}
+
 // run makes attempts until one succeeds or the retry policy gives up.
 func (r *request) run(ctx context.Context, send func(attempt) *Error) *Error {
 	return r.retry(ctx, r.try(ctx, send), send)

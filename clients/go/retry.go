@@ -1,6 +1,7 @@
 package merganser
 
 import (
+	"errors"
 	"math"
 	"time"
 
@@ -89,6 +90,15 @@ func (e *Error) isRetryable() bool {
 	return retry
 }
 
+// isTransient reports whether a call has failed, and its last attempt for a reason that may pass.
+func isTransient(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if ok && e.last != nil {
+		e = e.last
+	}
+	return ok && e.isRetryable()
+}
+
 // pause returns the exponential backoff, of which jitter keeps between half and all.
 func pause(attempts int, jitter float64) time.Duration {
 	doubled := min(firstPause<<min(attempts-1, 16), maxPause)
@@ -120,5 +130,5 @@ func (w *writeEffect) outcome(last *Error) *Error {
 	if last != w.unknown {
 		message += "; then " + last.describe()
 	}
-	return &Error{Code: ErrUncertain, Message: message, Problem: w.unknown.Problem, cause: last.cause, unknownEffect: true}
+	return &Error{Code: ErrUncertain, Message: message, Problem: w.unknown.Problem, cause: last.cause, last: last, unknownEffect: true}
 }

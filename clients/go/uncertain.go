@@ -31,11 +31,24 @@ func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
 // Retry sends the write again with the same request id, so that a node that knows of it does not apply it
 // twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
-func (u *UncertainError) Retry(ctx context.Context) (*Written, error) {
+func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
+	if entry := u.write.entry; entry != nil {
+		if err := entry.turns.enter(ctx, u.write.keyspace.client.timeout); err != nil {
+			effect := u.effect()
+			return u.write.finish(effect.outcome(err))
+		}
+		defer func() { entry.turns.leave(err) }()
+	}
+	return u.resend(ctx)
+}
+
+func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
-	r := w.keyspace.newRequest(ctx, writing, w.key)
-	r.effect.unknown = &Error{Message: "an earlier attempt has an unknown effect", Problem: u.err.Problem}
-	return w.finish(r.run(ctx, w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, u.effect(), w.send))
+}
+
+func (u *UncertainError) effect() writeEffect {
+	return writeEffect{unknown: &Error{Message: "an earlier attempt has an unknown effect", Problem: u.err.Problem}}
 }
 
 // Applied looks the write up at a read quorum, and reports whether it is a current version or has been
@@ -50,7 +63,7 @@ func (u *UncertainError) Applied(ctx context.Context) (bool, error) {
 		message.Write = &pb.OutcomeRequest_Dot{Dot: u.Dot}
 	}
 	var reply *pb.OutcomeReply
-	err := k.newRequest(ctx, reading, key).run(ctx, func(a attempt) (err *Error) {
+	err := k.run(ctx, reading, key, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = unary(a, a.node.kv.GetOutcome, message)
 		return err

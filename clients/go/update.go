@@ -69,7 +69,7 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 				return nil, err
 			}
 		} else {
-			written, err := entry.put(ctx, next.value, entry.basisOfEdit())
+			written, err := entry.put(ctx, next.value, entry.basisOfEdit().WithBase(entry.base))
 			if !errors.Is(err, ErrChanged) {
 				return written, err
 			}

@@ -85,6 +85,7 @@ type write struct {
 	invalid   *Error        // why the write cannot be sent
 	firstSent time.Time
 	reply     *Written
+	entry     *Entry         // the entry through which it was made, if any
 	onSuccess func(*Written) // optional; also runs after UncertainError.Retry
 
 	lackedReplicas int // how many attempts have failed with ErrNotEnoughReplicas
@@ -144,7 +145,7 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 	if w.invalid != nil {
 		return nil, w.invalid
 	}
-	return w.finish(w.keyspace.newRequest(ctx, writing, w.key).run(ctx, w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, writeEffect{}, w.send))
 }
 
 func (w *write) send(a attempt) *Error {

@@ -41,6 +41,7 @@ mod merges;
 mod operations;
 mod partitions;
 mod pipelines;
+mod queues;
 mod retries;
 mod routes;
 mod rust;
@@ -150,6 +151,8 @@ async fn check_pipelining(mut driver: Driver) -> Vec<String> {
         pipelines::a_large_value_is_unary,
         pipelines::a_stream_stays_below_a_mebibyte,
         pipelines::requests_go_to_a_primary,
+        queues::an_entry_confirms_its_last_write,
+        queues::a_burst_takes_turns,
     )
 }
 

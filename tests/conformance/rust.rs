@@ -262,6 +262,9 @@ async fn connect(command: &Value) -> Result<Client, Error> {
     if let Some(ms) = command["attempt_timeout_ms"].as_u64() {
         builder = builder.attempt_timeout(Duration::from_millis(ms));
     }
+    if let Some(requests) = command["in_flight_max"].as_u64() {
+        builder = builder.in_flight_max(requests as usize);
+    }
     if let Some(attempts) = command["attempts_max"].as_u64() {
         builder = builder.attempts_max(attempts as u32);
     }

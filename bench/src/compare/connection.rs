@@ -67,5 +67,5 @@ pub(super) async fn keyspace(cluster: &Cluster, policy: &str) -> Result<Keyspace
     let name = format!("compare-{policy}");
     let settings = v1::KeyspaceSettings { policy: policy.into(), ..Default::default() };
     create_named_keyspace(&cluster.client, &name, settings).await?;
-    Ok(Client::builder().connect(cluster.addresses()).await?.keyspace(&name))
+    Ok(Client::builder().in_flight_max(usize::MAX).connect(cluster.addresses()).await?.keyspace(&name))
 }

@@ -20,6 +20,15 @@ const PROBLEM_TYPE: &str = "merganser.v1.Problem";
 const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 
 impl Error {
+    /// Returns the error for a request that the client has held back, so that no node was tried.
+    pub(crate) fn not_sent(because: &str) -> Error {
+        Error::Unavailable {
+            node: String::new(),
+            reason: format!("not sent, because {because}"),
+            sent: false,
+        }
+    }
+
     /// Converts the status of a unary call to `node`.
     pub(crate) fn from_status(node: &str, status: &Status) -> Error {
         if let Some(problem) = problem_of(status) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub enum Error {
     /// No node responded. If `sent` is true, a node may still have received the request.
     Unavailable {
-        /// The last node tried.
+        /// The last node tried. Empty if the client has held the request back.
         node: String,
         /// Why the attempt at that node failed.
         reason: String,

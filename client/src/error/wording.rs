@@ -47,6 +47,7 @@ impl Error {
     /// Returns a description of the failure, without advice. It reads well after "failed: ".
     pub fn what(&self) -> String {
         match self {
+            Error::Unavailable { node, reason, .. } if node.is_empty() => reason.clone(),
             Error::Unavailable { node, reason, .. } => format!("no node responded; {node}: {reason}"),
             Error::NotEnoughReplicas { needed, reachable, refilling: 0 } => {
                 format!("not enough replicas: {needed} required, {reachable} reachable; nothing was changed")

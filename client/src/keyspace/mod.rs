@@ -262,9 +262,13 @@ impl Keyspace {
         Keyspace::new(Options { request_id: Some(id), ..self.clone_options() })
     }
 
+    pub(crate) fn has_request_id(&self) -> bool {
+        self.options.request_id.is_some()
+    }
+
     /// Fails if the caller chose an id. Nodes would take different writes with one id for retries.
     pub(crate) fn refuse_request_id(&self, what: &str) -> Result<(), Error> {
-        if self.options.request_id.is_some() {
+        if self.has_request_id() {
             let reason = format!("it identifies one write, not {what}");
             return Err(Error::InvalidArgument { field: "request_id".into(), reason });
         }

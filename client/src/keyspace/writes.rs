@@ -18,10 +18,7 @@ use crate::{
 use bytes::Bytes;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
 use prost::Message as _;
-use std::{
-    sync::atomic::{AtomicU32, Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
 impl Keyspace {
@@ -149,26 +146,22 @@ impl Keyspace {
         let (key, _) =
             write.key_and_id().ok_or_else(|| Error::protocol("expected a write request, found a read"))?;
         check_key(key)?;
-        let attempts = AtomicU32::new(0);
         let target = (self.name(), key.as_ref());
         let first_sent = sent_before.unwrap_or_else(Instant::now);
         let (outcome, plain) = match write {
             WriteRequest::Plain(request) => {
                 let sending = Sending { sent_before, may_drop_condition: self.options.may_drop_condition };
-                (
-                    self.client().request_counted(target, self.timeout(), request, &attempts, sending).await,
-                    Some(request),
-                )
+                (self.client().request_counted(target, self.timeout(), request, sending).await, Some(request))
             }
             WriteRequest::Patch(patch) => {
-                (self.client().patch(self.timeout(), patch, &attempts, sent_before).await, None)
+                (self.client().patch(self.timeout(), patch, sent_before).await, None)
             }
         };
         let covered = plain.map(basis_of).unwrap_or_default();
         match outcome {
-            Ok(Outcome::Write(reply)) => {
+            Ok((Outcome::Write(reply), attempts)) => {
                 self.observe(plain, &reply);
-                let written = Written::from_wire(reply, plain, Some(attempts.load(Ordering::Relaxed)));
+                let written = Written::from_wire(reply, plain, Some(attempts));
                 self.update_session(key, &covered, &written.context);
                 Ok(written)
             }

@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import functools
 import inspect
 import json
 import sys
@@ -168,6 +169,8 @@ class Driver:
                 )
             case "delete", "entry" | "if_unchanged" as mode:
                 return written(await done(self.entry.delete(if_unchanged=mode == "if_unchanged")))
+            case "overlapping_puts", mode:
+                return {"codes": await self.overlapping_puts(command["values"], mode == "if_unchanged")}
             case "new_request_id", _:
                 return {"request_id": self.db.new_request_id().hex()}
             case "retry", _:
@@ -218,7 +221,15 @@ class Driver:
 
     async def connect(self, command: Json) -> None:
         await self.close()
-        names = "tls", "token", "attempts_max", "local_datacenter", "pipelined", "follow_topology"
+        names = (
+            "tls",
+            "token",
+            "attempts_max",
+            "in_flight_max",
+            "local_datacenter",
+            "pipelined",
+            "follow_topology",
+        )
         options: Json = {name: command[name] for name in names if name in command}
         for name in ("timeout", "attempt_timeout"):
             if f"{name}_ms" in command:
@@ -422,6 +433,12 @@ class Driver:
                 run = conflicts.dry_run(command.get("name"), module=command.get("file"))
                 pages = await collect(run, self.use_asyncio)
                 return {"values": contents_of(finding.after for page in pages for finding in page.findings)}
+
+    async def overlapping_puts(self, values: list[str], if_unchanged: bool) -> list[str]:
+        put = functools.partial(self.entry.put, if_unchanged=if_unchanged)
+        calls = [put(value) if self.use_asyncio else asyncio.to_thread(put, value) for value in values]
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        return [code_of(result) if isinstance(result, BaseException) else "ok" for result in results]
 
     async def increments(self, counter: Any, count: int, concurrency: int) -> Json:
         if self.use_asyncio:

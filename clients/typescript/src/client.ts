@@ -56,6 +56,7 @@ export async function connect(addresses: string | readonly string[], options: Co
     timeoutMs: timeout("timeoutMs", options.timeoutMs ?? 10_000),
     attemptTimeoutMs: timeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 3000),
     attemptsMax: wholeNumber("attemptsMax", options.attemptsMax ?? 10, 1, UINT32_MAX),
+    inFlightMax: wholeNumber("inFlightMax", options.inFlightMax ?? 256, 1, UINT32_MAX),
   };
   const datacenter: unknown = options.localDatacenter;
   if (datacenter !== undefined && (typeof datacenter !== "string" || datacenter === "")) {

@@ -3,10 +3,19 @@
 import { randomBytes } from "node:crypto";
 import { abortError, wait } from "./abort.js";
 import type { Nodes } from "./datacenter.js";
-import { Closed, type MerganserError, NotEnoughReplicas, NotServing, Unavailable, UncertainChange } from "./errors.js";
+import {
+  Closed,
+  type MerganserError,
+  NotEnoughReplicas,
+  NotServing,
+  Unavailable,
+  Uncertain,
+  UncertainChange,
+} from "./errors.js";
 import { typed } from "./failures.js";
 import type { TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { timeout, toRequestId } from "./input.js";
+import { Limiter } from "./limiter.js";
 import type { Attempt, Link } from "./link.js";
 import { Observed } from "./observed.js";
 import type { CallOptions } from "./options.js";
@@ -22,6 +31,7 @@ export interface Limits {
   readonly timeoutMs: number;
   readonly attemptTimeoutMs: number;
   readonly attemptsMax: number;
+  readonly inFlightMax: number;
 }
 
 /** The first attempt of a request, which failed as part of a batch. */
@@ -55,6 +65,7 @@ export class Cluster {
   readonly limits: Limits;
   readonly #nodes: Nodes;
   readonly #router: Router | undefined;
+  readonly #limiter: Limiter;
   #isClosed = false;
   readonly #clientId = randomBytes(8);
   #sequence = 0n;
@@ -64,6 +75,7 @@ export class Cluster {
     const ask = (link: Link) => this.#ask(link, { deadline: performance.now() + limits.attemptTimeoutMs });
     this.#router = followsTopology ? new Router(nodes, ask) : undefined;
     this.limits = limits;
+    this.#limiter = new Limiter(limits.inFlightMax);
   }
 
   close(): void {
@@ -157,9 +169,24 @@ export class Cluster {
   }
 
   async run<T>(request: Request<T>): Promise<T> {
-    if (!this.#nodes.hasLocal) await this.locate(request.limits);
+    try {
+      // A batch limits its own retries.
+      if (!request.target || request.failed) return await this.#send(request, request.limits);
+      return await this.#limiter.run(request.limits, (limits) => this.#send(request, limits));
+    } catch (error) {
+      if (!request.earlier || error instanceof Uncertain) throw error;
+      // A retry that was not sent says nothing about the earlier call.
+      const writes = new WriteAttempts();
+      writes.record(request.earlier);
+      throw writes.outcome(typed(error));
+    }
+  }
+
+  async #send<T>(request: Request<T>, limits: Attempt): Promise<T> {
+    if (!this.#nodes.hasLocal) await this.locate(limits);
     return this.#tryInTurn({
       ...request,
+      limits,
       send: (link, attempt, isRetry) => this.ifLocal(link, attempt, () => request.send(link, attempt, isRetry)),
     });
   }

@@ -1,12 +1,15 @@
 // The result of a read, which writes with the causal context of that read.
 
-import { InvalidArgument, Unresolved } from "./errors.js";
+import { AbortError, Changed, Closed, InvalidArgument, Unavailable, Uncertain, Unresolved } from "./errors.js";
+import { typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
-import { type Bytes, type KeyParts, toKey } from "./input.js";
+import { type Bytes, type KeyParts, toKey, toValue } from "./input.js";
 import { decodeText, type Json, parseJson } from "./json.js";
+import { Limiter } from "./limiter.js";
 import type { PutOptions, WriteOptions } from "./options.js";
 import * as requests from "./requests.js";
 import { type Revision, toRevision, type Written } from "./results.js";
+import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
 
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
@@ -21,7 +24,12 @@ export interface SavedEntry {
   revision?: Revision;
 }
 
-/** The versions of a key, together with the context of the read. A write through an entry replaces what was read. */
+/**
+ * The versions of a key, together with the context of the read. A write through an entry replaces what was read.
+ *
+ * Overlapping writes take effect in the order of the calls. If one was uncertain, the next retries it first. The
+ * methods with `IfUnchanged` instead refer to what the entry held when they were called.
+ */
 export class Entry {
   readonly key: Buffer;
   /** Empty if the key has no sort key. */
@@ -31,6 +39,8 @@ export class Entry {
   /** A copy of the value that was read or put, because the caller may edit the original in place. */
   #base: Buffer | undefined;
   #merge: wire.WriteMerge | undefined;
+  #turns: Limiter | undefined;
+  #uncertain: Uncertain | undefined;
 
   /** @internal */
   constructor(store: Store, { key, sortKey }: KeyParts, reply: wire.GetReply) {
@@ -132,12 +142,16 @@ export class Entry {
    * keyspace, it makes every write through this entry fail with `Changed` instead.
    */
   async put(value: Bytes, options?: PutOptions): Promise<Written> {
-    return this.#put(value, { ...this.#store.options(options), context: this.context });
+    const all = this.#store.options(options);
+    const copy = toValue("the value", value);
+    return this.#afterPrevious(all, () => this.#put(copy, { ...all, context: this.context }));
   }
 
   /** Like `put`, but fails with `Changed` if the key was written since. That is exact only in an atomic keyspace. */
   async putIfUnchanged(value: Bytes, options?: PutOptions): Promise<Written> {
-    return this.#put(value, { ...this.#store.options(options), ifUnchangedSince: this.context });
+    const all = this.#store.options(options);
+    const write = this.#put(value, { ...all, ifUnchangedSince: this.context });
+    return this.#inTurn(all, () => this.#write(write, all));
   }
 
   /**
@@ -145,12 +159,15 @@ export class Entry {
    * result is then above 1. Fails with `ContextRequired` if the read returned no context.
    */
   async delete(options?: WriteOptions): Promise<Written> {
-    return this.#delete({ ...this.#store.options(options), context: this.context });
+    const all = this.#store.options(options);
+    return this.#afterPrevious(all, () => this.#delete({ ...all, context: this.context }));
   }
 
   /** Like `delete`, but fails with `Changed` if the key was written since. */
   async deleteIfUnchanged(options?: WriteOptions): Promise<Written> {
-    return this.#delete({ ...this.#store.options(options), ifUnchangedSince: this.context });
+    const all = this.#store.options(options);
+    const write = this.#delete({ ...all, ifUnchangedSince: this.context });
+    return this.#inTurn(all, () => this.#write(write, all));
   }
 
   /** Returns this read as plain JSON, so that a later process can write from it; see `Keyspace.restore`. */
@@ -188,17 +205,47 @@ export class Entry {
     return this.#reply.siblings.filter(({ apart }) => apart === "");
   }
 
-  #put(value: Bytes, options: PutOptions & requests.Basis): Promise<Written> {
+  #put(value: Bytes, options: PutOptions & requests.Basis): requests.Write {
     const write = requests.put(this.#store.target(this, options), value, { ...options, base: this.#base });
     write.put.canSendBase = this.mergesAtWrite && write.put.base !== undefined;
-    return this.#write(write, options, write.put);
+    return write;
   }
 
-  #delete(options: WriteOptions & requests.Basis): Promise<Written> {
-    return this.#write(requests.remove(this.#store.target(this, options), options), options, undefined);
+  #delete(options: WriteOptions & requests.Basis): requests.Write {
+    return requests.remove(this.#store.target(this, options), options);
   }
 
-  #write(write: requests.Write, options: WriteOptions, put: wire.PutRequest | undefined): Promise<Written> {
+  #inTurn(options: WriteOptions, send: () => Promise<Written>): Promise<Written> {
+    this.#turns ??= new Limiter(1);
+    return this.#turns.run(this.#store.cluster.begin(options), send);
+  }
+
+  /** Builds and sends a write once the entry holds the result of the previous one. */
+  #afterPrevious(options: WriteOptions, build: () => requests.Write): Promise<Written> {
+    return this.#inTurn(options, async () => {
+      if (this.#uncertain) await this.#settle(this.#uncertain, options);
+      return this.#write(build(), options);
+    });
+  }
+
+  /** Retries an uncertain write, because the next one can replace it only with its context. */
+  async #settle(uncertain: Uncertain, options: WriteOptions): Promise<void> {
+    if (options.requestId instanceof Uint8Array && uncertain.requestId?.equals(options.requestId)) return;
+    try {
+      await uncertain.retry(options);
+    } catch (error) {
+      // The caller's own retry may have succeeded meanwhile.
+      if (!this.#uncertain) return;
+      const cause = typed(error instanceof Uncertain ? error.cause : error);
+      if (cause instanceof AbortError || cause instanceof Closed) throw cause;
+      const reason = "not sent, because the entry's previous write could not be confirmed";
+      if (isRetryable(cause)) throw new Unavailable(reason, false);
+      throw new Changed(`${reason}; read the key again`, { cause });
+    }
+  }
+
+  async #write(write: requests.Write, options: WriteOptions): Promise<Written> {
+    const put = "put" in write ? write.put : undefined;
     const before = this.#reply;
     const onWritten = ({ context, acks, dot, acceptsBase, merge, revision }: Written): void => {
       // A late retry must not take the entry back behind a newer write.
@@ -209,8 +256,14 @@ export class Entry {
       if (put && revision) this.#reply.revision = Buffer.from(revision, "hex");
       this.#base = put && acceptsBase ? Buffer.from(put.value) : undefined;
       this.#merge = merge;
+      this.#uncertain = undefined;
     };
-    return this.#store.write(write, options, { onWritten });
+    try {
+      return await this.#store.write(write, options, { onWritten });
+    } catch (error) {
+      if (error instanceof Uncertain && this.#reply === before) this.#uncertain = error;
+      throw error;
+    }
   }
 }
 

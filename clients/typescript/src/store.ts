@@ -183,11 +183,13 @@ export class Store {
   }
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
-    const { earlier, failed, onWritten, firstSent = performance.now() } = sending;
+    const { earlier, failed, onWritten } = sending;
+    let { firstSent } = sending;
     let isUncertain = earlier !== undefined || (failed !== undefined && mayHaveApplied(failed.error));
     let lackedReplicas = 0;
     const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
       link.write(attempt, (until, timeoutMs) => {
+        firstSent ??= performance.now();
         // A key remembers a limited number of marked operations, so only one that may have been applied is marked.
         const isMarked = isUncertain || (isRetry && !("apply" in write));
         const ago = isMarked ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;

@@ -31,6 +31,8 @@ interface Command {
   timeout_ms?: number;
   attempt_timeout_ms?: number;
   attempts_max?: number;
+  in_flight_max?: number;
+  values: string[];
   pipelined?: boolean;
   follow_topology?: boolean;
   keyspace: string;
@@ -145,7 +147,12 @@ async function perform(command: Command): Promise<object> {
       db?.close();
       await Promise.all(idle.splice(0));
       sessions.clear();
-      const limits = { timeoutMs: timeout_ms, attemptTimeoutMs: attempt_timeout_ms, attemptsMax: attempts_max };
+      const limits = {
+        timeoutMs: timeout_ms,
+        attemptTimeoutMs: attempt_timeout_ms,
+        attemptsMax: attempts_max,
+        inFlightMax: command.in_flight_max,
+      };
       const routing = { localDatacenter: command.local_datacenter, followTopology: command.follow_topology };
       db = await connect(command.addresses, { tls, token, pipelined: command.pipelined, ...routing, ...limits });
       return {};
@@ -153,6 +160,11 @@ async function perform(command: Command): Promise<object> {
     case "value": {
       const { value } = kept(entry);
       return { value: value ? encode(value) : null };
+    }
+    case "overlapping_puts": {
+      const method = command.mode === "if_unchanged" ? "putIfUnchanged" : "put";
+      const puts = command.values.map((value) => kept(entry)[method](value));
+      return { codes: await Promise.all(puts.map((put) => put.then(() => "ok", codeOf))) };
     }
     case "new_request_id":
       return { request_id: kept(db).newRequestId().toString("hex") };

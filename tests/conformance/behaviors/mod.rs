@@ -6,6 +6,7 @@
 mod arguments;
 mod atomic;
 mod documents;
+mod entries;
 mod feed;
 mod ranges;
 mod replicated_types;
@@ -51,6 +52,8 @@ pub(crate) const TABLE: &[Row] = table! {
     versions::deletes => POLICIES,
     versions::expiry => REGISTERS,
     versions::lattice_refusals => &[Lattice],
+    entries::overlapping_saves => REGISTERS,
+    entries::overlapping_conditions => &[Siblings, Atomic],
     replicated_types::answers => &[Lattice],
     replicated_types::read_quorum => &[Lattice],
     replicated_types::bad_query => &[Lattice],

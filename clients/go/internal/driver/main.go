@@ -46,7 +46,7 @@ type command struct {
 
 	Key, Value, Append, Operation, Path, Prefix, From, To, Cursor blob
 
-	Addresses                          []string
+	Addresses, Values                  []string
 	Keys                               []blob
 	Items                              []command
 	Session, Backwards, Force, Resolve bool
@@ -73,6 +73,7 @@ type command struct {
 	TimeoutMs        int64   `json:"timeout_ms"`
 	AttemptTimeoutMs int64   `json:"attempt_timeout_ms"`
 	AttemptsMax      int     `json:"attempts_max"`
+	InFlightMax      int     `json:"in_flight_max"`
 	ConflictLogMs    *uint64 `json:"conflict_log_ms"`
 	ChangeFeedMs     *uint64 `json:"change_feed_ms"`
 	AllowReset       bool    `json:"allow_reset"`

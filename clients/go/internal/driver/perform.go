@@ -88,6 +88,8 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		default:
 			written, err = keys.Delete(ctx, key, basis)
 		}
+	case "overlapping_puts":
+		out["codes"] = d.overlappingPuts(ctx, c.Values)
 	case "patch":
 		written, err = keys.Patch(ctx, key, c.JSON, basis)
 	case "merge_patch":
@@ -173,6 +175,21 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		out["revision"] = revisionOrNil(merganser.RevisionOf(written))
 	}
 	return err
+}
+
+func (d *driver) overlappingPuts(ctx context.Context, values []string) []string {
+	codes := make([]string, len(values))
+	var calls sync.WaitGroup
+	for i, value := range values {
+		calls.Go(func() {
+			codes[i] = "ok"
+			if _, err := d.entry.Put(ctx, []byte(value)); err != nil {
+				codes[i] = codeOf(err)
+			}
+		})
+	}
+	calls.Wait()
+	return codes
 }
 
 func revisionOrNil(revision merganser.Revision) any {
@@ -289,6 +306,7 @@ func (d *driver) connect(ctx context.Context, c *command) (err error) {
 	addIf(c.TimeoutMs != 0, merganser.Timeout(time.Duration(c.TimeoutMs)*time.Millisecond))
 	addIf(c.AttemptTimeoutMs != 0, merganser.AttemptTimeout(time.Duration(c.AttemptTimeoutMs)*time.Millisecond))
 	addIf(c.AttemptsMax != 0, merganser.MaxAttempts(c.AttemptsMax))
+	addIf(c.InFlightMax != 0, merganser.MaxInFlight(c.InFlightMax))
 	d.sessions = map[string]*merganser.Keyspace{}
 	d.client, err = merganser.Connect(ctx, strings.Join(c.Addresses, ","), options...)
 	return err

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from merganser import errors
 from merganser._datacenter import Nodes
+from merganser._limiter import Limiter
 from merganser._node import Node, ReadRequest, WriteRequest, note_unknown_effect
 from merganser._observed import Observed
 from merganser._retry import (
@@ -62,6 +63,7 @@ class _Process:
             lambda address: Node(Transport(address, settings, blocking=blocking), blocking=blocking),
         )
         self.router = Router(self.nodes)
+        self.limiter = Limiter(settings.in_flight_max, blocking=blocking)
         # Finalizing the inherited channels would close the parent's connections.
         self._parent = parent
 
@@ -218,12 +220,17 @@ class Cluster:
         async def if_local(node: Node, limit: float) -> T:
             return await attempt(node, await self.confirm(node, limit))
 
-        deadline = monotonic() + timeout
-        nodes = await self.locate(deadline)
-        if len(nodes) > 1 and request is not None and request.key and self.settings.follow_topology:
-            limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
-            nodes = await self._process().router.order(nodes, request.keyspace, request.key, limit)
-        return await self._try_in_turn(nodes, if_local, deadline, attempt_timeout, outcome)
+        async def send() -> T:
+            deadline = monotonic() + timeout
+            nodes = await self.locate(deadline)
+            if len(nodes) > 1 and request is not None and request.key and self.settings.follow_topology:
+                limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
+                nodes = await self._process().router.order(nodes, request.keyspace, request.key, limit)
+            return await self._try_in_turn(nodes, if_local, deadline, attempt_timeout, outcome)
+
+        if request is None:
+            return await send()
+        return await self._process().limiter.run(send, timeout)
 
     async def _try_in_turn(
         self,

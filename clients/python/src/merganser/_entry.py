@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from time import monotonic
 
 from merganser import errors
-from merganser._data import Data, KeyParts
+from merganser._data import Data, KeyParts, value_bytes
 from merganser._decode import protocol_error
+from merganser._limiter import Limiter
 from merganser._modes import Handle, Mode, operation
-from merganser._scope import Scope
+from merganser._retry import is_retryable
+from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
 
@@ -16,13 +19,17 @@ from merganser.v1 import kv_pb2 as kv
 class Entry(Handle[Mode]):
     """A key's versions and their causal context. A write through it replaces exactly these versions.
 
-    After a write, it holds that write and its context. Do not write through one entry concurrently.
+    After a write, it holds that write and its context. Overlapping writes take effect in the order in which
+    they began. If one was uncertain or cancelled, the next retries it first. A write with `if_unchanged`
+    instead refers to what the entry held when it began.
     """
 
     def __init__(self, scope: Scope, key: KeyParts, reply: kv.GetReply) -> None:
         self._blocking = scope.cluster.blocking
         self._scope = scope
         self._key = key
+        self._turns = Limiter(1, blocking=self._blocking)
+        self._writes_begun = 0
         self._set(reply)
 
     @property
@@ -115,7 +122,17 @@ class Entry(Handle[Mode]):
 
         In an atomic keyspace, every write through an entry has that condition.
         """
-        return await self._write(self._put_request(value, if_unchanged, ttl, content_type, request_id))
+        data = value_bytes("value", value)
+        checked = self._put_request(data, True, ttl, content_type, request_id) if if_unchanged else None
+
+        async def send() -> kv.WriteReply:
+            if checked is not None:
+                return await self._write(checked)
+            await self._settle(request_id)
+            return await self._write(self._put_request(data, False, ttl, content_type, request_id))
+
+        self._writes_begun += 1
+        return await self._turns.run(send, self._scope.timeout)
 
     @operation
     async def delete(
@@ -125,17 +142,34 @@ class Entry(Handle[Mode]):
 
         Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
         """
-        if not self.context:
-            return None
-        request = self._scope.delete_request(
-            self._key, context=self.context, if_unchanged=if_unchanged, request_id=request_id
-        )
-        return await self._write(request)
+        seen = self.context
+
+        async def send() -> kv.WriteReply | None:
+            if not if_unchanged:
+                await self._settle(request_id)
+            context = seen if if_unchanged else self.context
+            if not context:
+                return None
+            request = self._scope.delete_request(
+                self._key, context=context, if_unchanged=if_unchanged, request_id=request_id
+            )
+            return await self._write(request)
+
+        self._writes_begun += 1
+        return await self._turns.run(send, self._scope.timeout)
 
     @operation
     async def refresh(self) -> None:
-        """Reads the key again."""
-        self._set(await self._scope.get(self._scope.get_request(self._key)))
+        """Reads the key again. If a write begins meanwhile, the entry follows that write instead."""
+        writes_begun = self._writes_begun
+
+        async def read() -> None:
+            reply = await self._scope.get(self._scope.get_request(self._key))
+            # A waiting write must not replace versions that its caller has never seen.
+            if self._writes_begun == writes_begun:
+                self._set(reply)
+
+        await self._turns.run(read, self._scope.timeout)
 
     def __bool__(self) -> bool:
         """The same as `found`."""
@@ -152,6 +186,22 @@ class Entry(Handle[Mode]):
                 raise protocol_error("a sibling has no content")
         self._reply = reply
         self._merge: kv.WriteMerge | None = None
+        self._uncertain: PendingWrite | None = None
+
+    async def _settle(self, request_id: bytes | None) -> None:
+        """Retries an uncertain write, because the next one can replace it only with its context."""
+        pending = self._uncertain
+        if pending is None or pending.request.request_id == request_id:
+            return
+        try:
+            await pending.resend()
+        except errors.Error as error:
+            if self._uncertain is None:
+                return  # The caller's own retry has succeeded meanwhile.
+            reason = "not sent, because the entry's previous write could not be confirmed"
+            if is_retryable(error):
+                raise errors.Unavailable(reason, sent=False) from error
+            raise errors.Changed(f"{reason}; read the key again", context=b"") from error
 
     def _put_request(
         self,
@@ -180,15 +230,22 @@ class Entry(Handle[Mode]):
         def on_written(reply: kv.WriteReply) -> None:
             if self._reply is not before:
                 return  # The entry has been read or written again before this write was retried.
-            self._reply = kv.GetReply(state=kv.STATE_DELETED, context=reply.context, acks=reply.acks)
-            self._reply.merges_at_write = before.merges_at_write
-            self._merge = reply.merge if reply.HasField("merge") else None
+            after = kv.GetReply(state=kv.STATE_DELETED, context=reply.context, acks=reply.acks)
+            after.merges_at_write = before.merges_at_write
             if isinstance(request, kv.PutRequest):
-                self._reply.accepts_base = reply.accepts_base
-                self._reply.revision = reply.revision
-                self._reply.state = kv.STATE_FOUND
-                self._reply.siblings.add(
-                    value=request.value, dots=[reply.dot], content_type=request.content_type
-                )
+                after.accepts_base = reply.accepts_base
+                after.revision = reply.revision
+                after.state = kv.STATE_FOUND
+                after.siblings.add(value=request.value, dots=[reply.dot], content_type=request.content_type)
+            self._set(after)
+            self._merge = reply.merge if reply.HasField("merge") else None
 
-        return await self._scope.write(request, on_written)
+        began = monotonic()
+        try:
+            return await self._scope.write(request, on_written)
+        except BaseException as error:
+            # A cancellation leaves the outcome unknown too.
+            is_unknown = isinstance(error, errors.Uncertain) or not isinstance(error, errors.Error)
+            if is_unknown and self._reply is before:
+                self._uncertain = PendingWrite(self._scope, request, began, on_written)
+            raise

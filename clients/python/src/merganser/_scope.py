@@ -74,15 +74,19 @@ class PendingWrite:
 
     async def retry(self, earlier: errors.Uncertain) -> kv.WriteReply:
         try:
-            reply = await self.scope.cluster.write(
-                self.request,
-                self.scope.timeout,
-                self.first_sent,
-                may_drop_condition=self.scope.may_drop_condition,
-            )
+            return await self.resend()
         except errors.Error as error:
             # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
+
+    async def resend(self) -> kv.WriteReply:
+        """Like `retry`, but an error describes only the new attempts."""
+        reply = await self.scope.cluster.write(
+            self.request,
+            self.scope.timeout,
+            self.first_sent,
+            may_drop_condition=self.scope.may_drop_condition,
+        )
         self.scope.record_write(self.request, reply)
         if self.on_written is not None:
             self.on_written(reply)

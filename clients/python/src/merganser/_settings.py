@@ -68,6 +68,8 @@ class ConnectOptions(TypedDict, total=False):
     """For one attempt, after which the next node is tried. Default: 3 s."""
     attempts_max: int
     """For one request; 1 disables retries. Default: 10."""
+    in_flight_max: int
+    """The most requests in flight. Further ones wait, and their timeout starts afterwards. Default: 256."""
     local_datacenter: str | None
     """The datacenter to which all requests go, wherever the given addresses lie. The client never fails over
     to another one. Default: that of the first node that responds."""
@@ -107,6 +109,9 @@ class Settings:
         self.attempts_max = options.get("attempts_max", 10)
         if not isinstance(self.attempts_max, int) or self.attempts_max < 1:
             raise invalid("attempts_max", "it must be a whole number, at least 1")
+        self.in_flight_max = options.get("in_flight_max", 256)
+        if not isinstance(self.in_flight_max, int) or self.in_flight_max < 1:
+            raise invalid("in_flight_max", "it must be a whole number, at least 1")
         name = self.local_datacenter = options.get("local_datacenter")
         if name is not None and not (isinstance(name, str) and name):
             raise invalid("local_datacenter", "it must be the name of a datacenter, or None")

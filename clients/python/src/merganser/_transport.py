@@ -82,6 +82,9 @@ class Transport:
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
     ) -> Reply:
         stub, headers = self._stubs.get(method) or self._add_stub(method)
+        if timeout <= 0:
+            # gRPC would report this like a reply that did not arrive in time.
+            raise errors.Unavailable(f"{self.address}: no time is left for the request", sent=False)
         try:
             call = stub(request, timeout=timeout, metadata=headers)
             reply: Reply = call if self._blocking else await call

@@ -1,0 +1,70 @@
+// Limits how many requests run at once. docs/decisions/pipelining.md gives the reasons.
+
+import { abortError, onAbort } from "./abort.js";
+import { MerganserError, Unavailable } from "./errors.js";
+import type { Attempt } from "./link.js";
+import { isRetryable } from "./retry.js";
+
+const WAITING_MAX = 100_000;
+
+/** A semaphore whose waiters take their turns in order, and give up only if the queue has stalled. */
+export class Limiter {
+  #free: number;
+  readonly #waiting = new Set<() => void>();
+  /** Kept between turns, because a new iterator would step over all deleted waiters again. */
+  readonly #next = this.#waiting.values();
+  #answeredAt = 0;
+
+  constructor(slots: number) {
+    this.#free = slots;
+  }
+
+  /** Calls `send` in its turn, with a deadline that is later by the time that it has waited. */
+  async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>): Promise<T> {
+    if (this.#free > 0) {
+      this.#free--;
+    } else {
+      const timeoutMs = Math.max(1, Math.ceil(limits.deadline - performance.now()));
+      await this.#wait(timeoutMs, limits.signal);
+      limits = { ...limits, deadline: performance.now() + timeoutMs };
+    }
+    try {
+      const result = await send(limits);
+      this.#answeredAt = performance.now();
+      return result;
+    } catch (error) {
+      if (error instanceof MerganserError && error.problem && !isRetryable(error)) this.#answeredAt = performance.now();
+      throw error;
+    } finally {
+      if (this.#waiting.size > 0) this.#next.next().value?.();
+      else this.#free++;
+    }
+  }
+
+  /** Fails once no earlier request has had a final answer for `timeoutMs`. */
+  #wait(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    if (signal?.aborted) throw abortError(signal);
+    if (this.#waiting.size >= WAITING_MAX) {
+      throw new Unavailable(`not sent, because ${WAITING_MAX} requests are waiting`, false);
+    }
+    return new Promise((resolve, reject) => {
+      const end = (error?: Error): void => {
+        this.#waiting.delete(end);
+        clearTimeout(timer);
+        stopListening?.();
+        if (error) reject(error);
+        else resolve();
+      };
+      const check = (): void => {
+        const leftMs = Math.ceil(this.#answeredAt + timeoutMs - performance.now());
+        if (leftMs > 0) timer = setTimeout(check, leftMs);
+        else end(new Unavailable("not sent, because earlier requests got no answer", false));
+      };
+      let timer = setTimeout(check, timeoutMs);
+      const stopListening = onAbort(signal, () => {
+        end(signal && abortError(signal));
+      });
+      this.#waiting.add(end);
+    });
+  }
+}
