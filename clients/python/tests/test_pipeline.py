@@ -106,6 +106,13 @@ def test_a_refused_stream_fails_no_write(keys, node, done):
     assert len(node.streams) == 1
 
 
+def test_refused_streams_back_off(keys, node, done, monkeypatch):
+    monkeypatch.setattr("merganser._pipeline._BACKOFF_MIN", 600)
+    node.refuses_streams = True
+    assert {done(keys.get("a")).value for _ in range(10)} == {b"unary"}
+    assert len(node.streams) == 1
+
+
 def test_a_broken_stream_makes_a_write_uncertain(keys, done):
     with pytest.raises(merganser.Uncertain):
         done(keys.put("breaks", "v", blind=True))
@@ -162,14 +169,14 @@ def test_a_cancellation_ends_only_its_request(node):
     asyncio.run(main())
 
 
-def test_a_stopping_server_can_still_reply(node):
+def test_goaway_is_a_lost_reply(node):
     with merganser.connect(node.address, pipelined=True, **PATIENT) as db, ThreadPoolExecutor(1) as pool:
-        entry = pool.submit(db.keyspace("k").get, "held")
+        put = pool.submit(db.keyspace("k").put, "unanswered", "v", blind=True)
         node.held.get(timeout=60)
-        stopped = node.server.stop(60)
-        node.release.set()
-        assert entry.result().value == b"stream"
-        assert stopped.wait(60)
+        node.server.stop(600)
+        error = put.exception()
+        assert isinstance(error, merganser.Uncertain)
+        assert "connection" in str(error)
 
 
 def test_closing_interrupts_a_blocking_request(node):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
-import random
 import threading
 from collections.abc import Awaitable, Callable
 from time import monotonic
@@ -19,6 +18,7 @@ from merganser._observed import Observed
 from merganser._retry import (
     Step,
     attempt_limit,
+    jitter,
     may_have_had_effect,
     most_informative,
     next_step,
@@ -38,8 +38,6 @@ _SILENT_AFTER = 0.05
 _RING_SHARE = 0.1
 # One attempt that finds too few primaries may have met a partitioned node. After this many, they are down.
 _CONDITION_ATTEMPTS = 2
-# The global generator would disturb an application that seeds it, and would be the same in forked workers.
-jitter = random.SystemRandom().random
 
 
 class _RequestIds:

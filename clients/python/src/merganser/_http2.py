@@ -1,8 +1,7 @@
-"""The part of HTTP/2 (RFC 9113) that a client needs for streaming gRPC calls, on asyncio.
+"""Streaming gRPC calls on asyncio, over the HTTP/2 of the package `h2`.
 
 Only pipelines use it, because grpcio spends more time on a message of a stream than on a whole unary call.
-It does not decode the headers of a response, so it never learns a call's status. A pipeline needs none: each
-reply carries its own error.
+It ignores a call's status, because each reply of a pipeline carries its own error.
 """
 
 from __future__ import annotations
@@ -11,25 +10,17 @@ import asyncio
 import ssl
 import struct
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Protocol, cast
 
-_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-# The types of frames, their flags, and the ids of settings.
-_DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
-_END_STREAM, _ACK, _END_HEADERS, _PADDED = 1, 1, 4, 8
-_ENABLE_PUSH, _INITIAL_WINDOW_SIZE = 2, 4
-_CANCEL = 8
+from h2 import events
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+from h2.settings import SettingCodes
 
-# The length and type together, the flags, and the stream.
-_FRAME_HEADER = struct.Struct(">IBI")
 # gRPC's prefix of a message: whether it is compressed, and its length.
 _MESSAGE_HEADER = struct.Struct(">BI")
-_SETTING = struct.Struct(">HI")
-_NUMBER = struct.Struct(">I")
-_NUMBER_MASK = (1 << 31) - 1
-
-_FRAME_BYTES_MAX = 16_384
-_DEFAULT_WINDOW = 65_535
 _RECEIVE_WINDOW = 16 << 20
 # Twice the largest reply of a node.
 _MESSAGE_BYTES_MAX = 8 << 20
@@ -39,19 +30,14 @@ class Receiver(Protocol):
     """Gets the events of a call."""
 
     def on_message(self, message: bytes) -> None: ...
-    def on_goaway(self) -> None:
-        """The server is about to close the connection, and may still reply."""
-
     def on_end(self, reason: str) -> None: ...
 
 
 class _Call:
-    def __init__(self, receiver: Receiver, window: int) -> None:
+    def __init__(self, receiver: Receiver) -> None:
         self.receiver = receiver
-        self.window = window
         self.unsent = bytearray()
         self.received = bytearray()
-        self.consumed = 0
 
 
 class Connection(asyncio.Protocol):
@@ -59,28 +45,30 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
         loop = asyncio.get_running_loop()
-        self.takes_calls = True
         self.closed = loop.create_future()
         self._address = address
         self._tls = tls
         self._transport: asyncio.Transport | None = None
         self._calls: dict[int, _Call] = {}
-        self._next_id = 1
-        self._window = self._initial_window = _DEFAULT_WINDOW
-        self._consumed = 0
-        self._input = bytearray()
-        self._output = bytearray(_PREFACE)
-        settings = _SETTING.pack(_ENABLE_PUSH, 0) + _SETTING.pack(_INITIAL_WINDOW_SIZE, _RECEIVE_WINDOW)
-        self._add_frame(_SETTINGS, 0, 0, settings)
-        self._add_frame(_WINDOW_UPDATE, 0, 0, _NUMBER.pack(_RECEIVE_WINDOW - _DEFAULT_WINDOW))
+        self._is_receiving = False
+        self._h2 = H2Connection()
+        self._h2.initiate_connection()
+        self._h2.update_settings(
+            {SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: _RECEIVE_WINDOW}
+        )
+        self._h2.increment_flow_control_window(_RECEIVE_WINDOW)
         self._connecting = loop.create_task(self._connect())
+
+    @property
+    def takes_calls(self) -> bool:
+        has_ids = self._h2.highest_outbound_stream_id < self._h2.HIGHEST_ALLOWED_STREAM_ID
+        has_room = len(self._calls) < self._h2.remote_settings.max_concurrent_streams
+        return has_ids and has_room and not self.closed.done()
 
     def begin(self, path: str, headers: Iterable[tuple[str, str]], receiver: Receiver) -> int:
         """Begins a call, and returns its id."""
-        call_id, self._next_id = self._next_id, self._next_id + 2
-        if self._next_id > _NUMBER_MASK:
-            self.takes_calls = False
-        self._calls[call_id] = _Call(receiver, self._initial_window)
+        call_id = self._h2.get_next_available_stream_id()
+        self._calls[call_id] = _Call(receiver)
         fields = [
             (":method", "POST"),
             (":scheme", "http" if self._tls is None else "https"),
@@ -90,7 +78,7 @@ class Connection(asyncio.Protocol):
             ("te", "trailers"),
             *headers,
         ]
-        self._add_frame(_HEADERS, _END_HEADERS, call_id, _header_block(fields))
+        self._h2.send_headers(call_id, fields)
         return call_id
 
     def send(self, call_id: int, messages: Iterable[bytes]) -> None:
@@ -104,7 +92,8 @@ class Connection(asyncio.Protocol):
     def end(self, call_id: int, reason: str) -> None:
         """Cancels a call, unless it has ended already."""
         if call_id in self._calls:
-            self._add_frame(_RST_STREAM, 0, call_id, _NUMBER.pack(_CANCEL))
+            with suppress(ProtocolError):  # The server may have closed it in the same packet.
+                self._h2.reset_stream(call_id, ErrorCodes.CANCEL)
             self._remove(call_id, reason)
             self._flush()
 
@@ -113,7 +102,6 @@ class Connection(asyncio.Protocol):
         if self.closed.done():
             return
         self.closed.set_result(None)
-        self.takes_calls = False
         self._connecting.cancel()
         if self._transport is not None:
             self._transport.abort()
@@ -133,22 +121,15 @@ class Connection(asyncio.Protocol):
         self.close(f"the connection was lost: {error}" if error else "the connection was closed")
 
     def data_received(self, data: bytes) -> None:
-        self._input += data
-        while len(self._input) >= _FRAME_HEADER.size and not self.closed.done():
-            length_and_type, flags, call_id = _FRAME_HEADER.unpack_from(self._input)
-            length, kind = divmod(length_and_type, 256)
-            end = _FRAME_HEADER.size + length
-            if length > _FRAME_BYTES_MAX:
-                self.close("the server does not speak HTTP/2")
-            elif len(self._input) < end:
-                break
-            else:
-                payload = self._input[_FRAME_HEADER.size : end]
-                del self._input[:end]
-                try:
-                    self._on_frame(kind, flags, call_id & _NUMBER_MASK, payload)
-                except (struct.error, IndexError):
-                    self.close("the server sent a malformed HTTP/2 frame")
+        # `h2` is ahead of its events, so nothing is sent until all of them are handled.
+        self._is_receiving = True
+        try:
+            for event in self._h2.receive_data(data):
+                self._on_event(event)
+        except ProtocolError as error:
+            self.close(f"the HTTP/2 connection ended: {error}")
+        finally:
+            self._is_receiving = False
         self._flush()
 
     async def _connect(self) -> None:
@@ -160,37 +141,19 @@ class Connection(asyncio.Protocol):
         except (OSError, ValueError, RuntimeError) as error:
             self.close(f"cannot connect: {error}")
 
-    def _on_frame(self, kind: int, flags: int, call_id: int, payload: bytearray) -> None:
-        call = self._calls.get(call_id)
-        if kind == _DATA:
-            self._consumed = self._replenish(0, self._consumed + len(payload))
-            if call is not None:
-                call.consumed = self._replenish(call_id, call.consumed + len(payload))
-                call.received += payload[1 : len(payload) - payload[0]] if flags & _PADDED else payload
-                self._deliver(call_id, call)
-        elif kind == _WINDOW_UPDATE:
-            increment = _NUMBER.unpack(payload)[0] & _NUMBER_MASK
-            if call_id == 0:
-                self._window += increment
-            elif call is not None:
-                call.window += increment
-        elif kind == _SETTINGS and not flags & _ACK:
-            for setting, value in _SETTING.iter_unpack(payload):
-                if setting == _INITIAL_WINDOW_SIZE:
-                    for each in self._calls.values():
-                        each.window += value - self._initial_window
-                    self._initial_window = value
-            self._add_frame(_SETTINGS, _ACK, 0, b"")
-        elif kind == _PING and not flags & _ACK:
-            self._add_frame(_PING, _ACK, 0, payload)
-        elif kind == _GOAWAY:
-            self.takes_calls = False
-            for each in list(self._calls.values()):
-                each.receiver.on_goaway()
-        elif kind == _RST_STREAM:
-            self._remove(call_id, "the stream was reset")
-        if kind in (_DATA, _HEADERS) and flags & _END_STREAM:
-            self.end(call_id, "the stream was closed")
+    def _on_event(self, event: events.Event) -> None:
+        if isinstance(event, events.DataReceived):
+            self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            if (call := self._calls.get(event.stream_id)) is not None:
+                call.received += event.data
+                self._deliver(event.stream_id, call)
+        elif isinstance(event, events.StreamEnded):
+            self.end(event.stream_id, "the stream was closed")
+        elif isinstance(event, events.StreamReset):
+            self._remove(event.stream_id, "the stream was reset")
+        elif isinstance(event, events.ConnectionTerminated):
+            # `h2` accepts no frame after GOAWAY, so the outstanding replies are lost.
+            self.close("the server is closing the connection")
 
     def _deliver(self, call_id: int, call: _Call) -> None:
         received = call.received
@@ -206,13 +169,6 @@ class Connection(asyncio.Protocol):
                 del received[:end]
                 call.receiver.on_message(message)
 
-    def _replenish(self, call_id: int, consumed: int) -> int:
-        """Restores a receive window once half of it is consumed. Returns what is still consumed."""
-        if consumed < _RECEIVE_WINDOW // 2:
-            return consumed
-        self._add_frame(_WINDOW_UPDATE, 0, call_id, _NUMBER.pack(consumed))
-        return 0
-
     def _remove(self, call_id: int, reason: str) -> None:
         call = self._calls.pop(call_id, None)
         if call is not None:
@@ -220,39 +176,13 @@ class Connection(asyncio.Protocol):
             if not self._calls:
                 self.close(reason)
 
-    def _add_frame(self, kind: int, flags: int, call_id: int, payload: bytes | bytearray) -> None:
-        self._output += _FRAME_HEADER.pack(len(payload) << 8 | kind, flags, call_id)
-        self._output += payload
-
     def _flush(self) -> None:
+        if self._transport is None or self._is_receiving:
+            return
         for call_id, call in self._calls.items():
-            while (size := min(len(call.unsent), call.window, self._window, _FRAME_BYTES_MAX)) > 0:
-                self._add_frame(_DATA, 0, call_id, call.unsent[:size])
+            while call.unsent and (window := self._h2.local_flow_control_window(call_id)) > 0:
+                size = min(window, self._h2.max_outbound_frame_size)
+                self._h2.send_data(call_id, bytes(call.unsent[:size]))
                 del call.unsent[:size]
-                call.window -= size
-                self._window -= size
-        if self._output and self._transport is not None:
-            output, self._output = self._output, bytearray()
+        if output := self._h2.data_to_send():
             self._transport.write(output)
-
-
-def _header_block(fields: Iterable[tuple[str, str]]) -> bytearray:
-    """Encodes headers in HPACK (RFC 7541) without compression."""
-    block = bytearray(b"\x20")  # The dynamic table has size 0, which suits every server.
-    for field in fields:
-        block.append(0x10)  # A literal name and value follow, which no proxy may index.
-        for text in field:
-            encoded = text.encode()
-            block += _hpack_length(len(encoded)) + encoded
-    return block
-
-
-def _hpack_length(length: int) -> bytearray:
-    if length < 127:
-        return bytearray([length])
-    encoded, rest = bytearray([127]), length - 127
-    while rest >= 128:
-        encoded.append(rest % 128 + 128)
-        rest //= 128
-    encoded.append(rest)
-    return encoded

@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 from merganser import errors
 from merganser._decode import from_problem, protocol_error
 from merganser._http2 import Connection
+from merganser._retry import jitter
 from merganser._settings import Settings
 from merganser._stream import Request, Result, Stream
 from merganser.v1.kv_pb2 import PipelineRequest
@@ -31,6 +32,9 @@ _MESSAGE_BYTES_MAX = 32 << 10
 _LARGE_REPLIES_FOR = 1
 # How many seconds writes use unary calls after a stream has turned out to lead to another node.
 _OTHER_NODE_FOR = 60
+# The seconds between streams that fail to open. They double, because each failure costs a connection.
+_BACKOFF_MIN = 0.1
+_BACKOFF_MAX = 10
 
 # The event loop of all blocking clients, by process id. A forked child must not close its parent's.
 _background_loops: dict[int, asyncio.AbstractEventLoop] = {}
@@ -63,6 +67,8 @@ class Pipeline:
         self._current: Stream | None = None
         self._opening: Stream | None = None
         self._closed = False
+        self._backoff = _BACKOFF_MIN
+        self._reopen_at = 0.0
 
     async def call(
         self, fields: Fields, request: Message, limit: float, unary: Callable[[float], Awaitable[Reply]]
@@ -157,7 +163,7 @@ class Pipeline:
         usage = 1 if self._current is None else self._current.usage(size)
         if self._current is not None and usage > 1:
             self._current.retire()
-        if usage > 0.5 and self._opening is None:
+        if usage > 0.5 and self._opening is None and monotonic() >= self._reopen_at:
             self._opening = self._open()
         if self._current is not None:
             self._current.add(request)
@@ -181,6 +187,11 @@ class Pipeline:
             # The old stream also goes if the new one has failed, or else each request would open another.
             old, self._opening = self._current, None
             self._current = None if stream.is_retired else stream
+            if stream.is_retired:
+                self._reopen_at = monotonic() + self._backoff * (1 + jitter()) / 2
+                self._backoff = min(2 * self._backoff, _BACKOFF_MAX)
+            else:
+                self._backoff = _BACKOFF_MIN
             if old is not None:
                 old.retire()
 

@@ -11,9 +11,8 @@ from collections.abc import Callable
 from typing import Generic
 
 from merganser import errors
-from merganser._cluster import jitter
 from merganser._node import Node, timeout_ms
-from merganser._retry import is_retryable
+from merganser._retry import is_retryable, jitter
 from merganser._scope import Scope
 from merganser._transport import Method, Reply
 from merganser.v1 import kv_pb2 as kv

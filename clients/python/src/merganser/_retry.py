@@ -6,6 +6,7 @@ The shared tables in `clients/conformance` define these rules.
 from __future__ import annotations
 
 import math
+import random
 from typing import NamedTuple
 
 from merganser import errors
@@ -22,6 +23,10 @@ _SLOW_ATTEMPT_MIN = 1.0
 # Conditions of one node that will not pass within a request's timeout. Each node is tried once.
 _LOCAL = (errors.DiskFull, errors.ClockSkew, errors.Stale, errors.UnknownSeal)
 _TRANSIENT = (errors.Unavailable, errors.Late, errors.NotServing)
+
+
+# The global generator would disturb an application that seeds it, and would be the same in forked workers.
+jitter = random.SystemRandom().random
 
 
 class Step(NamedTuple):

@@ -111,9 +111,6 @@ class Stream:
             self._finish(request, None)
         self.retire()
 
-    def on_goaway(self) -> None:
-        self.drain()
-
     def on_message(self, message: bytes) -> None:
         try:
             reply = PipelineReply.FromString(message)

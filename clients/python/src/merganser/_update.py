@@ -8,10 +8,10 @@ from time import monotonic, time
 from typing import Any, TypeAlias, TypeVar
 
 from merganser import errors
-from merganser._cluster import jitter
 from merganser._data import Data, KeyParts
 from merganser._decode import invalid
 from merganser._entry import Entry
+from merganser._retry import jitter
 from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
