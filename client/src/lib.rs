@@ -36,7 +36,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `readiness`, `backups`, `plugin_files`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `ensure`, `readiness`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `limiter`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `stream`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
@@ -55,6 +55,7 @@ mod client;
 mod conflicts;
 mod context;
 mod document;
+mod ensure;
 mod entry;
 mod error;
 mod feed;
@@ -100,6 +101,7 @@ pub use client::Client;
 pub use conflicts::Conflicts;
 pub use context::Context;
 pub use document::Document;
+pub use ensure::check_settings;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
 pub use feed::{Feed, FeedEvent};

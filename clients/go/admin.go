@@ -49,15 +49,20 @@ func (c *Client) waitUntilPrepared(ctx context.Context, keyspace *pb.Keyspace) *
 		if err != nil || !slices.ContainsFunc(topology.GetNodes(), isCompiling) || !sleep(ctx, preparedPollInterval) {
 			break
 		}
-		reply, err := administer(ctx, c, reading, func(a attempt) (*pb.KeyspaceReply, *Error) {
-			return unary(a, pb.NewKeyspacesClient(a.node.conn).Get, &pb.GetKeyspaceRequest{Name: keyspace.GetName()})
-		})
+		latest, err := c.describeKeyspace(ctx, keyspace.GetName())
 		if err != nil {
 			break
 		}
-		keyspace = reply.GetKeyspace()
+		keyspace = latest
 	}
 	return keyspace
+}
+
+func (c *Client) describeKeyspace(ctx context.Context, name string) (*pb.Keyspace, error) {
+	reply, err := administer(ctx, c, reading, func(a attempt) (*pb.KeyspaceReply, *Error) {
+		return unary(a, pb.NewKeyspacesClient(a.node.conn).Get, &pb.GetKeyspaceRequest{Name: name})
+	})
+	return reply.GetKeyspace(), err
 }
 
 // ConfigureKeyspace changes the settings that are not zero, and returns those named in reset, such as "ttl_ms",

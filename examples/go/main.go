@@ -27,8 +27,8 @@ func run(ctx context.Context) error {
 	}
 	defer db.Close()
 	for name, policy := range map[string]string{"carts": "siblings", "hits": "lattice:pn-counter"} {
-		_, err := db.CreateKeyspace(ctx, name, &merganser.KeyspaceSettings{Policy: policy})
-		if err != nil && !errors.Is(err, merganser.ErrAlreadyExists) {
+		_, err := db.EnsureKeyspace(ctx, name, &merganser.KeyspaceSettings{Policy: policy})
+		if err != nil {
 			return err
 		}
 	}

@@ -20,13 +20,10 @@ pub mod siblings;
 use merganser_client::{Admin, Error, proto::KeyspaceSettings};
 use std::time::{Duration, Instant};
 
-/// Creates a keyspace unless it already exists.
+/// Creates a keyspace unless it already exists with this policy.
 pub async fn ensure_keyspace(admin: &Admin, name: &str, policy: &str) -> Result<(), Error> {
     let settings = KeyspaceSettings { policy: policy.into(), ..Default::default() };
-    match admin.create_keyspace(name, settings).await {
-        Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
+    admin.ensure_keyspace(name, settings).await.map(drop)
 }
 
 /// Waits until every node has compiled the keyspace's plugin. A request that needs it earlier may fail as unresolved.

@@ -74,6 +74,14 @@ impl RustDriver {
                 let copies = copies.iter().map(|it| json!({"datacenter": it.datacenter, "n": it.n}));
                 json!({"copies": Value::from_iter(copies), "waiting": waiting})
             }
+            "ensure_keyspace" => {
+                let (policy, ttl_ms) = (text(&command["policy"]).into(), command["ttl_ms"].as_u64());
+                done(
+                    admin()
+                        .ensure_keyspace(name, KeyspaceSettings { policy, ttl_ms, ..Default::default() })
+                        .await?,
+                )
+            }
             "configure_keyspace" => {
                 let siblings_max = command["siblings_max"].as_u64().unwrap() as u32;
                 let settings = KeyspaceSettings { siblings_max, ..Default::default() };

@@ -20,7 +20,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use merganser_client::proto::{
     Compaction, DeleteSemantics, Durability, KeyspaceSettings, Merge, OnUnvalidated, Quorums,
 };
-use merganser_client::{Error, KeyspaceUpdate};
+use merganser_client::{Error, KeyspaceUpdate, check_settings};
 use std::path::PathBuf;
 use views::{keyspace_json, list, list_dropped, print_keyspace};
 
@@ -35,9 +35,12 @@ enum Action {
     /// Create a keyspace, and wait up to --timeout for the reachable nodes to compile its plugin.
     Create {
         name: String,
-        /// If the keyspace already exists, leave its settings as they are and succeed.
+        /// If the keyspace already exists, leave its settings as they are and succeed, with a warning if a given one differs.
         #[arg(long)]
         if_absent: bool,
+        /// With --if-absent, fail if a given setting differs.
+        #[arg(long, requires = "if_absent")]
+        must_match: bool,
         #[command(flatten)]
         settings: Settings,
     },
@@ -243,15 +246,12 @@ enum Stored {
 }
 
 impl Settings {
-    fn into_wire(self, new: bool, output: Output) -> Result<KeyspaceSettings> {
+    fn into_wire(self, output: Output) -> Result<KeyspaceSettings> {
         let plugin_config = match &self.plugin_config {
             Some(path) => crate::plugin::read_input(path, output)?,
             None => Vec::new(),
         };
-        let policy = match self.policy {
-            None if new => "siblings".into(),
-            policy => policy.unwrap_or_default(),
-        };
+        let policy = self.policy.unwrap_or_default();
         let delete_semantics = match self.delete {
             None | Some(Winner::Update) => DeleteSemantics::UpdateWins,
             Some(Winner::Delete) => DeleteSemantics::DeleteWins,
@@ -349,12 +349,26 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         _ => (admin, Vec::new()),
     };
     let keyspace = match args.action {
-        Action::Create { name, if_absent, settings } => {
-            let create = admin.create_keyspace(&name, settings.into_wire(true, output)?);
+        Action::Create { name, if_absent, must_match, settings } => {
+            let zeroed = settings.resets(&[]);
+            let wanted = settings.into_wire(output)?;
+            let mut settings = wanted.clone();
+            if settings.policy.is_empty() {
+                settings.policy = "siblings".into();
+            }
+            let create = admin.create_keyspace(&name, settings);
             match compiling::after(create, &admin, global, output).await {
                 Err(Error::AlreadyExists { .. }) if if_absent => {
+                    let existing = admin.keyspace(&name).await?;
+                    match check_settings(&existing, &wanted, &zeroed) {
+                        Ok(()) => {}
+                        Err(Error::AlreadyExists { what }) if !must_match => {
+                            output.warn(format!("warning: {what}"))
+                        }
+                        Err(error) => return Err(error.into()),
+                    }
                     output.note(format!("{name} already exists, and keeps its settings"));
-                    let existing = compiling::after(admin.keyspace(&name), &admin, global, output).await?;
+                    let existing = compiling::after(async { Ok(existing) }, &admin, global, output).await?;
                     return print_keyspace(&existing, output);
                 }
                 created => {
@@ -366,7 +380,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         }
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
             let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
-            let settings = settings.into_wire(false, output)?;
+            let settings = settings.into_wire(output)?;
             let names_policy = !settings.policy.is_empty();
             let starts_merging = settings.merge() == Merge::Write;
             // In a request an empty configuration means "unchanged".

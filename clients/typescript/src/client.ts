@@ -4,6 +4,7 @@ import { wait } from "./abort.js";
 import { CHANGE_TIMEOUT_MS, Cluster } from "./cluster.js";
 import { readTls, readToken } from "./credentials.js";
 import { Nodes } from "./datacenter.js";
+import { differences } from "./differences.js";
 import { AlreadyExists, InvalidArgument, MerganserError } from "./errors.js";
 import { ClusterService } from "./generated/merganser/v1/cluster.js";
 import { KeyspacesService, UpdateKeyspaceRequest } from "./generated/merganser/v1/keyspaces.js";
@@ -30,8 +31,10 @@ interface PolicyOptions extends CallOptions {
 }
 
 export interface CreateKeyspaceOptions extends PolicyOptions {
-  /** Returns an existing keyspace of this name, whatever its settings, instead of failing. */
+  /** Returns an existing keyspace of this name instead of failing, with a warning if a given setting differs. */
   ifAbsent?: boolean;
+  /** With `ifAbsent`, fails with `AlreadyExists` if a given setting differs. */
+  mustMatch?: boolean;
 }
 
 export interface ConfigureKeyspaceOptions extends PolicyOptions {
@@ -118,6 +121,12 @@ export class Client {
     } catch (error) {
       if (!options.ifAbsent || !(error instanceof AlreadyExists)) throw error;
       keyspace = await this.describeKeyspace(name, options);
+      const different = differences(settings, keyspace);
+      if (different.length > 0) {
+        const message = `keyspace ${name} already exists with other settings: ${different.join(", ")}`;
+        if (options.mustMatch) throw new AlreadyExists(message);
+        process.emitWarning(message, "MerganserWarning");
+      }
     }
     return this.#waitUntilPrepared(keyspace, options);
   }

@@ -8,6 +8,7 @@ mod atomic;
 mod documents;
 mod entries;
 mod feed;
+mod keyspaces;
 mod ranges;
 mod replicated_types;
 mod retries;
@@ -82,6 +83,7 @@ pub(crate) const TABLE: &[Row] = table! {
     retries::repeated_condition => REGISTERS,
     retries::repeated_delete => &[Lww, Atomic],
     retries::repeated_operation => &[Lattice],
+    keyspaces::settings_must_match => &[Siblings, Resolver],
     ranges::bounds => &[Lww, Atomic],
     ranges::large_siblings => &[Siblings],
     ranges::watch_backlog => &[Lww, Lattice, Atomic],

@@ -88,6 +88,7 @@ impl Cli {
         let verb = match op {
             "changes" => return self.changes(command).await,
             "set_change_feed" => return self.set_change_feed(command).await,
+            "ensure_keyspace" => return self.ensure_keyspace(command).await,
             "delete" => "del",
             "merge_patch" => "patch",
             _ => op,
@@ -141,12 +142,17 @@ impl Cli {
         Ok(json!({"ok": result}))
     }
 
+    async fn ensure_keyspace(&self, command: &Value) -> Result<Value> {
+        let mut program = self.program();
+        program.args(["keyspace", "create", text(&command["name"]), "--if-absent", "--must-match"]);
+        let ttl = if command["ttl_ms"] == 0 { "never".into() } else { format!("{}ms", command["ttl_ms"]) };
+        administer(program.args(["--policy", text(&command["policy"]), "--ttl", &ttl])).await
+    }
+
     async fn set_change_feed(&self, command: &Value) -> Result<Value> {
         let mut program = self.program();
         program.args(["keyspace", "set", text(&command["name"]), "--change-feed"]);
-        let output = program.arg(format!("{}ms", command["change_feed_ms"])).output().await?;
-        let printed: Value = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
-        Ok(if printed["error"].is_object() { failure(&printed) } else { json!({"ok": printed}) })
+        administer(program.arg(format!("{}ms", command["change_feed_ms"]))).await
     }
 
     /// Prints the change feed until it has caught up. Each checkpoint gets the last cursor, from the file.
@@ -205,6 +211,12 @@ impl Cli {
         ensure!(output.status.code() == Some(USAGE), "the watch ended: {output:?}");
         Ok(json!({"error": "usage"}))
     }
+}
+
+async fn administer(program: &mut Command) -> Result<Value> {
+    let output = program.output().await?;
+    let printed: Value = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+    Ok(if printed["error"].is_object() { failure(&printed) } else { json!({"ok": printed}) })
 }
 
 fn bytes(printed: &Value) -> Value {

@@ -129,6 +129,8 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		out["waiting"] = len(keyspace.GetPrepared().GetWaiting())
 		out["copies"] = append([]*merganser.Copies{}, keyspace.GetSettings().GetCopies()...)
 		return err
+	case "ensure_keyspace":
+		_, err = d.client.EnsureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{Policy: c.Policy, TtlMs: new(uint64(*c.TTLMs))})
 	case "configure_keyspace":
 		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{SiblingsMax: c.SiblingsMax})
 		out["siblings_max"] = keyspace.GetSettings().GetSiblingsMax()

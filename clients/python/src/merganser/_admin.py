@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -14,6 +15,7 @@ from merganser import errors
 from merganser._cluster import Cluster
 from merganser._data import Data, to_bytes
 from merganser._decode import invalid, too_large
+from merganser._differences import differences
 from merganser._modes import Handle, Mode, operation
 from merganser._settings import Duration, FilePath, check_names, milliseconds, read_file
 from merganser._transport import Method, Reply
@@ -91,10 +93,13 @@ class Admin(Handle[Mode]):
         name: str,
         *,
         exist_ok: bool = False,
+        must_match: bool = False,
         allow_unlawful_plugin: bool = False,
         **settings: Unpack[KeyspaceSettings],
     ) -> ks.Keyspace:
-        """Creates a keyspace. With `exist_ok`, an existing one is returned, whatever its settings.
+        """Creates a keyspace. With `exist_ok`, an existing one is returned.
+
+        If that differs in a given setting, a warning is logged. With `must_match`, `AlreadyExists` is raised.
 
         It waits until the reachable nodes of the client's datacenter have compiled the plugin, because puts
         are neither validated nor merged before that. After a timeout, `prepared` lists those that have not.
@@ -108,6 +113,12 @@ class Admin(Handle[Mode]):
             if not exist_ok:
                 raise
             keyspace = (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
+            fields = [f"{field}_ms" if field in _DURATIONS else field for field in settings]
+            if different := differences(request.settings, fields, keyspace):
+                message = f"keyspace {name} already exists with other settings: {', '.join(different)}"
+                if must_match:
+                    raise errors.AlreadyExists(message) from None
+                logging.getLogger("merganser").warning(message)
         return await self._wait_until_prepared(keyspace)
 
     @operation
