@@ -34,6 +34,8 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
     /// The caller's span; see [`Client::within_trace`].
     trace: Option<Arc<str>>,
+    /// See [`Client::urgent`].
+    urgent_attempt: Option<Duration>,
 }
 
 /// The timeouts of a request.
@@ -110,7 +112,12 @@ pub(crate) enum RetryMode {
 
 impl Client {
     pub(crate) fn new(shared: Arc<Shared>) -> Client {
-        Client { shared, trace: None }
+        Client { shared, trace: None, urgent_attempt: None }
+    }
+
+    /// Returns a client whose requests skip the queue, and make any number of attempts of at most this length.
+    pub(crate) fn urgent(&self, attempt: Duration) -> Client {
+        Client { urgent_attempt: Some(attempt), ..self.clone() }
     }
 
     /// Returns a client whose requests the nodes record as part of the caller's trace. `traceparent`
@@ -162,7 +169,8 @@ impl Client {
         request: &Request,
         sending: Sending,
     ) -> Result<(Outcome, u32), Error> {
-        if let Some(_permits) = self.shared.limiter.try_inline() {
+        let permits = self.shared.limiter.try_inline();
+        if permits.is_some() || self.urgent_attempt.is_some() {
             return self.send(target, timeout, request, sending).await;
         }
         let (client, request) = (self.clone(), request.clone());
@@ -285,14 +293,18 @@ impl Client {
     pub(crate) async fn call_in_turn<T, F>(
         &self,
         candidates: &[Arc<str>],
-        times: Timeouts,
+        mut times: Timeouts,
         repeat: RetryMode,
         attempt: impl Fn(Arc<Link>, Duration) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let settings = &self.shared.settings;
+        let mut policy = self.shared.settings.retry_policy;
+        if let Some(attempt) = self.urgent_attempt {
+            times.attempt = times.attempt.min(attempt);
+            policy.attempts_max = u32::MAX;
+        }
         let deadline = Instant::now() + times.total;
         let hedged = times.hedged && repeat == RetryMode::Read && candidates.len() > 1;
         let mut fate = WriteAttempts::default();
@@ -331,7 +343,7 @@ impl Client {
                     next = NextAttempt::None;
                     if alone {
                         silent = Some(candidate);
-                        if hedged && self.shared.hedge.delay() < limit && attempts < settings.retry_policy.attempts_max {
+                        if hedged && self.shared.hedge.delay() < limit && attempts < policy.attempts_max {
                             next = NextAttempt::Hedge { candidate, since: began };
                         }
                     }
@@ -376,7 +388,7 @@ impl Client {
                 // Another attempt would hit the deadline, and turn a definite failure into an uncertain one.
                 RetryMode::IfNoEffect if state.remaining < 2 * began.elapsed() => Step::GiveUp,
                 RetryMode::IfNoEffect if may_have_had_effect(&error) => Step::GiveUp,
-                _ => retry::next(&settings.retry_policy, state, &error, jitter),
+                _ => retry::next(&policy, state, &error, jitter),
             };
             match step {
                 // The other attempt may still succeed, unless this error is permanent.

@@ -36,7 +36,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `update`, `document`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `ensure`, `readiness`, `backups`, `plugin_files`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `document`, `lease`, `batch`, `scan`, `watch`, `feed`, `polling`, `conflicts`, `outcome`, `admin`, `ensure`, `readiness`, `backups`, `plugin_files`, `operations` |
 //! | Request loop | `client`, `limiter`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `stream`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `seeds`, `retry`, `hedge`, `limits` |
@@ -63,6 +63,7 @@ mod grpc_only;
 mod hedge;
 mod keyspace;
 mod keyspace_ref;
+mod lease;
 mod level;
 mod limiter;
 mod limits;
@@ -106,6 +107,7 @@ pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::Error;
 pub use feed::{Feed, FeedEvent};
 pub use keyspace::{Keyspace, Patch, Queried, QueryResult};
+pub use lease::Lease;
 pub use level::{Level, Quorum, Strictness};
 pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use merganser_primitives::id::{ActorId, Dot, RequestId};

@@ -41,6 +41,9 @@ type Keyspace struct {
 	mayDropCondition   bool  // whether a put goes on without its condition when R primaries cannot check it
 	requireReadQuorum  bool
 	observed           *[]*pb.Dot // a pointer, so that handles stay comparable
+
+	// If this is set, a request skips the queue, and makes any number of attempts of at most this length.
+	urgentAttempt time.Duration
 }
 
 // Keyspace returns a handle. Whether the keyspace exists is not checked until the first request.

@@ -31,6 +31,7 @@ type request struct {
 	node           int // the index of the node of the current attempt
 	attempts       int
 	effect         writeEffect
+	isUrgent       bool // only the deadline limits the number of attempts
 	isSlow         bool // the next attempt may take all the remaining time
 }
 
@@ -56,12 +57,17 @@ func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request
 
 // run sends a request for one key in its turn. effect is what earlier calls may have done with the same write.
 func (k *Keyspace) run(ctx context.Context, mode mode, key string, effect writeEffect, send func(attempt) *Error) (err *Error) {
-	if err := k.client.limiter.enter(ctx, k.client.timeout); err != nil {
-		return effect.outcome(err)
+	if k.urgentAttempt == 0 {
+		if err := k.client.limiter.enter(ctx, k.client.timeout); err != nil {
+			return effect.outcome(err)
+		}
+		defer func() { k.client.limiter.leave(err.orNil()) }()
 	}
-	defer func() { k.client.limiter.leave(err.orNil()) }()
 	r := k.newRequest(ctx, mode, key)
 	r.effect = effect
+	if k.urgentAttempt > 0 {
+		r.isUrgent, r.attemptTimeout = true, min(r.attemptTimeout, k.urgentAttempt)
+	}
 	return r.run(ctx, send)
 }
 
@@ -108,6 +114,9 @@ func (r *request) retry(ctx context.Context, err *Error, send func(attempt) *Err
 			tooFew = err
 		}
 		state := retryState{r.attempts, r.client.maxAttempts, r.node, len(r.nodes), time.Until(r.deadline)}
+		if r.isUrgent {
+			state.maxAttempts = math.MaxInt
+		}
 		node, after, again := state.next(err, rand.Float64())
 		if r.client.closed.Load() || r.mode == changing && err.unknownEffect {
 			again = false

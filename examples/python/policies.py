@@ -31,13 +31,9 @@ def take_one(item: str) -> bool:
             continue  # Another buyer was faster.
 
 
-def acquire(job: str, worker: str) -> merganser.Entry | None:
-    lease = db.keyspace("leases").get(job)
-    if lease.found:
-        return None
+def acquire(job: str, worker: str) -> merganser.Lease | None:
     try:
-        lease.put(worker, if_unchanged=True)
-        return lease  # lease.revision is the fencing token.
+        return db.keyspace("leases").acquire_lease(job, worker, ttl=30, wait=0)
     except merganser.Changed:
         return None
 
@@ -82,12 +78,13 @@ with db:
     print("stock:", take_one(key), take_one(key))
 
     first, second = acquire(key, "ada"), acquire(key, "bob")
-    assert first and first.revision
-    token = first.revision
-    first.delete()
+    assert first
+    token = first.token
+    first.release()
     third = acquire(key, "bob")
-    assert third and third.revision
-    print("lease:", bool(token), second is not None, third.revision > token)
+    assert third
+    print("lease:", bool(token), second is not None, third.token > token)
+    third.release()
 
     set_quantity(key, "milk", 1)
     set_quantity(key, "tea", 2)

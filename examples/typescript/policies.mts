@@ -2,7 +2,7 @@
 
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
-import { Changed, connect, type Entry } from "merganser";
+import { Changed, connect, type Lease } from "merganser";
 
 const nodes = process.env.MERGANSER_NODE ?? "localhost:7401";
 const db = await connect(nodes, { tls: process.env.MERGANSER_TLS ?? "merganser-data/client" });
@@ -32,12 +32,9 @@ async function takeOne(item: string): Promise<boolean> {
   }
 }
 
-async function acquire(job: string, worker: string): Promise<Entry | undefined> {
-  const lease = await db.keyspace("leases").get(job);
-  if (lease.value) return undefined;
+async function acquire(job: string, worker: string): Promise<Lease | undefined> {
   try {
-    await lease.putIfUnchanged(worker);
-    return lease; // lease.revision is the fencing token.
+    return await db.keyspace("leases").acquireLease(job, worker, { ttlMs: 30_000, waitMs: 0 });
   } catch (error) {
     if (!(error instanceof Changed)) throw error;
     return undefined;
@@ -84,11 +81,12 @@ await db.keyspace("stock").put(key, "1", { ifAbsent: true });
 console.log("stock:", await takeOne(key), await takeOne(key));
 
 const [first, second] = [await acquire(key, "ada"), await acquire(key, "bob")];
-const token = first?.revision;
-await first?.delete();
+const token = first?.token;
+await first?.release();
 const third = await acquire(key, "bob");
-assert(token && third?.revision);
-console.log("lease:", Boolean(token), Boolean(second), third.revision > token);
+assert(token && third);
+console.log("lease:", Boolean(token), Boolean(second), third.token > token);
+await third.release();
 
 await setQuantity(key, "milk", 1);
 await setQuantity(key, "tea", 2);

@@ -7,8 +7,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use merganser_client::{
-    Client, Conflicts, Context, Entry, Error, FeedEvent, Keyspace, Patch, RequestId, State, Tls, Token,
-    Uncertain, WatchEvent, Write, Written, key_parts,
+    Client, Conflicts, Context, Entry, Error, FeedEvent, Keyspace, Lease, Patch, RequestId, State, Tls,
+    Token, Uncertain, WatchEvent, Write, Written, key_parts,
     proto::{self, KeyspaceSettings, dry_run_request::Candidate, resolve_request::Choice},
 };
 use serde_json::{Value, json};
@@ -23,6 +23,7 @@ pub(crate) struct RustDriver {
     client: Option<Client>,
     sessions: HashMap<String, Keyspace>,
     entry: Option<Entry>,
+    lease: Option<Lease>,
     uncertain: Option<Box<Uncertain>>,
     watch: Option<BoxStream<'static, Result<WatchEvent, Error>>>,
     idle: JoinSet<usize>,
@@ -184,6 +185,26 @@ impl RustDriver {
                     watch = watch.query(decode(path));
                 }
                 done(self.watch.replace(watch.resume(bytes("cursor")).events().boxed()))
+            }
+            ("acquire_lease", _) => {
+                let ttl = Duration::from_millis(command["ttl_ms"].as_u64().unwrap());
+                let lease = if command["wait"] == true {
+                    keys.acquire_lease(key, value, ttl).await?
+                } else {
+                    keys.try_acquire_lease(key, value, ttl).await?
+                };
+                json!({"token": self.lease.insert(lease).token().to_string()})
+            }
+            ("lease_held", _) => {
+                let lease = self.lease.as_ref().unwrap();
+                if command["wait"] == true {
+                    lease.ended().await;
+                }
+                json!({"held": lease.is_held()})
+            }
+            ("release_lease", _) => {
+                self.lease.take().unwrap().release().await;
+                json!({})
             }
             ("idle_watches", _) => {
                 for _ in 0..command["count"].as_u64().unwrap() {

@@ -142,6 +142,7 @@ class Driver:
         self.use_asyncio = use_asyncio
         self.db: Any = None
         self.entry: Any = None
+        self.lease: Any = None
         self.watch: Any = None
         self.idle: list[Any] = []
         self.uncertain: merganser.Uncertain | None = None
@@ -351,6 +352,16 @@ class Driver:
                     cursor=decode_cursor(command),
                     query=command.get("query"),
                 )
+            case "acquire_lease":
+                times = {"ttl": command["ttl_ms"] / 1000, "wait": None if command.get("wait") else 0}
+                self.lease = await done(keyspace.acquire_lease(key, command["value"], **times))
+                return {"token": self.lease.token.hex()}
+            case "lease_held":
+                if command.get("wait"):
+                    await done(self.lease.wait_ended())
+                return {"held": self.lease.held}
+            case "release_lease":
+                await done(self.lease.release())
             case "idle_watches":
                 self.idle += [self.in_background(keyspace.watch(key)) for _ in range(command["count"])]
             case "increments":

@@ -93,8 +93,14 @@ export class Cluster {
   }
 
   /** Returns the limits of a request that begins now. */
-  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent, isSlow }: CallOptions): Attempt {
-    return { deadline: performance.now() + timeout("timeoutMs", timeoutMs), signal, traceparent, isSlow };
+  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent, isSlow, urgentAttemptMs }: CallOptions): Attempt {
+    return {
+      deadline: performance.now() + timeout("timeoutMs", timeoutMs),
+      signal,
+      traceparent,
+      isSlow,
+      urgentAttemptMs,
+    };
   }
 
   /** The node to try first, once `locate` has succeeded. */
@@ -136,7 +142,8 @@ export class Cluster {
 
   /** Returns the limits of an attempt that begins now. */
   attempt(limits: Attempt): Attempt {
-    return { ...limits, deadline: Math.min(limits.deadline, performance.now() + this.limits.attemptTimeoutMs) };
+    const lengthMs = Math.min(this.limits.attemptTimeoutMs, limits.urgentAttemptMs ?? Infinity);
+    return { ...limits, deadline: Math.min(limits.deadline, performance.now() + lengthMs) };
   }
 
   /**
@@ -171,7 +178,9 @@ export class Cluster {
   async run<T>(request: Request<T>): Promise<T> {
     try {
       // A batch limits its own retries.
-      if (!request.target || request.failed) return await this.#send(request, request.limits);
+      const skipsQueue =
+        !request.target || request.failed !== undefined || request.limits.urgentAttemptMs !== undefined;
+      if (skipsQueue) return await this.#send(request, request.limits);
       return await this.#limiter.run(request.limits, (limits) => this.#send(request, limits));
     } catch (error) {
       if (!request.earlier || error instanceof Uncertain) throw error;
@@ -229,7 +238,8 @@ export class Cluster {
       if (error instanceof NotEnoughReplicas || error.code === "no_majority") tooFew = failure;
       if (error instanceof Unavailable && remainingMs > 1) unreached = error;
 
-      const state = { attempts, attemptsMax: this.limits.attemptsMax, node, nodes: links.length, remainingMs };
+      const attemptsMax = limits.urgentAttemptMs ? Infinity : this.limits.attemptsMax;
+      const state = { attempts, attemptsMax, node, nodes: links.length, remainingMs };
       const step = nextStep(state, error, Math.random());
       // Another attempt of a change would run out of time, and turn a definite failure into an uncertain one.
       const isHopeless = kind === "change" && remainingMs < 2 * (at - began);

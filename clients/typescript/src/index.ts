@@ -27,6 +27,7 @@ export {
 export { type Bytes, type Key, KEY_BYTES_MAX, type KeyParts, VALUE_BYTES_MAX } from "./input.js";
 export type { Json } from "./json.js";
 export { Keyspace } from "./keyspace.js";
+export { Lease } from "./lease.js";
 export type * from "./options.js";
 export type { Outcome, QueryResult, Result, Revision, Written } from "./results.js";
 export type { Page } from "./scan.js";

@@ -7,8 +7,9 @@ import { Entry, type SavedEntry } from "./entry.js";
 import { InvalidArgument } from "./errors.js";
 import { changes, type FeedEvent } from "./feed.js";
 import { PatchRequest_Format as Format } from "./generated/merganser/v1/kv.js";
-import { type Bytes, type Key, type KeyParts, toKey } from "./input.js";
+import { type Bytes, type Key, type KeyParts, toKey, toValue } from "./input.js";
 import type { Json } from "./json.js";
+import { acquire, type Lease } from "./lease.js";
 import type * as option from "./options.js";
 import * as requests from "./requests.js";
 import type { Outcome, QueryResult, Result, Written } from "./results.js";
@@ -211,6 +212,11 @@ export class Keyspace {
     options?: option.PutOptions,
   ): Promise<Result<Written>[]> {
     return batchWrite(this.#store, writes, this.#store.options(options));
+  }
+
+  /** Waits until `key` is free, stores `holder` in it, and keeps renewing it. The keyspace must be atomic. */
+  async acquireLease(key: Key, holder: Bytes, options: option.LeaseOptions): Promise<Lease> {
+    return acquire(this.#store, toKey(key), toValue("the holder", holder), this.#store.options(options));
   }
 
   /** Returns a key of a `pn-counter` keyspace as a counter. */

@@ -51,6 +51,8 @@ export interface Attempt {
   readonly traceparent?: string;
   /** @internal See `CallOptions`. */
   readonly isSlow?: boolean;
+  /** @internal See `CallOptions`. */
+  readonly urgentAttemptMs?: number;
 }
 
 export interface LinkSettings {

@@ -58,6 +58,8 @@ export interface CallOptions {
   mayDropCondition?: boolean;
   /** @internal One attempt may take all the time, because the node is expected to work that long. */
   isSlow?: boolean;
+  /** @internal The request skips the queue, and makes any number of attempts of at most this length. */
+  urgentAttemptMs?: number;
 }
 
 /** How many of a key's replicas must respond: in all datacenters together, in the client's, or in each. */
@@ -173,6 +175,13 @@ export type PutBasis = (DeleteBasis | { ifAbsent: true }) & {
   /** The value that was read or put with the context, if that result had `acceptsBase`. `Entry.put` supplies it. */
   base?: Bytes;
 };
+
+export interface LeaseOptions extends CallOptions {
+  /** The time within which the lease ends if this process dies, from 3 seconds to a day. */
+  ttlMs: number;
+  /** Fails with `Changed` if another holder still has the lease after this time; 0 tries once. Default: no limit. */
+  waitMs?: number;
+}
 
 export interface ScanOptions extends ReadOptions {
   /** Only sort keys with this prefix. */

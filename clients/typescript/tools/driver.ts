@@ -1,6 +1,7 @@
 // The driver of the conformance suite; see clients/conformance/README.md.
 
 import { isUtf8 } from "node:buffer";
+import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import type {
@@ -12,6 +13,7 @@ import type {
   Key,
   KeyParts,
   Keyspace,
+  Lease,
   Quorum,
   Result,
   WatchEvent,
@@ -85,10 +87,12 @@ interface Command {
   id: string;
   pick?: number;
   force?: boolean;
+  wait?: boolean;
 }
 
 let db: Client | undefined;
 let entry: Entry | undefined;
+let lease: Lease | undefined;
 let uncertain: Uncertain | undefined;
 let watch: AsyncGenerator<WatchEvent, never> | undefined;
 const idle: Promise<unknown>[] = [];
@@ -319,6 +323,16 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
           : keyspace.watchPartition(decode(command.key), { prefix, from, to, cursor, query: command.query });
       return {};
     }
+    case "acquire_lease": {
+      const times = { ttlMs: kept(command.ttl_ms), waitMs: command.wait ? undefined : 0 };
+      lease = await keyspace.acquireLease(key, decode(command.value), times);
+      return { token: lease.token };
+    }
+    case "lease_held":
+      if (command.wait && !kept(lease).signal.aborted) await once(kept(lease).signal, "abort");
+      return { held: kept(lease).held };
+    case "release_lease":
+      return kept(lease).release().then(nothing);
     case "idle_watches":
       idle.push(...Array.from({ length: command.count }, () => collect(keyspace.watch(key)).catch(nothing)));
       return {};

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"time"
 
 	"merganser.example/merganser"
 )
@@ -44,18 +45,12 @@ func takeOne(ctx context.Context, item string) (bool, error) {
 	}
 }
 
-func acquire(ctx context.Context, job, worker string) (*merganser.Entry, error) {
-	lease, err := db.Keyspace("leases").Get(ctx, job)
-	if err != nil || lease.Found() {
-		return nil, err
-	}
-	_, err = lease.PutIfUnchanged(ctx, []byte(worker))
+func acquire(ctx context.Context, job, worker string) (*merganser.Lease, error) {
+	lease, err := db.Keyspace("leases").TryAcquireLease(ctx, job, worker, 30*time.Second)
 	if errors.Is(err, merganser.ErrChanged) {
 		return nil, nil
-	} else if err != nil {
-		return nil, err
 	}
-	return lease, nil // lease.Revision is the fencing token.
+	return lease, err
 }
 
 func setQuantity(ctx context.Context, user, item string, quantity int) error {
@@ -112,9 +107,11 @@ func main() {
 	fmt.Println("stock:", must(takeOne(ctx, key)), must(takeOne(ctx, key)))
 
 	first, second := must(acquire(ctx, key, "ada")), must(acquire(ctx, key, "bob"))
-	token := first.Revision
-	must(first.Delete(ctx))
-	fmt.Println("lease:", token != "", second != nil, must(acquire(ctx, key, "bob")).Revision > token)
+	token := first.Token()
+	first.Release()
+	third := must(acquire(ctx, key, "bob"))
+	fmt.Println("lease:", token != "", second != nil, third.Token() > token)
+	third.Release()
 
 	check(setQuantity(ctx, key, "milk", 1))
 	check(setQuantity(ctx, key, "tea", 2))

@@ -9,6 +9,7 @@ mod documents;
 mod entries;
 mod feed;
 mod keyspaces;
+mod leases;
 mod ranges;
 mod replicated_types;
 mod retries;
@@ -66,6 +67,8 @@ pub(crate) const TABLE: &[Row] = table! {
     atomic::context_is_a_condition => &[Atomic],
     atomic::revisions_grow => &[Atomic],
     atomic::forgotten_retry => &[Atomic],
+    leases::one_holder => &[Siblings, Atomic],
+    leases::renewal_and_loss => &[Atomic],
     updates::metadata_stays => &[Siblings, Lww, Atomic],
     updates::metadata_can_be_set => &[Siblings, Lww],
     updates::untouched_fields_stay => &[Resolver],

@@ -46,18 +46,18 @@ type command struct {
 
 	Key, Value, Append, Operation, Path, Prefix, From, To, Cursor blob
 
-	Addresses, Values                  []string
-	Keys                               []blob
-	Items                              []command
-	Session, Backwards, Force, Resolve bool
-	Copies                             []*merganser.Copies
-	Pick                               *int
-	Pipelined                          *bool
-	Count, Concurrency                 int
-	Checkpoints                        int
-	Segment, Segments                  uint32
-	Amount                             int64
-	JSON                               json.RawMessage
+	Addresses, Values                        []string
+	Keys                                     []blob
+	Items                                    []command
+	Session, Backwards, Force, Resolve, Wait bool
+	Copies                                   []*merganser.Copies
+	Pick                                     *int
+	Pipelined                                *bool
+	Count, Concurrency                       int
+	Checkpoints                              int
+	Segment, Segments                        uint32
+	Amount                                   int64
+	JSON                                     json.RawMessage
 
 	SortKey          blob    `json:"sort_key"`
 	LocalDatacenter  *string `json:"local_datacenter"`

@@ -23,6 +23,7 @@ type driver struct {
 	sessions  map[string]*merganser.Keyspace
 	entry     *merganser.Entry
 	uncertain *merganser.UncertainError
+	lease     *merganser.Lease
 	nextEvent func() (merganser.Event, error, bool)
 	stopWatch func()
 	idle      sync.WaitGroup
@@ -153,6 +154,23 @@ func (d *driver) perform(ctx context.Context, c *command, out object) (err error
 		keyspace, err := d.client.ConfigureKeyspace(ctx, c.Name, &merganser.KeyspaceSettings{ChangeFeedMs: c.ChangeFeedMs})
 		out["change_feed_ms"] = keyspace.GetSettings().GetChangeFeedMs()
 		return err
+	case "acquire_lease":
+		acquire := keys.TryAcquireLease
+		if c.Wait {
+			acquire = keys.AcquireLease
+		}
+		lease, err := acquire(ctx, key, string(c.Value), time.Duration(*c.TTLMs)*time.Millisecond)
+		if err != nil {
+			return err
+		}
+		d.lease, out["token"] = lease, lease.Token()
+	case "lease_held":
+		if c.Wait {
+			<-d.lease.Context().Done()
+		}
+		out["held"] = d.lease.Held()
+	case "release_lease":
+		d.lease.Release()
 	case "idle_watches":
 		for range c.Count {
 			d.idle.Go(func() { idleWatch(ctx, keys, key) })

@@ -112,7 +112,7 @@ class Admin(Handle[Mode]):
         except errors.AlreadyExists:
             if not exist_ok:
                 raise
-            keyspace = (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
+            keyspace = await describe(self._cluster, name, self._timeout)
             fields = [f"{field}_ms" if field in _DURATIONS else field for field in settings]
             if different := differences(request.settings, fields, keyspace):
                 message = f"keyspace {name} already exists with other settings: {', '.join(different)}"
@@ -172,7 +172,7 @@ class Admin(Handle[Mode]):
     @operation
     async def keyspace(self, name: str) -> ks.Keyspace:
         """Returns a keyspace's settings, and which nodes are ready to serve it."""
-        return (await self._read(_GET, ks.GetKeyspaceRequest(name=name))).keyspace
+        return await describe(self._cluster, name, self._timeout)
 
     @operation
     async def keyspaces(self, *, dropped: bool = False) -> list[ks.Keyspace]:
@@ -234,7 +234,7 @@ class Admin(Handle[Mode]):
                 if not any(node.up and node.name in keyspace.prepared.waiting for node in topology.nodes):
                     break
                 await self._cluster.pause(_POLL_INTERVAL)
-                keyspace = (await self._read(_GET, ks.GetKeyspaceRequest(name=keyspace.name))).keyspace
+                keyspace = await describe(self._cluster, keyspace.name, self._timeout)
         return keyspace
 
     async def _read(self, method: Method[Reply], request: Message) -> Reply:
@@ -247,6 +247,12 @@ class Admin(Handle[Mode]):
         return await self._cluster.change(
             lambda node, limit: node.transport.call(method, request, limit), self._timeout
         )
+
+
+async def describe(cluster: Cluster, name: str, timeout: float) -> ks.Keyspace:
+    request = ks.GetKeyspaceRequest(name=name)
+    reply = await cluster.read(lambda node, limit: node.transport.call(_GET, request, limit), timeout)
+    return reply.keyspace
 
 
 def module_bytes(module: bytes | FilePath) -> bytes:

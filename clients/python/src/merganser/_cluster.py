@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from time import monotonic
@@ -142,9 +143,18 @@ class Cluster:
         return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative, request)
 
     def write(
-        self, request: WriteRequest, timeout: float, first_sent: float | None, *, may_drop_condition: bool
+        self,
+        request: WriteRequest,
+        timeout: float,
+        first_sent: float | None,
+        *,
+        may_drop_condition: bool,
+        urgent_attempt: float | None = None,
     ) -> Awaitable[WriteReply]:
-        """Sends a write. `first_sent` is set if an earlier call has sent it."""
+        """Sends a write. `first_sent` is set if an earlier call has sent it.
+
+        With `urgent_attempt`, it skips the queue, and makes any number of attempts of at most that length.
+        """
         lacked_replicas = 0
         if first_sent is not None:
             note_unknown_effect(request)
@@ -163,7 +173,8 @@ class Cluster:
                         _drop_condition(request)
                 raise
 
-        return self._retry(attempt, timeout, self.settings.attempt_timeout, write_outcome, request)
+        limit = min(self.settings.attempt_timeout, urgent_attempt or timeout)
+        return self._retry(attempt, timeout, limit, write_outcome, request, is_urgent=bool(urgent_attempt))
 
     async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
         """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""
@@ -180,14 +191,20 @@ class Cluster:
         return await self._retry(once, timeout, timeout, most_informative)
 
     def after_failure(
-        self, nodes: list[Node], index: int, failures: list[errors.Error], deadline: float
+        self,
+        nodes: list[Node],
+        index: int,
+        failures: list[errors.Error],
+        deadline: float,
+        *,
+        is_urgent: bool = False,
     ) -> Step | None:
         """Records the last of a request's `failures`, at `nodes[index]`, and returns the next step."""
         self.note_failure(nodes[index], failures[-1])
         return next_step(
             failures[-1],
             attempts=len(failures),
-            attempts_max=self.settings.attempts_max,
+            attempts_max=sys.maxsize if is_urgent else self.settings.attempts_max,
             node=index,
             nodes=len(nodes),
             left=deadline - monotonic(),
@@ -214,6 +231,8 @@ class Cluster:
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
         request: ReadRequest | WriteRequest | None = None,
+        *,
+        is_urgent: bool = False,
     ) -> T:
         async def if_local(node: Node, limit: float) -> T:
             return await attempt(node, await self.confirm(node, limit))
@@ -224,9 +243,11 @@ class Cluster:
             if len(nodes) > 1 and request is not None and request.key and self.settings.follow_topology:
                 limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
                 nodes = await self._process().router.order(nodes, request.keyspace, request.key, limit)
-            return await self._try_in_turn(nodes, if_local, deadline, attempt_timeout, outcome)
+            return await self._try_in_turn(
+                nodes, if_local, deadline, attempt_timeout, outcome, is_urgent=is_urgent
+            )
 
-        if request is None:
+        if request is None or is_urgent:
             return await send()
         return await self._process().limiter.run(send, timeout)
 
@@ -237,6 +258,8 @@ class Cluster:
         deadline: float,
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
+        *,
+        is_urgent: bool = False,
     ) -> T:
         now = monotonic()
         nodes, index = self.failing_last(nodes, now), 0
@@ -249,7 +272,7 @@ class Cluster:
             except asyncio.CancelledError:
                 self.note_abandoned(nodes[index], now)
                 raise
-            step = self.after_failure(nodes, index, failures, deadline)
+            step = self.after_failure(nodes, index, failures, deadline, is_urgent=is_urgent)
             if step is not None:
                 index = step.node
                 await self.pause(step.pause)

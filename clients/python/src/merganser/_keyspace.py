@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 from merganser import errors
 from merganser._batch import Write, batch_get, batch_write
 from merganser._conflicts import Conflicts
-from merganser._data import Data, Key, key_parts, opaque_bytes, to_bytes
+from merganser._data import Data, Key, key_parts, opaque_bytes, to_bytes, value_bytes
 from merganser._decode import invalid
 from merganser._entry import Entry
 from merganser._feed import Feed
+from merganser._lease import Lease, acquire
 from merganser._modes import Handle, Mode, operation
 from merganser._scan import Scan
 from merganser._scope import KeyspaceOptions, Outcome, Scope
@@ -379,6 +380,17 @@ class Keyspace(Handle[Mode]):
             query=None if query is None else to_bytes("query", query),
         )
         return Feed(self._scope, request, allow_reset=allow_reset)
+
+    @operation
+    async def acquire_lease(
+        self, key: Key, holder: Data, *, ttl: Duration, wait: Duration | None = None
+    ) -> Lease[Mode]:
+        """Waits until `key` is free, stores `holder` in it, and keeps renewing it. Needs an atomic keyspace.
+
+        If this process dies, the lease ends within `ttl`, which is from 3 seconds to a day. If another holder
+        still has it after `wait`, this raises `Changed`; 0 tries once.
+        """
+        return await acquire(self._scope, key_parts(key), value_bytes("holder", holder), ttl, wait)
 
     def counter(self, key: Key) -> Counter[Mode]:
         """Returns a view of a key in a `lattice:pn-counter` keyspace."""

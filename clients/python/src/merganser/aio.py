@@ -8,7 +8,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from merganser import _admin, _client, _conflicts, _entry, _events, _feed, _keyspace, _scan, _typed, _watch
+from merganser import (
+    _admin,
+    _client,
+    _conflicts,
+    _entry,
+    _events,
+    _feed,
+    _keyspace,
+    _lease,
+    _scan,
+    _typed,
+    _watch,
+)
 from merganser._cluster import Cluster
 from merganser._modes import Asyncio
 from merganser._settings import ConnectOptions, Settings
@@ -26,6 +38,7 @@ if TYPE_CHECKING:
     Feed = _feed.Feed[Asyncio]
     FeedEvent = _feed.FeedEvent[Asyncio]
     Keyspace = _keyspace.Keyspace[Asyncio]
+    Lease = _lease.Lease[Asyncio]
     Map = _typed.Map[Asyncio]
     Page = _scan.Page[Asyncio]
     Scan = _scan.Scan[Asyncio]
@@ -36,7 +49,7 @@ else:
     Admin, Client, Entry, Keyspace = _admin.Admin, _client.Client, _entry.Entry, _keyspace.Keyspace
     Counter, Document, Map, Set = _typed.Counter, _typed.Document, _typed.Map, _typed.Set
     Feed, FeedEvent = _feed.Feed, _feed.FeedEvent
-    Page, Scan = _scan.Page, _scan.Scan
+    Lease, Page, Scan = _lease.Lease, _scan.Page, _scan.Scan
     Conflicts, Watch, WatchEvent = _conflicts.Conflicts, _watch.Watch, _events.WatchEvent
 
 __all__ = [
@@ -49,6 +62,7 @@ __all__ = [
     "Feed",
     "FeedEvent",
     "Keyspace",
+    "Lease",
     "Map",
     "Page",
     "Scan",
