@@ -31,6 +31,7 @@ type Keyspace struct {
 	strictness  pb.Quorum_Strictness
 	ttlMs       *uint64
 	expiresAtMs *uint64 // the expiry that an update keeps
+	renewTTL    bool
 	extendTTL   bool
 	query       *string // nil unless the caller set one
 	contentType string
@@ -95,6 +96,11 @@ func (k *Keyspace) WithTTL(ttl time.Duration) *Keyspace {
 // That is the TTL of the handle, or else of the keyspace.
 func (k *Keyspace) WithExtendTTL(extend bool) *Keyspace {
 	return k.with(func(k *Keyspace) { k.extendTTL = extend })
+}
+
+// WithRenewTTL returns a handle on which an update restarts the keyspace's TTL, instead of keeping the value's expiry.
+func (k *Keyspace) WithRenewTTL(renew bool) *Keyspace {
+	return k.with(func(k *Keyspace) { k.renewTTL = renew })
 }
 
 // WithRequireReadQuorum returns a handle whose operations fail with [ErrNotEnoughReplicas] unless they can read R

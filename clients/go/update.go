@@ -116,7 +116,7 @@ func (e *Entry) keepMetadata(defaultContentType string) {
 		commonType = types[0]
 	}
 	e.keyspace = e.keyspace.WithContentType(cmp.Or(e.keyspace.contentType, commonType, defaultContentType))
-	if e.keyspace.ttlMs != nil || len(expiries) == 0 {
+	if e.keyspace.ttlMs != nil || e.keyspace.renewTTL || len(expiries) == 0 {
 		return
 	}
 	if slices.Contains(expiries, 0) {

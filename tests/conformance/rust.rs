@@ -250,6 +250,7 @@ impl RustDriver {
             keys = keys.with_apply_query(decode(path));
         }
         keys = keys.with_extend_ttl(command["extend_ttl"] == true);
+        keys = keys.with_renew_ttl(command["renew_ttl"] == true);
         keys = keys.with_require_read_quorum(command["require_read_quorum"] == true);
         if let Some(id) = request_id(command) {
             keys = keys.with_request_id(id);

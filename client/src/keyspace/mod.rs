@@ -42,6 +42,7 @@ struct Options {
     /// Overrides `ttl`.
     expiry: Expiry,
     extend_ttl: bool,
+    renew_ttl: bool,
     apply_query: Option<Bytes>,
     require_read_quorum: bool,
     observed: Vec<Dot>,
@@ -72,6 +73,7 @@ impl fmt::Debug for Options {
             .field("ttl", &self.ttl)
             .field("expiry", &self.expiry)
             .field("extend_ttl", &self.extend_ttl)
+            .field("renew_ttl", &self.renew_ttl)
             .field("apply_query", &self.apply_query)
             .field("require_read_quorum", &self.require_read_quorum)
             .field("observed", &self.observed)
@@ -96,6 +98,7 @@ impl Client {
             ttl: None,
             expiry: Expiry::Unknown,
             extend_ttl: false,
+            renew_ttl: false,
             apply_query: None,
             require_read_quorum: false,
             observed: Vec::new(),
@@ -216,6 +219,12 @@ impl Keyspace {
         Keyspace::new(Options { extend_ttl, ..self.clone_options() })
     }
 
+    /// Returns a handle on which an update restarts the keyspace's TTL, instead of keeping the value's expiry.
+    #[must_use]
+    pub fn with_renew_ttl(&self, renew_ttl: bool) -> Keyspace {
+        Keyspace::new(Options { renew_ttl, ..self.clone_options() })
+    }
+
     /// Returns a handle whose operations also query the state that they produce, such as a counter's new total. See
     /// [`Keyspace::query`] for `path`, and [`Written::answer`](crate::Written::answer) for the result.
     ///
@@ -248,7 +257,7 @@ impl Keyspace {
     }
 
     pub(crate) fn sets_expiry(&self) -> bool {
-        self.options.ttl.is_some() || self.options.expiry != Expiry::Unknown
+        self.options.renew_ttl || self.options.ttl.is_some() || self.options.expiry != Expiry::Unknown
     }
 
     /// Returns a handle for one write, which `id` identifies; see [`Client::new_request_id`].

@@ -257,7 +257,9 @@ class Driver:
             keyspace = self.sessions.setdefault(keyspace.name, keyspace.with_session())
         if not self.use_asyncio and "abandon_ms" in command:
             keyspace = keyspace.with_options(timeout=command["abandon_ms"] / 1000)
-        return keyspace.with_options(read=command.get("read"), write=command.get("write"))
+        return keyspace.with_options(
+            read=command.get("read"), write=command.get("write"), renew_ttl=command.get("renew_ttl", False)
+        )
 
     def basis(self, command: Json) -> Json:
         if command["mode"] == "saved":

@@ -97,6 +97,8 @@ export interface GetOptions extends QueryOptions {
 export interface PutOptions extends WriteOptions {
   /** The time after which the value reads as deleted; 0 means never. Default: the keyspace's. */
   ttlMs?: number;
+  /** Whether an update restarts the keyspace's TTL, instead of keeping the value's expiry. */
+  renewTtl?: boolean;
   /** @internal The expiry that an update keeps. */
   expiresAtMs?: bigint;
   /** @internal */

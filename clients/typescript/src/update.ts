@@ -76,7 +76,7 @@ function keepMetadata(entry: Entry, options: PutOptions, defaultContentType: str
   const types = [...new Set(versions.map(({ contentType }) => contentType))];
   const commonType = types.length === 1 ? types[0] : "";
   const kept = { ...options, contentType: options.contentType ?? (commonType || defaultContentType) };
-  if (options.ttlMs !== undefined || versions.length === 0) return kept;
+  if (options.ttlMs !== undefined || options.renewTtl || versions.length === 0) return kept;
 
   let latest = 0n;
   for (const { expiresAtMs } of versions) {

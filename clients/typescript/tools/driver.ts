@@ -52,6 +52,7 @@ interface Command {
   abandon_ms?: number;
   value: Data;
   ttl_ms?: number;
+  renew_ttl?: boolean;
   extend_ttl?: boolean;
   require_read_quorum?: boolean;
   query?: string;
@@ -269,7 +270,7 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
         const parts = sorted.flatMap((value) => [value, Buffer.from(",")]);
         return Buffer.concat([...parts, Buffer.from(decode(command.append))]);
       };
-      return keyspace.update(key, append, options).then(nothing);
+      return keyspace.update(key, append, { ...options, renewTtl: command.renew_ttl }).then(nothing);
     }
     case "apply": {
       const given = {

@@ -71,6 +71,7 @@ pub(crate) const TABLE: &[Row] = table! {
     leases::renewal_and_loss => &[Atomic],
     updates::metadata_stays => &[Siblings, Lww, Atomic],
     updates::metadata_can_be_set => &[Siblings, Lww],
+    updates::expiry_can_be_renewed => &[Siblings, Atomic],
     updates::untouched_fields_stay => &[Resolver],
     documents::concurrent_updates => &[Resolver],
     documents::discard_is_reported => &[Resolver],

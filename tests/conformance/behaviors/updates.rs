@@ -47,6 +47,19 @@ pub(super) async fn metadata_can_be_set(cell: &mut Cell<'_>) -> Result<()> {
     Ok(())
 }
 
+/// The keyspace has no TTL, so a renewed value never expires. On the other routes, that is a plain put.
+pub(super) async fn expiry_can_be_renewed(cell: &mut Cell<'_>) -> Result<()> {
+    if ["http", "cli"].contains(&cell.driver.client) {
+        return Ok(());
+    }
+    put_with_metadata(cell, "milk").await?;
+    cell.driver.ok(cell.key.op("update", json!({"append": "tea", "renew_ttl": true}))).await?;
+    let stored = cell.stored().await?;
+    same!(stored.expiries(), [Expiry::Never]);
+    same!(stored.siblings()[0].content_type, CONTENT_TYPE);
+    Ok(())
+}
+
 pub(super) async fn untouched_fields_stay(cell: &mut Cell<'_>) -> Result<()> {
     let numbers = "[0.10000000000000001,12345678901234567.89,1.0,1E3,123456789012345678901]";
     let expiry = put_with_metadata(cell, &format!(r#"{{"n":1,"numbers":{numbers}}}"#)).await?;

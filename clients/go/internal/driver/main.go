@@ -67,6 +67,7 @@ type command struct {
 	IfUnchanged      *bool   `json:"if_unchanged"`
 	AbandonMs        int64   `json:"abandon_ms"`
 	ExtendTTL        bool    `json:"extend_ttl"`
+	RenewTTL         bool    `json:"renew_ttl"`
 	RequireQuorum    bool    `json:"require_read_quorum"`
 	Query            *string `json:"query"`
 	TTLMs            *int64  `json:"ttl_ms"`

@@ -346,7 +346,7 @@ func (d *driver) keyspace(c *command) *merganser.Keyspace {
 	if c.Query != nil {
 		keys = keys.WithQuery([]byte(*c.Query))
 	}
-	keys = keys.WithRequireReadQuorum(c.RequireQuorum)
+	keys = keys.WithRequireReadQuorum(c.RequireQuorum).WithRenewTTL(c.RenewTTL)
 	return keys.WithExtendTTL(c.ExtendTTL).WithRead(quorums[c.Read]).WithWrite(quorums[c.Write]).WithContentType(c.ContentType)
 }
 

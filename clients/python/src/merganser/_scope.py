@@ -56,6 +56,8 @@ class KeyspaceOptions(TypedDict, total=False):
     """The time after which a value reads as deleted. 0 means never."""
     extend_ttl: bool
     """Whether an operation also gives the TTL to a value that exists, rather than only to a new one."""
+    renew_ttl: bool
+    """Whether an update restarts the keyspace's TTL, instead of keeping the value's expiry."""
     require_read_quorum: bool
     """Whether an operation raises `NotEnoughReplicas` rather than succeed with `missed_read_quorum`."""
     content_type: str

@@ -64,7 +64,7 @@ async def update(
         request = entry._put_request(value, conditional, ttl, content_type, None)
         request.refuse_overlap = refuse_overlap
         versions = [sibling for sibling in entry.siblings if sibling.HasField("value") and not sibling.apart]
-        if not request.HasField("ttl_ms"):
+        if not request.HasField("ttl_ms") and not scope.options.get("renew_ttl"):
             _keep_expiry(request, versions)
         if content_type is None and scope.options.get("content_type") is None:
             request.content_type = _common_content_type(versions) or default_content_type
