@@ -33,6 +33,7 @@ mod node;
 mod outcome;
 mod output;
 mod plugin;
+mod process_one;
 mod reference;
 mod rights;
 mod scan;
@@ -79,6 +80,10 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
     let global = &cli.global;
+    // These two commands have handlers of their own.
+    if std::process::id() == 1 && !matches!(cli.command, Command::Serve(_) | Command::Dev(_)) {
+        process_one::exit_on_signals()?;
+    }
     match cli.command {
         Command::Serve(args) => serve::run(args, global.datacenter, output),
         Command::Dev(args) => dev::run(args, output),

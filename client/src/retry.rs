@@ -176,7 +176,7 @@ impl WriteAttempts {
             }
             (Some(mut facts), last) => {
                 if !matches!(last, Error::Uncertain(_)) {
-                    facts.cause = format!("{}; then {}", facts.cause, last.what());
+                    facts.cause = format!("{}; a later attempt failed: {}", facts.cause, last.what());
                 }
                 Error::Uncertain(Box::new(facts))
             }

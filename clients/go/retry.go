@@ -128,7 +128,7 @@ func (w *writeEffect) outcome(last *Error) *Error {
 	}
 	message := "the write may or may not take effect: " + w.unknown.describe()
 	if last != w.unknown {
-		message += "; then " + last.describe()
+		message += "; a later attempt failed: " + last.describe()
 	}
 	return &Error{Code: ErrUncertain, Message: message, Problem: w.unknown.Problem, cause: last.cause, last: last, unknownEffect: true}
 }

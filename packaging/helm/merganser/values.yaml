@@ -20,6 +20,9 @@ datacenter: ""
 # or RELEASE.NAMESPACE.svc. Before you change it, make the certificates valid for the new names.
 domain: ""
 
+# Whether the nodes listen on IPv6. Set it if the pods' primary addresses are IPv6, or else their probes are refused.
+ipv6: false
+
 # The name of a Secret whose key `cluster.secret` holds the cluster's secret. If empty, each node's certificate Secret must
 # have that key. The Secrets that cert-manager writes do not.
 clusterSecret: ""

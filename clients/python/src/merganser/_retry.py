@@ -117,7 +117,7 @@ def write_outcome(failures: list[errors.Error]) -> errors.Error:
         str(cause) if isinstance(cause, errors.Uncertain) else f"the write may have been applied: {cause}"
     )
     if not isinstance(failures[-1], errors.Uncertain) and failures[-1] is not cause:
-        message += f"; then {failures[-1]}"
+        message += f"; a later attempt failed: {failures[-1]}"
     return errors.Uncertain(message, dot=dot)
 
 

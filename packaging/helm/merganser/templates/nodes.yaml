@@ -91,9 +91,10 @@ spec:
             - { name: MERGANSER_CLUSTER__SECRET_FILE, value: /etc/merganser/certs/$(MERGANSER_NODE__NAME)/cluster.secret }
             {{- end }}
             - { name: MERGANSER_STORAGE__DIR, value: /var/lib/merganser/data }
-            - { name: MERGANSER_LISTEN__CLIENT, value: "0.0.0.0:7401" }
-            - { name: MERGANSER_LISTEN__PEER, value: "0.0.0.0:7501" }
-            - { name: MERGANSER_LISTEN__ADMIN, value: "0.0.0.0:7601" }
+            {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
+            - { name: MERGANSER_LISTEN__CLIENT, value: "{{ $any }}:7401" }
+            - { name: MERGANSER_LISTEN__PEER, value: "{{ $any }}:7501" }
+            - { name: MERGANSER_LISTEN__ADMIN, value: "{{ $any }}:7601" }
           ports:
             - { name: clients, containerPort: 7401 }
             - { name: peers, containerPort: 7501 }
