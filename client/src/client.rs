@@ -169,7 +169,8 @@ impl Client {
         request: &Request,
         sending: Sending,
     ) -> Result<(Outcome, u32), Error> {
-        let permits = self.shared.limiter.try_inline();
+        let bytes = request.encoded_len();
+        let permits = self.shared.limiter.try_inline(bytes);
         if permits.is_some() || self.urgent_attempt.is_some() {
             return self.send(target, timeout, request, sending).await;
         }
@@ -177,7 +178,7 @@ impl Client {
         let (keyspace, key) = (target.0.to_owned(), target.1.to_vec());
         // The box keeps a waiting request small.
         let send = async move { Box::pin(client.send((&keyspace, &key), timeout, &request, sending)).await };
-        self.shared.limiter.spawn(timeout, send).await
+        self.shared.limiter.spawn(bytes, timeout, send).await
     }
 
     async fn send(
@@ -248,9 +249,10 @@ impl Client {
         patch: &PatchRequest,
         sent_before: Option<Instant>,
     ) -> Result<(Outcome, u32), Error> {
+        let bytes = patch.patch.len();
         let (client, patch) = (self.clone(), patch.clone());
         let send = async move { Box::pin(client.send_patch(timeout, &patch, sent_before)).await };
-        self.shared.limiter.spawn(timeout, send).await
+        self.shared.limiter.spawn(bytes, timeout, send).await
     }
 
     async fn send_patch(

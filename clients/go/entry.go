@@ -146,10 +146,11 @@ func (e *Entry) condition() Basis {
 }
 
 func (e *Entry) inTurn(ctx context.Context, send func() (*Written, error)) (_ *Written, err error) {
-	if err := e.turns.enter(ctx, e.keyspace.client.timeout); err != nil {
-		return nil, err
+	turn, refusal := e.turns.enter(ctx, e.keyspace.client.timeout, 0)
+	if refusal != nil {
+		return nil, refusal
 	}
-	defer func() { e.turns.leave(err) }()
+	defer func() { e.turns.leave(turn, err) }()
 	return send()
 }
 

@@ -1,70 +1,95 @@
 package merganser
 
 import (
+	"container/list"
 	"context"
-	"sync/atomic"
+	"sync"
 	"time"
 )
 
-const maxWaiting = 100_000
+const (
+	maxWaiting = 100_000
+	slotBytes  = 32 << 10
+)
 
 // limiter is a semaphore whose waiters take their turns in order, and give up only if the queue has stalled.
 // docs/decisions/pipelining.md gives the reasons.
 type limiter struct {
-	slots      chan struct{}
-	waiting    atomic.Int32
-	answeredAt atomic.Pointer[time.Time]
+	mutex      sync.Mutex
+	free       int
+	waiting    list.List // of *turn
+	answeredAt time.Time
 }
 
-func newLimiter(slots int) *limiter { return &limiter{slots: make(chan struct{}, slots)} }
+// turn is one request's claim on a limiter.
+type turn struct {
+	slots int
+	place *list.Element // nil once it has its slots
+	ready chan struct{}
+}
 
-// enter waits for a slot until ctx ends. If ctx has no deadline, it also fails once no earlier request has had a
-// final answer for timeout.
-func (l *limiter) enter(ctx context.Context, timeout time.Duration) *Error {
-	select {
-	case l.slots <- struct{}{}:
-		return nil
+func newLimiter(slots int) *limiter { return &limiter{free: slots} }
+
+// enter waits for the turn of a request of size bytes until ctx ends. If ctx has no deadline, it also fails once no
+// earlier request has had a final answer for timeout.
+func (l *limiter) enter(ctx context.Context, timeout time.Duration, size int) (*turn, *Error) {
+	t, err := l.claim(1 + size/slotBytes)
+	if err != nil || t.ready == nil {
+		return t, err
+	}
+	_, hasDeadline := ctx.Deadline()
+	for left := timeout; left > 0 && ctx.Err() == nil; {
+		select {
+		case <-t.ready:
+			return t, nil
+		case <-ctx.Done():
+		case <-time.After(left):
+		}
+		if !hasDeadline {
+			l.mutex.Lock()
+			left = timeout - time.Since(l.answeredAt)
+			l.mutex.Unlock()
+		}
+	}
+	err = errorf(ErrUnavailable, "not sent, because earlier requests were still in flight")
+	if err.cause = ctx.Err(); err.cause == nil {
+		err.cause = context.DeadlineExceeded
+	}
+	l.leave(t, err)
+	return nil, err
+}
+
+func (l *limiter) claim(slots int) (*turn, *Error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	t := &turn{slots: slots}
+	switch {
+	case l.free > 0:
+		l.free -= slots
+	case l.waiting.Len() >= maxWaiting:
+		return nil, errorf(ErrUnavailable, "not sent, because %d requests are waiting", maxWaiting)
 	default:
+		t.place, t.ready = l.waiting.PushBack(t), make(chan struct{})
 	}
-	defer l.waiting.Add(-1)
-	if l.waiting.Add(1) > maxWaiting {
-		return errorf(ErrUnavailable, "not sent, because %d requests are waiting", maxWaiting)
-	}
-	waitCtx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	if _, ok := ctx.Deadline(); !ok {
-		// This runs apart, because a waiter that left the select below would lose its place in the queue.
-		timer := time.AfterFunc(timeout, func() {
-			l.awaitStall(waitCtx, timeout)
-			giveUp()
-		})
-		defer timer.Stop()
-	}
-	select {
-	case l.slots <- struct{}{}:
-		return nil
-	case <-waitCtx.Done():
-		err := errorf(ErrUnavailable, "not sent, because earlier requests were still in flight")
-		if err.cause = ctx.Err(); err.cause == nil {
-			err.cause = context.DeadlineExceeded
-		}
-		return err
-	}
+	return t, nil
 }
 
-func (l *limiter) awaitStall(ctx context.Context, timeout time.Duration) {
-	for {
-		at := l.answeredAt.Load()
-		if at == nil || time.Since(*at) >= timeout || !sleep(ctx, timeout-time.Since(*at)) {
-			return
-		}
+// leave ends the turn of a request whose result was err.
+func (l *limiter) leave(t *turn, err error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if t.place != nil {
+		l.waiting.Remove(t.place)
+		return
 	}
-}
-
-// leave frees the slot of a request that has ended with err.
-func (l *limiter) leave(err error) {
-	if l.waiting.Load() > 0 && !isTransient(err) {
-		l.answeredAt.Store(new(time.Now()))
+	if !isTransient(err) {
+		l.answeredAt = time.Now()
 	}
-	<-l.slots
+	l.free += t.slots
+	for l.waiting.Len() > 0 && l.free > 0 {
+		next := l.waiting.Remove(l.waiting.Front()).(*turn)
+		l.free -= next.slots
+		next.place = nil
+		close(next.ready)
+	}
 }

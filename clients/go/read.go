@@ -27,7 +27,7 @@ func (k *Keyspace) get(ctx context.Context, key string, want pb.Want) (*Entry, e
 		return nil, err
 	}
 	g := k.newGet(key, want)
-	return g.finish(k.run(ctx, reading, key, writeEffect{}, g.send))
+	return g.finish(k.run(ctx, reading, key, 0, writeEffect{}, g.send))
 }
 
 // get is one get, alone or in a batch.
@@ -125,7 +125,7 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	}
 	message := &pb.QueryRequest{Keyspace: k.name, Key: []byte(key), Path: path, Read: k.quorum(k.read), AtLeast: k.session.known(key)}
 	var reply *pb.QueryReply
-	err := k.run(ctx, reading, key, writeEffect{}, func(a attempt) (err *Error) {
+	err := k.run(ctx, reading, key, 0, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = pipelined(a, a.node.kv.Query, message, (*pb.PipelineReply).GetQuery)
 		return err

@@ -56,12 +56,13 @@ func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request
 }
 
 // run sends a request for one key in its turn. effect is what earlier calls may have done with the same write.
-func (k *Keyspace) run(ctx context.Context, mode mode, key string, effect writeEffect, send func(attempt) *Error) (err *Error) {
+func (k *Keyspace) run(ctx context.Context, mode mode, key string, size int, effect writeEffect, send func(attempt) *Error) (err *Error) {
 	if k.urgentAttempt == 0 {
-		if err := k.client.limiter.enter(ctx, k.client.timeout); err != nil {
-			return effect.outcome(err)
+		turn, refusal := k.client.limiter.enter(ctx, k.client.timeout, size)
+		if refusal != nil {
+			return effect.outcome(refusal)
 		}
-		defer func() { k.client.limiter.leave(err.orNil()) }()
+		defer func() { k.client.limiter.leave(turn, err.orNil()) }()
 	}
 	r := k.newRequest(ctx, mode, key)
 	r.effect = effect

@@ -33,18 +33,19 @@ func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 	if entry := u.write.entry; entry != nil {
-		if err := entry.turns.enter(ctx, u.write.keyspace.client.timeout); err != nil {
+		turn, refusal := entry.turns.enter(ctx, u.write.keyspace.client.timeout, 0)
+		if refusal != nil {
 			effect := u.effect()
-			return u.write.finish(effect.outcome(err))
+			return u.write.finish(effect.outcome(refusal))
 		}
-		defer func() { entry.turns.leave(err) }()
+		defer func() { entry.turns.leave(turn, err) }()
 	}
 	return u.resend(ctx)
 }
 
 func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
-	return w.finish(w.keyspace.run(ctx, writing, w.key, u.effect(), w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, w.size, u.effect(), w.send))
 }
 
 func (u *UncertainError) effect() writeEffect {
@@ -63,7 +64,7 @@ func (u *UncertainError) Applied(ctx context.Context) (bool, error) {
 		message.Write = &pb.OutcomeRequest_Dot{Dot: u.Dot}
 	}
 	var reply *pb.OutcomeReply
-	err := k.run(ctx, reading, key, writeEffect{}, func(a attempt) (err *Error) {
+	err := k.run(ctx, reading, key, 0, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = unary(a, a.node.kv.GetOutcome, message)
 		return err

@@ -83,6 +83,7 @@ type write struct {
 	message   proto.Message // a PutRequest, PatchRequest, DeleteRequest or ApplyRequest
 	replaced  []byte        // the context that the reply's context covers
 	invalid   *Error        // why the write cannot be sent
+	size      int           // of the value, patch or operation
 	firstSent time.Time
 	reply     *Written
 	entry     *Entry         // the entry through which it was made, if any
@@ -92,7 +93,7 @@ type write struct {
 }
 
 func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
-	w := &write{keyspace: k, key: key, id: k.nextRequestID(), replaced: basis.context, invalid: checkKey(key)}
+	w := &write{keyspace: k, key: key, size: len(value), id: k.nextRequestID(), replaced: basis.context, invalid: checkKey(key)}
 	if len(basis.unchangedSince) > 0 {
 		w.replaced = basis.unchangedSince
 	}
@@ -145,7 +146,7 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 	if w.invalid != nil {
 		return nil, w.invalid
 	}
-	return w.finish(w.keyspace.run(ctx, writing, w.key, writeEffect{}, w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, w.size, writeEffect{}, w.send))
 }
 
 func (w *write) send(a attempt) *Error {

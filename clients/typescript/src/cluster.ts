@@ -57,6 +57,8 @@ export interface Request<T> {
   readonly failed?: FailedAttempt;
   /** The key whose primaries are tried first. */
   readonly target?: Placed;
+  /** The size of what it writes. */
+  readonly bytes?: number;
   send(link: Link, attempt: Attempt, isRetry: boolean): Promise<T>;
 }
 
@@ -181,7 +183,7 @@ export class Cluster {
       const skipsQueue =
         !request.target || request.failed !== undefined || request.limits.urgentAttemptMs !== undefined;
       if (skipsQueue) return await this.#send(request, request.limits);
-      return await this.#limiter.run(request.limits, (limits) => this.#send(request, limits));
+      return await this.#limiter.run(request.limits, (limits) => this.#send(request, limits), request.bytes);
     } catch (error) {
       if (!request.earlier || error instanceof Uncertain) throw error;
       // A retry that was not sent says nothing about the earlier call.

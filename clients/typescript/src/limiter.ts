@@ -6,6 +6,7 @@ import type { Attempt } from "./link.js";
 import { isRetryable } from "./retry.js";
 
 const WAITING_MAX = 100_000;
+const SLOT_BYTES = 32 << 10;
 
 /** A semaphore whose waiters take their turns in order, and give up only if the queue has stalled. */
 export class Limiter {
@@ -20,12 +21,13 @@ export class Limiter {
   }
 
   /** Calls `send` in its turn, with a deadline that is later by the time that it has waited. */
-  async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>): Promise<T> {
+  async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>, bytes = 0): Promise<T> {
+    const slots = 1 + Math.floor(bytes / SLOT_BYTES);
     if (this.#free > 0) {
-      this.#free--;
+      this.#free -= slots;
     } else {
       const timeoutMs = Math.max(1, Math.ceil(limits.deadline - performance.now()));
-      await this.#wait(timeoutMs, limits.signal);
+      await this.#wait(slots, timeoutMs, limits.signal);
       limits = { ...limits, deadline: performance.now() + timeoutMs };
     }
     try {
@@ -36,13 +38,13 @@ export class Limiter {
       if (error instanceof MerganserError && error.problem && !isRetryable(error)) this.#answeredAt = performance.now();
       throw error;
     } finally {
-      if (this.#waiting.size > 0) this.#next.next().value?.();
-      else this.#free++;
+      this.#free += slots;
+      while (this.#waiting.size > 0 && this.#free > 0) this.#next.next().value?.();
     }
   }
 
   /** Fails once no earlier request has had a final answer for `timeoutMs`. */
-  #wait(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  #wait(slots: number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     if (signal?.aborted) throw abortError(signal);
     if (this.#waiting.size >= WAITING_MAX) {
       throw new Unavailable(`not sent, because ${WAITING_MAX} requests are waiting`, false);
@@ -52,8 +54,12 @@ export class Limiter {
         this.#waiting.delete(end);
         clearTimeout(timer);
         stopListening?.();
-        if (error) reject(error);
-        else resolve();
+        if (error) {
+          reject(error);
+        } else {
+          this.#free -= slots;
+          resolve();
+        }
       };
       const check = (): void => {
         const leftMs = Math.ceil(this.#answeredAt + timeoutMs - performance.now());

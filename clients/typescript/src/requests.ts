@@ -180,6 +180,12 @@ function checkBasis({ context, ifUnchangedSince, blind, ifAbsent }: Basis): void
   }
 }
 
+export function payloadBytes(write: Write): number {
+  if ("put" in write) return write.put.value.length;
+  if ("patch" in write) return write.patch.patch.length;
+  return "apply" in write ? write.apply.op.length : 0;
+}
+
 export function targetOf(write: Write): Omit<Target, "mayBeRetry"> {
   if ("patch" in write) return write.patch;
   return "put" in write ? write.put : "delete" in write ? write.delete : write.apply;

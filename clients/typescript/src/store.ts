@@ -20,6 +20,7 @@ import type {
 import {
   apply,
   dropCondition,
+  payloadBytes,
   quorum,
   replacedBy,
   type Target,
@@ -219,7 +220,15 @@ export class Store {
     };
     try {
       const limits = sending.limits ?? this.cluster.begin(options);
-      const reply = await this.cluster.run({ kind: "write", limits, earlier, failed, target: targetOf(write), send });
+      const reply = await this.cluster.run({
+        kind: "write",
+        limits,
+        earlier,
+        failed,
+        target: targetOf(write),
+        bytes: payloadBytes(write),
+        send,
+      });
       const written = this.recordWrite(write, reply);
       onWritten?.(written);
       return written;

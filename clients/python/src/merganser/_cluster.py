@@ -249,7 +249,7 @@ class Cluster:
 
         if request is None or is_urgent:
             return await send()
-        return await self._process().limiter.run(send, timeout)
+        return await self._process().limiter.run(send, timeout, request.ByteSize())
 
     async def _try_in_turn(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
@@ -15,6 +16,7 @@ from merganser._retry import is_retryable
 T = TypeVar("T")
 
 _WAITING_MAX = 100_000
+_SLOT_BYTES = 32 << 10
 
 
 class Limiter:
@@ -22,16 +24,21 @@ class Limiter:
 
     def __init__(self, slots: int, *, blocking: bool) -> None:
         self._blocking = blocking
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # The garbage collector can end an abandoned request at any time.
         self._free = slots
-        self._waiting: OrderedDict[Flag, None] = OrderedDict()
+        self._waiting: OrderedDict[Flag, int] = OrderedDict()
         self._answered_at = 0.0
 
-    async def run(self, send: Callable[[], Awaitable[T]], timeout: float) -> T:
+    async def run(self, send: Callable[[], Awaitable[T]], timeout: float, size: int = 0) -> T:
         """Calls `send` in its turn, unless no earlier request gets a final answer for `timeout` seconds."""
-        if (turn := self._enter()) is not None:
-            await self._wait(turn, timeout)
+        slots = 1 + size // _SLOT_BYTES
+        turn = self._enter(slots)
         try:
+            if not self._blocking:
+                # Starting the other tasks of a burst can take seconds, which no timeout should count.
+                await asyncio.sleep(0)
+            if turn is not None:
+                await self._wait(turn, timeout)
             result = await send()
             self._answered_at = monotonic()
             return result
@@ -40,36 +47,33 @@ class Limiter:
                 self._answered_at = monotonic()
             raise
         finally:
-            self._leave()
+            self._leave(turn, slots)
 
-    def _enter(self) -> Flag | None:
+    def _enter(self, slots: int) -> Flag | None:
         with self._lock:
-            if self._free:
-                self._free -= 1
+            if self._free > 0:
+                self._free -= slots
                 return None
             if len(self._waiting) >= _WAITING_MAX:
                 raise errors.Unavailable(f"not sent, because {_WAITING_MAX} requests are waiting", sent=False)
             turn = Flag(blocking=self._blocking)
-            self._waiting[turn] = None
+            self._waiting[turn] = slots
             return turn
 
     async def _wait(self, turn: Flag, timeout: float) -> None:
         left = timeout
-        try:
-            while not await turn.wait(left):
-                left = self._answered_at + timeout - monotonic()
-                if left <= 0:
-                    raise errors.Unavailable("not sent, because earlier requests got no answer", sent=False)
-        except BaseException:
-            with self._lock:
-                self._waiting.pop(turn, None)
-            if turn.is_set:
-                self._leave()
-            raise
+        while not await turn.wait(left):
+            left = self._answered_at + timeout - monotonic()
+            if left <= 0:
+                raise errors.Unavailable("not sent, because earlier requests got no answer", sent=False)
 
-    def _leave(self) -> None:
+    def _leave(self, turn: Flag | None, slots: int) -> None:
         with self._lock:
-            if self._waiting:
-                self._waiting.popitem(last=False)[0].set()
-            else:
-                self._free += 1
+            if turn is not None and not turn.is_set:
+                del self._waiting[turn]
+                return
+            self._free += slots
+            while self._waiting and self._free > 0:
+                following, needed = self._waiting.popitem(last=False)
+                self._free -= needed
+                following.set()
