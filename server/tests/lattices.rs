@@ -1,7 +1,7 @@
 //! Tests changing the module of a replicated type, and removals from a state that was put.
 
 use crate::cluster::{Cluster, single};
-use merganser_client::{Client, Error, KeyspaceUpdate};
+use merganser_client::{Client, Error, KeyspaceUpdate, Level};
 use merganser_proto::v1::{self, dry_run_request::Candidate, policy_answer::Kind};
 use std::time::Duration;
 
@@ -141,6 +141,27 @@ async fn removal_takes_imported_elements_after_another_write() {
         let refused = keys.apply_after("b", r#"{"clear":true}"#, &read.context).await.unwrap_err();
         assert_says(refused, "invalid_value", &["read again"]);
     }
+}
+
+#[tokio::test]
+async fn a_reset_takes_own_increments_or_fails() {
+    let mut cluster = Cluster::start(2);
+    cluster.formed().await;
+    cluster.keyspace("k", "lattice:pn-counter", 2).await;
+    let builder = Client::builder().timeout(Duration::from_secs(120));
+    let client = builder.connect(cluster.members.iter().map(|it| &it.client_address)).await.unwrap();
+    let keys = client.keyspace("k").with_write_level(Level::One);
+    cluster.stop_node(1);
+    keys.apply("a", "+5").await.unwrap();
+    cluster.stop_node(0);
+    cluster.start_node(1);
+    keys.apply("a", "+1").await.unwrap();
+    assert_eq!(keys.apply("a", "reset").await.unwrap_err().code(), "stale");
+
+    cluster.start_node(0);
+    cluster.formed().await;
+    keys.apply("a", "reset").await.unwrap();
+    assert_eq!(keys.query("a", "").await.unwrap().result, "0");
 }
 
 #[tokio::test]

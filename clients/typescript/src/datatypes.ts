@@ -24,8 +24,12 @@ abstract class Handle {
   ) {}
 
   protected async applyJson(operation: object, options: ApplyOptions | undefined): Promise<Written> {
+    return this.applyText(stringifyJson(operation), options);
+  }
+
+  protected async applyText(operation: string, options: ApplyOptions | undefined): Promise<Written> {
     const observed = [...this.#dots, ...(options?.observed ?? [])];
-    const written = await this.keyspace.apply(this.key, stringifyJson(operation), { ...options, observed });
+    const written = await this.keyspace.apply(this.key, operation, { ...options, observed });
     if (written.dot) this.#dots = latest([...this.#dots, written.dot]);
     return written;
   }
@@ -53,7 +57,7 @@ export class Counter extends Handle {
   async add(amount: number | bigint = 1, options?: ApplyOptions): Promise<Written> {
     const isValid = typeof amount === "bigint" ? BigInt.asIntN(64, amount) === amount : Number.isSafeInteger(amount);
     if (!isValid) throw new InvalidArgument("the amount must be a safe integer, or a bigint of at most 64 bits");
-    return this.keyspace.apply(this.key, amount < 0 ? String(amount) : `+${amount}`, options);
+    return this.applyText(amount < 0 ? String(amount) : `+${amount}`, options);
   }
 
   /** Like `add`, and returns the total right after it. A retry's total may include later changes. */
@@ -72,7 +76,7 @@ export class Counter extends Handle {
 
   /** Subtracts what has been counted. Concurrent additions survive. */
   reset(options?: ApplyOptions): Promise<Written> {
-    return this.keyspace.apply(this.key, "reset", options);
+    return this.applyText("reset", options);
   }
 }
 

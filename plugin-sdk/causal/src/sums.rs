@@ -3,6 +3,9 @@
 //! A reset keeps the spans that it saw, with their ids, and they are added up by the same rule. An operation is
 //! therefore subtracted once, whichever of its attempts were seen, and by however many resets.
 
+use merganser_lattice::Attempt;
+use merganser_plugin_sdk::Rejection;
+
 use crate::digests::Digests;
 use crate::history::{History, Said, Tally};
 use crate::ids::{self, Run};
@@ -21,6 +24,18 @@ pub(crate) enum Cleared<T: Tally> {
 }
 
 impl<T: Tally> History<T> {
+    /// Like [`History::clear`], but refuses if the history lacks writes that precede the current [`Attempt`]. They could
+    /// not be cancelled later, because they may arrive in one sum with their successors. The node then looks for them.
+    pub fn try_clear(&mut self) -> Result<(), Rejection> {
+        for span in Attempt::current().unwrap_or_default().missing {
+            if !self.covers(span.actor, span.after, span.upto) {
+                return Err(Rejection::forbidden("this node lacks operations that the reset must subtract"));
+            }
+        }
+        self.clear();
+        Ok(())
+    }
+
     /// Cancels all operations that the history contains. Later and concurrent operations still count.
     pub fn clear(&mut self) {
         for (actor, (after, upto), said) in spans::of_all(&self.actors) {

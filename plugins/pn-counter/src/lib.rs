@@ -92,7 +92,7 @@ fn change(state: &mut State, operation: &Operation) -> Result<(), Rejection> {
         return state.record(operation, parse(&operation.body)?).map(|_| ());
     }
     if state.record(operation, 0)? == Outcome::New {
-        state.clear();
+        state.try_clear()?;
     }
     Ok(())
 }

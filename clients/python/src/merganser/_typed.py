@@ -59,8 +59,10 @@ class Counter(_View[Mode]):
     @operation
     async def add_and_get(self, amount: int = 1, *, request_id: bytes | None = None) -> int:
         """Like `add`, and returns the total right after it. A retry's total may include later changes."""
-        request = self._scope.apply_request(self._key, _addition(amount), query="", request_id=request_id)
-        reply = await self._scope.write(request)
+        request = self._scope.apply_request(
+            self._key, _addition(amount), query="", observed=self._dots, request_id=request_id
+        )
+        reply = await self._scope.write(request, self._observe)
         if not reply.HasField("answer"):
             raise protocol_error("the amount was added, but a node of an earlier release returns no total")
         # Only a retry can find that the counter has expired since.

@@ -336,9 +336,13 @@ impl MetadataService {
         self.built_in.iter().any(|plugin| plugin.hash == hash)
     }
 
-    /// Returns whether only the plugin can tell if a put fits into a key with this policy.
+    /// Returns whether only the plugin can tell if a put fits into a key with this policy. That is assumed of an
+    /// uploaded module until this node knows better.
     pub(crate) fn checks_size(&self, config: &Config, policy: &Policy) -> bool {
         let Policy::Lattice(plugin) = policy else { return false };
+        if !self.ready.contains(&plugin.hash) && !self.is_built_in(plugin.hash) {
+            return self.loading.get(&plugin.hash).is_none_or(|loading| loading.may_check_size);
+        }
         self.size_checking.contains(&plugin.hash) || config.size_checking.contains(&plugin.hash)
     }
 

@@ -2,8 +2,8 @@
 
 use lww_map::LwwMap;
 use merganser_causal::{Attempt, RETRIES_MAX};
-use merganser_plugin_sdk::ReplicatedType;
 use merganser_plugin_sdk::testing::{key, operation};
+use merganser_plugin_sdk::{RejectionKind, ReplicatedType};
 use or_set::OrSet;
 use pn_counter::PnCounter;
 
@@ -67,6 +67,38 @@ fn a_reset_takes_all_attempts() {
             left.apply(2, "+7", first());
         });
     }
+}
+
+#[test]
+fn resets_on_both_sides_subtract_once() {
+    for attempts in [[first(), retry()], [retry(), retry()]] {
+        for folded in [[0, 0], [0, BUSY], [BUSY, 0]] {
+            check::<PnCounter>(&[("detail", r#"{"value":4,"plus":7,"minus":3}"#)], |left, right| {
+                for (side, node) in [&mut *left, &mut *right].into_iter().enumerate() {
+                    node.apply(1, "+5", attempts[side].clone());
+                    node.apply(2, "-2", attempts[1 - side].clone());
+                    node.work(folded[side]);
+                    node.apply(3, "reset", attempts[side].clone());
+                }
+                left.apply(4, "+7", first());
+                right.apply(5, "-3", first());
+            });
+        }
+    }
+}
+
+#[test]
+fn a_reset_needs_missing_writes() {
+    let [mut left, mut right] = [1, 2].map(Node::<PnCounter>::new);
+    left.apply(1, "+5", first());
+    right.apply(2, "+1", left.followed());
+    let reset = || PnCounter::apply(&key("k"), Some(&right.state), &operation("reset", 2, 2));
+    assert_eq!(left.followed().run(reset).unwrap_err().kind, RejectionKind::Forbidden);
+
+    // A node also reports the writes of retired actors as missing, although the state has them.
+    right.join(&left.state);
+    right.apply(3, "reset", left.followed());
+    assert_eq!(right.read(""), "0");
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use crate::base::id::{ClientTicket, PluginHash};
 use crate::model::catalog::{Catalog, Change, PLUGIN_BUDGET_MAX, PluginEntry, PluginRef, Policy, Settings};
-use crate::model::plugin::{PluginFacts, World};
+use crate::model::plugin::{PluginAnswer, PluginFacts, World};
+use crate::model::request::{Basis, Level, Outcome, Problem};
 use crate::model::target::Target;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, KeyspaceView};
 use crate::protocol::event::Event;
@@ -424,5 +425,30 @@ mod mutants {
         let new = push(&mut cluster, 1, "cart", b"v2");
         let view = one(ask(&mut cluster, 2, update("k", siblings_max(11))));
         assert_eq!(view.entry.settings.policy, resolver("cart", new));
+    }
+}
+
+#[test]
+fn a_restart_skips_no_size_check() {
+    for (module, checks_size) in [(&b"merganser:lattice/size-check@1.0.0#fits"[..], true), (b"merge", false)]
+    {
+        let mut cluster = Cluster::new(3);
+        cluster.module_facts = Some(PluginFacts { checks_size, ..facts(World::Lattice) });
+        let (hash, module) = (PluginHash(*blake3::hash(module).as_bytes()), Bytes::from_static(module));
+        ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "own".into(), module, law_check: None });
+        cluster.keyspace("k", Policy::Lattice(PluginRef { name: "own".into(), hash }));
+        cluster.wrote(0, Level::All, "a", Basis::Blind);
+
+        cluster.module_facts = None;
+        cluster.plugin_override = |_| Some(MockReply::Answer(PluginAnswer::Failed("not compiled".into())));
+        for node in 0..3 {
+            cluster.boot(node);
+            cluster.run_for(1_000);
+        }
+        match cluster.put(0, Level::All, "b", Basis::Blind) {
+            Outcome::Failed(Problem::Unresolved { .. }) => assert!(checks_size),
+            Outcome::Wrote(reply) => assert!(!checks_size && reply.unvalidated.is_some()),
+            other => panic!("{other:?}"),
+        }
     }
 }

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 
 /// Maximum bytes of a module in one message.
 const CHUNK_BYTES: usize = 256 << 10;
+/// The name of the interface that a module with a size check exports.
+const SIZE_CHECK: &[u8] = b"merganser:lattice/size-check";
 
 /// The loading state of a module.
 pub(in crate::cluster::metadata) struct Loading {
@@ -27,11 +29,26 @@ pub(in crate::cluster::metadata) struct Loading {
     pub(in crate::cluster::metadata) module: Option<Bytes>,
     /// Whether compilation failed on this node. It is not retried unless the module is uploaded again.
     pub(in crate::cluster::metadata) refused: bool,
+    /// Whether the module may have a size check, as far as can be told before it is compiled.
+    pub(in crate::cluster::metadata) may_check_size: bool,
 }
 
 impl Loading {
     pub(in crate::cluster::metadata) fn new(local: bool) -> Loading {
-        Loading { local, bytes: BytesMut::new(), uploads: Vec::new(), module: None, refused: false }
+        Loading {
+            local,
+            bytes: BytesMut::new(),
+            uploads: Vec::new(),
+            module: None,
+            refused: false,
+            may_check_size: true,
+        }
+    }
+
+    fn set_module(&mut self, module: Bytes) {
+        // Compiling can take minutes, for which the puts of other plugins must not wait.
+        self.may_check_size = module.windows(SIZE_CHECK.len()).any(|bytes| bytes == SIZE_CHECK);
+        self.module = Some(module);
     }
 
     /// Returns whether an operator is waiting for this module, which may not be in the catalog yet.
@@ -69,7 +86,7 @@ impl MetadataService {
         let Some(loading) = self.loading.get_mut(&hash) else { return };
         match result {
             Ok(Some(record)) if blake3::hash(&record.body).as_bytes() == &hash.0 => {
-                loading.module = Some(record.body.clone());
+                loading.set_module(record.body.clone());
                 ctx.effects.push(Effect::LoadPlugin { hash, module: record.body });
             }
             _ => {
@@ -139,7 +156,7 @@ impl MetadataService {
             return;
         }
         loading.local = true;
-        loading.module = Some(module.clone());
+        loading.set_module(module.clone());
         ctx.write(vec![module_op(hash, &module)], Durability::Sync);
         ctx.effects.push(Effect::LoadPlugin { hash, module });
     }

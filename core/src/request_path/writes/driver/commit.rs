@@ -190,7 +190,7 @@ impl Writes {
                 Some(OperationStep::Over)
             }
             Err(problem) => {
-                self.refuse(ctx, &issuer.cluster_view(), op, problem);
+                self.advance(ctx, &issuer.cluster_view(), op, Input::Refused(problem));
                 None
             }
         }

@@ -65,6 +65,8 @@ pub(super) enum Input<'a> {
     Start,
     Validated(PluginAnswer),
     Answered(PluginAnswer),
+    /// The plugin could not apply a lattice write.
+    Refused(Problem),
     Read(&'a PreReadResult),
     /// The entry has this id, or could not be written.
     Logged(Option<EntryId>),

@@ -12,6 +12,7 @@
 //! shows no later operation. A retry queries the value that contains the first attempt, as it is now.
 
 mod full_reads;
+mod missing;
 mod operation;
 mod read;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use crate::runtime::draft::{Applied, Applying, Draft, Issued};
 use crate::runtime::plugin_calls::{key_info, plugin_failed, result_of_query};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
+use missing::MissingWrites;
 use operation::{may_exceed_limit, put_expiry};
 
 #[derive(Default)]
@@ -43,6 +45,7 @@ pub(in crate::request_path::writes) struct Lattice {
     queried_expires_at: Option<Millis>,
     /// Whether the write is a delete that has read other replicas.
     has_caught_up: bool,
+    missing: MissingWrites,
 }
 
 impl Lattice {
@@ -54,6 +57,8 @@ impl Lattice {
                 self.has_caught_up = true;
                 Ok(read::unmerged(cx, result).map_or(Step::Load, Step::LoadWith))
             }
+            Input::Refused(problem) => self.missing.on_refused(cx, problem),
+            Input::Read(result) if self.missing.has_searched() => Ok(self.missing.on_read(cx, result)),
             Input::Read(result) => read::finish(cx, result),
             Input::Loaded(state)
                 if matches!(cx.write.change, Change::Delete { .. }) && !self.has_caught_up =>

@@ -22,7 +22,6 @@ use crate::model::version::expiry::later_expiry;
 use crate::model::version::{
     DotSet, EffectiveStatus, Fragment, FragmentValue, Fragments, KeyState, Stamp, ValidationStatus,
 };
-use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::DotIssuer;
 use crate::runtime::draft::{Applying, Draft, Issued, OperationStep};
 use crate::runtime::plugin_calls::{cause, key_info, plugin_failed, reason, within_limit};
@@ -83,7 +82,7 @@ impl Lattice {
         let call = match (&write.change, shown.map(|fragment| fragment.value.clone())) {
             (Change::Op { body, .. }, state) => {
                 let operation = PluginOperation {
-                    missing: write.missing(&issuer.cluster_view(), &known),
+                    missing: self.missing.update(&issuer.cluster_view(), write, &known),
                     is_retry: write.attempt.is_some_and(|attempt| attempt.may_be_retry)
                         && !mutant!(ctx, OperationRetryUnmarked),
                     may_forget: shared.full_reads.take(&draft.target.storage_key, &live)
@@ -229,18 +228,6 @@ impl Write {
         };
         let (body, missing, is_retry, may_forget) = (body.clone(), DotSet::new(), false, false);
         PluginOperation { body, dot, previous, stamp, op_id, seen, unseen, missing, is_retry, may_forget }
-    }
-
-    /// Returns the writes that precede an operation according to its client, and that have not reached this node.
-    fn missing(&self, cluster_view: &ClusterView, known: &DotSet) -> DotSet {
-        let mut preceding = DotSet::new();
-        for dot in self.apply_options().iter().flat_map(|options| &options.observed) {
-            if dot.counter > 0 {
-                preceding.join(&DotSet::single(*dot, 0));
-            }
-        }
-        let collected = cluster_view.gc_markers.collected_dots(&self.target.storage_key).unwrap_or_default();
-        preceding.minus(known).minus(&collected)
     }
 
     /// Replaces the fragment that the plugin received with its result.

@@ -1,9 +1,9 @@
 //! Scenario tests of lattice writes that are retried across a network partition.
 
-use crate::base::id::RequestId;
+use crate::base::id::{Dot, RequestId};
 use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Policy, Settings};
-use crate::model::plugin::{PluginCall, PluginOperation};
+use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation};
 use crate::model::request::{
     ApplyOptions, Basis, Level, MergeOptions, Operation, Outcome, Problem, Request, Sloppiness, WriteReply,
 };
@@ -279,6 +279,45 @@ fn plugins_learn_of_missing_writes() {
     );
     let missing = &operations.take()[0].missing;
     assert!(missing.contains(unknown) && !missing.contains(known));
+}
+
+/// Attempts an operation that follows `dot`, and whose plugin cannot do without it.
+fn attempt_after(cluster: &mut Cluster, node: usize, dot: Dot) -> Outcome {
+    cluster.plugin_override = |call| {
+        let rejected = PluginAnswer::Rejected { kind: "forbidden".into(), message: String::new() };
+        matches!(call, PluginCall::Apply { operation, .. } if !operation.missing.is_empty())
+            .then_some(MockReply::Answer(rejected))
+    };
+    attempt(cluster, node, add_with(2, ApplyOptions { observed: vec![dot], ..ApplyOptions::default() }))
+}
+
+#[test]
+fn needed_writes_are_fetched_or_stale() {
+    let (mut cluster, [first, _, third], _) = cluster();
+    cluster.isolate(third);
+    let alone = Request { level: Level::One, retry_of_ms_ago: LATE_RETRY, ..request(&cluster, add(1)) };
+    let dot = wrote(finish(&mut cluster, third, alone)).dot;
+    assert_eq!(
+        attempt_after(&mut cluster, first, dot),
+        Outcome::Failed(Problem::Stale { missing: vec![dot] })
+    );
+    assert!(values(&cluster.get(first, Level::One)).is_empty());
+
+    cluster.blocked_links.clear();
+    wrote(attempt_after(&mut cluster, first, dot));
+    assert_eq!(values(&cluster.get(first, Level::One)), ["w1 w2"]);
+}
+
+#[test]
+fn writes_that_no_node_has_are_not_needed() {
+    let (mut cluster, [first, ..], fallback) = cluster();
+    let key = std::mem::replace(&mut cluster.key, "other".into());
+    let dot = wrote(attempt(&mut cluster, first, add(1))).dot;
+    cluster.key = key;
+    cluster.isolate(fallback);
+    assert!(matches!(attempt_after(&mut cluster, first, dot), Outcome::Failed(Problem::Stale { .. })));
+    cluster.blocked_links.clear();
+    wrote(attempt_after(&mut cluster, first, dot));
 }
 
 #[test]
