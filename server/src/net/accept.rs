@@ -7,6 +7,7 @@
 //!
 //! [`incoming`] turns a listener into a stream of sockets for clients or for peer links. Each socket has a
 //! [`Caller`], which every request on it carries in its extensions. Authorization happens later, in `access`.
+//! While all slots are taken, a client stays unauthenticated until a request shows whether it may evict another (`slots`).
 //!
 //! Keepalives start only after both sides have sent their greeting, so without a deadline a silent socket
 //! would hold its slot forever. A connection to the peer port may also come from an invited node that fetches
@@ -15,6 +16,7 @@
 use crate::base::environment::Network;
 use crate::net::cork::Cork;
 use crate::net::invitations::{Invitations, REDEEM};
+use crate::net::slots::{Holder, Slot, Slots};
 use crate::net::tls::{self, Identity, Tls};
 use crate::net::unauthenticated::{
     AUTH_TIMEOUT, Overdue, UnauthenticatedConnection, UnauthenticatedConnections,
@@ -23,18 +25,19 @@ use crate::observability::metrics::Metrics;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, ReadBuf,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
+use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
 /// Delay after a failed accept, for example when file descriptors have run out.
@@ -63,7 +66,7 @@ pub(crate) enum Port {
 pub(crate) struct Gate {
     port: Port,
     tls: Option<Arc<Tls>>,
-    slots: Arc<Semaphore>,
+    slots: Arc<Slots>,
     unauthenticated: Arc<UnauthenticatedConnections>,
     metrics: Arc<Metrics>,
 }
@@ -77,12 +80,18 @@ pub(crate) struct Caller {
     /// certificate.
     pub(crate) identity: Option<Arc<Identity>>,
     authenticated: Arc<AtomicBool>,
+    slot: Weak<Slot>,
 }
 
 impl Caller {
     /// Returns a caller of which only the address is known.
     pub(crate) fn at(address: SocketAddr) -> Caller {
         Caller { address: Some(address), ..Caller::default() }
+    }
+
+    /// Counts the connection against `holder`. Returns `false` if the port has no room for it.
+    pub(crate) fn claim_slot(&self, holder: Holder) -> bool {
+        self.slot.upgrade().is_none_or(|slot| slot.claim(holder))
     }
 
     /// Marks the connection as authenticated.
@@ -117,13 +126,13 @@ impl Gate {
         tls: Option<Arc<Tls>>,
         metrics: Arc<Metrics>,
     ) -> Arc<Gate> {
-        let slots = Arc::new(Semaphore::new(connections_max));
+        let slots = Slots::new(connections_max, Arc::clone(&metrics));
         Arc::new(Gate { port, tls, slots, unauthenticated: Arc::default(), metrics })
     }
 
     /// Raises the connection limit by `connections`.
     pub(crate) fn raise_limit(&self, connections: usize) {
-        self.slots.add_permits(connections);
+        self.slots.add(connections);
     }
 
     fn refuse(&self, caller: &Caller, why: &Refused) -> io::Error {
@@ -284,15 +293,10 @@ pub(crate) struct Socket<S> {
     /// Bytes that [`Socket::speaks_http2`] has read, and that the next reads return.
     peeked: Vec<u8>,
     caller: Caller,
-    admission: Admission,
-}
-
-enum Admission {
-    /// Authenticated; counts against the connection limit.
-    Authenticated {
-        _slot: OwnedSemaphorePermit,
-    },
-    OnProbation(Box<Probation>),
+    slot: Arc<Slot>,
+    closing: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// `None` once the connection is authenticated and has a slot.
+    probation: Option<Box<Probation>>,
 }
 
 /// An unauthenticated connection, and the number of bytes read from it.
@@ -303,27 +307,36 @@ struct Probation {
 }
 
 impl Probation {
-    /// Accounts for the bytes in `new`. Returns a connection slot once the connection is authenticated.
+    /// Accounts for the bytes in `new`. Returns whether the connection is authenticated and has a slot.
     fn on_read(
         &mut self,
         new: &[u8],
         caller: &Caller,
+        slot: &Slot,
         cx: &mut Context<'_>,
-    ) -> Result<Option<OwnedSemaphorePermit>, Refused> {
+    ) -> Result<bool, Refused> {
         if self.bytes == 0 && new.first() == Some(&TLS_HANDSHAKE) {
             return Err(Refused::SpeaksTls);
         }
         self.bytes += new.len();
         let is_known = self.gate.port == Port::Clients || caller.authenticated.load(Ordering::Relaxed);
-        if self.bytes >= GREETING_BYTES && is_known {
-            return Arc::clone(&self.gate.slots).try_acquire_owned().map(Some).map_err(|_| Refused::Full);
+        if self.bytes < GREETING_BYTES || !is_known {
+            self.check_limits(cx)?;
+        } else if slot.take_free() {
+            return Ok(true);
+        } else if self.gate.port == Port::Peers || self.check_limits(cx).is_err() {
+            return Err(Refused::Full);
         }
+        Ok(false)
+    }
+
+    fn check_limits(&mut self, cx: &mut Context<'_>) -> Result<(), Refused> {
         if self.bytes > UNAUTHENTICATED_BYTES_MAX {
             return Err(Refused::TooManyBytes);
         }
         match self.unauthenticated.poll_overdue(cx) {
             Poll::Ready(overdue) => Err(overdue.into()),
-            Poll::Pending => Ok(None),
+            Poll::Pending => Ok(()),
         }
     }
 }
@@ -332,11 +345,22 @@ impl<S> Socket<S> {
     fn new(
         stream: Either<S, Box<TlsStream<S>>>,
         gate: Arc<Gate>,
-        caller: Caller,
+        mut caller: Caller,
         unauthenticated: UnauthenticatedConnection,
     ) -> Socket<S> {
-        let admission = Admission::OnProbation(Box::new(Probation { gate, unauthenticated, bytes: 0 }));
-        Socket { stream: Cork::new(stream), peeked: Vec::new(), caller, admission }
+        let slot = Arc::new(Slot::new(&gate.slots));
+        caller.slot = Arc::downgrade(&slot);
+        let closing = Box::pin(slot.closing.clone().cancelled_owned());
+        let probation = Some(Box::new(Probation { gate, unauthenticated, bytes: 0 }));
+        Socket { stream: Cork::new(stream), peeked: Vec::new(), caller, slot, closing, probation }
+    }
+
+    /// Fails if the connection was refused or evicted. Otherwise, an eviction will wake the task.
+    fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        match self.closing.as_mut().poll(cx) {
+            Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
+            Poll::Pending => Ok(()),
+        }
     }
 }
 
@@ -373,6 +397,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_open(cx)?;
         let this = &mut *self;
         if !this.peeked.is_empty() {
             let count = this.peeked.len().min(buf.remaining());
@@ -381,11 +406,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
         }
         let before = buf.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buf);
-        let Admission::OnProbation(probation) = &mut this.admission else { return read };
-        match probation.on_read(&buf.filled()[before..], &this.caller, cx) {
-            Ok(None) => {}
-            Ok(Some(slot)) => this.admission = Admission::Authenticated { _slot: slot },
-            Err(why) => return Poll::Ready(Err(probation.gate.refuse(&this.caller, &why))),
+        let Some(probation) = &mut this.probation else { return read };
+        match probation.on_read(&buf.filled()[before..], &this.caller, &this.slot, cx) {
+            Ok(false) => {}
+            Ok(true) => this.probation = None,
+            Err(why) => {
+                this.slot.closing.cancel();
+                return Poll::Ready(Err(probation.gate.refuse(&this.caller, &why)));
+            }
         }
         read
     }
@@ -393,6 +421,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Socket<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -401,6 +430,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Socket<S> {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
@@ -409,6 +439,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Socket<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -54,13 +54,13 @@ async fn authenticated_connection_has_no_deadline_or_byte_limit() {
         socket.caller.mark_authenticated();
         let mut greeting = [0; GREETING_BYTES];
         socket.read_exact(&mut greeting).await.expect("it came");
-        assert_eq!(gate.slots.available_permits(), 0);
+        assert!(!Slot::new(&gate.slots).take_free());
         let silence = tokio::time::timeout(20 * AUTH_TIMEOUT, socket.read_u8()).await;
         assert!(silence.is_err(), "nothing ended it");
         client.write_all(&vec![0; UNAUTHENTICATED_BYTES_MAX + 1]).await.expect("it fits");
         socket.read_exact(&mut vec![0; UNAUTHENTICATED_BYTES_MAX + 1]).await.expect("it came");
         drop(socket);
-        assert_eq!(gate.slots.available_permits(), 1);
+        assert!(Slot::new(&gate.slots).take_free());
     }
 }
 

@@ -6,5 +6,6 @@ pub(crate) mod frames;
 pub(crate) mod invitations;
 pub(crate) mod lookup;
 pub(crate) mod outbox;
+pub(crate) mod slots;
 pub(crate) mod tls;
 pub(crate) mod unauthenticated;

@@ -9,6 +9,7 @@ mod conditions;
 mod conflicts;
 mod datacenters;
 mod documents;
+mod fairness;
 mod keys;
 mod keyspace_merges;
 mod limits;

@@ -12,7 +12,7 @@ use serde_json::Value;
 pub(super) const EVENT_SOURCE: (&str, &str) = ("accept", "text/event-stream");
 
 pub(super) struct Events {
-    body: Incoming,
+    pub(super) body: Incoming,
     received: String,
     /// The first line of the last event.
     head: String,

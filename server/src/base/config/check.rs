@@ -169,6 +169,8 @@ impl Config {
             ("limits.connections", limits.connections.into(), 1, 1_000_000),
             ("limits.streams", limits.streams.into(), 1, 1_000_000),
             ("limits.pipelined", limits.pipelined.into(), 1, 1_000_000),
+            ("limits.watches_per_user", limits.watches_per_user.into(), 1, 65_536),
+            ("limits.feeds_per_user", limits.feeds_per_user.into(), 1, 256),
             ("limits.batch_reply_mb", limits.batch_reply_mb, 4, 64),
             ("limits.timeout_ms", limits.timeout_ms, 1, limits.timeout_ms_max),
             ("limits.timeout_ms_max", limits.timeout_ms_max, 1, 3_600_000),

@@ -184,7 +184,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.connections",
         "1024",
-        "Maximum number of client connections. Further connections are closed.",
+        "Maximum number of client connections. At the limit, users share them equally.",
     ),
     key("limits.streams", "1024", "Maximum number of concurrent calls on one client connection."),
     key(
@@ -192,6 +192,16 @@ pub const KEYS: &[Key] = &[
         "512",
         "Maximum number of requests in flight on one pipeline stream. At the limit, the node pauses \
          reading from the stream.",
+    ),
+    key(
+        "limits.watches_per_user",
+        "65536",
+        "Maximum number of one user's waiting watch requests. The default is all that a node serves.",
+    ),
+    key(
+        "limits.feeds_per_user",
+        "256",
+        "Maximum number of one user's waiting change feed requests. The default is all that a node serves.",
     ),
     key(
         "limits.batch_reply_mb",

@@ -276,6 +276,10 @@ pub struct Limits {
     pub streams: u32,
     /// Maximum number of requests in flight on one pipeline stream.
     pub pipelined: u32,
+    /// Maximum number of one user's waiting watch requests.
+    pub watches_per_user: u32,
+    /// Maximum number of one user's waiting change feed requests.
+    pub feeds_per_user: u32,
     /// Largest reply to a batch, in MiB, unless the call asks for more.
     pub batch_reply_mb: u64,
     /// Default request timeout.
@@ -307,6 +311,8 @@ impl Default for Limits {
             connections: 1_024,
             streams: 1_024,
             pipelined: 512,
+            watches_per_user: 65_536,
+            feeds_per_user: 256,
             batch_reply_mb: 4,
             timeout_ms: 2_000,
             timeout_ms_max: 60_000,

@@ -303,6 +303,11 @@ impl Requester {
         }
     }
 
+    /// Returns the name of the principal or node, which is empty for an anonymous requester.
+    pub(crate) fn name(&self) -> String {
+        self.access.rules().authenticate(&self.credential, self.access.now_ms()).name().to_owned()
+    }
+
     fn refused(&self, why: &str) {
         self.access.metrics.requests_refused_right.add(1);
         if let Some(audit) = &self.access.audit {

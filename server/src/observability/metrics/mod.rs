@@ -69,7 +69,7 @@ counters! {
     connections_refused_stranger: "Unauthenticated connections closed because they did not authenticate in time or were displaced \
         by newer ones.",
     connections_refused_tls: "Connections closed because of an invalid certificate, or because only one side used TLS.",
-    connections_refused_full: "Connections closed because the connection limit (`limits.connections`) was reached.",
+    connections_refused_full: "Connections closed and calls refused because the connection limit (`limits.connections`) was reached.",
     links_up: "Peer connections established.",
     links_down: "Peer connections closed or lost.",
     links_refused_secret: "Peer connections refused because the peer does not have the cluster secret.",

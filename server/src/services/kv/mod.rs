@@ -5,6 +5,7 @@
 mod admit;
 mod frames;
 mod pipeline;
+mod quota;
 
 use crate::base::config::Config;
 use crate::cluster::access::Requester;
@@ -27,6 +28,7 @@ use merganser_proto::v1::{
     ScanReply, ScanRequest, WriteReply, get_outcome, write_item, write_outcome,
 };
 use prost::Message;
+use quota::Quota;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -41,9 +43,12 @@ pub(crate) struct KvService {
     pub(super) pipelined_max: usize,
     /// The reply size limit for batches that do not set their own.
     batch_reply_bytes: usize,
+    watches: Arc<Quota>,
+    feeds: Arc<Quota>,
 }
 
 /// The call headers that apply to all requests of a call.
+#[derive(Clone)]
 pub(super) struct Headers {
     pub(super) requester: Requester,
     /// When the call's message had arrived, which is before its rights are checked.
@@ -76,7 +81,9 @@ impl KvService {
         let pipelined_max = config.limits.pipelined as usize;
         let batch_reply_bytes = (config.limits.batch_reply_mb << 20) as usize;
         let ids = Arc::new(RequestIds::new(seed, Arc::clone(&shared.directory.finalized)));
-        KvService { shared, ids, pipelined_max, batch_reply_bytes }
+        let watches = Quota::new("limits.watches_per_user", config.limits.watches_per_user);
+        let feeds = Quota::new("limits.feeds_per_user", config.limits.feeds_per_user);
+        KvService { shared, ids, pipelined_max, batch_reply_bytes, watches, feeds }
     }
 
     /// Fits a request's timeout to the call's deadline, and warns about random request ids.
@@ -133,11 +140,19 @@ impl KvService {
     /// Like `execute`, for a read that may wait for minutes. The token or the right may end meanwhile.
     async fn long_poll(
         &self,
+        quota: &Arc<Quota>,
         headers: &Headers,
         keyspace: &str,
         request: Result<Request, Problem>,
     ) -> Result<Outcome, Status> {
-        let outcome = self.execute(headers, request).await?;
+        let permit = quota.acquire(headers.requester.name())?;
+        let (service, own_headers) = (self.clone(), headers.clone());
+        // Core keeps a poll whose client has gone, so a task of its own holds the permit until core replies.
+        let poll = tokio::spawn(async move {
+            let _permit = permit;
+            service.execute(&own_headers, request).await
+        });
+        let outcome = poll.await.map_err(|_| node_stopping())??;
         headers.requester.require_authentication(Some(Right::Read))?;
         headers.requester.must(Right::Read, keyspace)?;
         Ok(outcome)
@@ -323,7 +338,14 @@ impl Kv for KvService {
     async fn watch(&self, call: Call<v1::WatchRequest>) -> Result<Response<v1::WatchReply>, Status> {
         let headers = Headers::of(&call)?;
         let keyspace = call.get_ref().keyspace.clone();
-        match self.long_poll(&headers, &keyspace, admit::watch(&headers.requester, call.into_inner())).await?
+        match self
+            .long_poll(
+                &self.watches,
+                &headers,
+                &keyspace,
+                admit::watch(&headers.requester, call.into_inner()),
+            )
+            .await?
         {
             Outcome::Watched(reply) => Ok(Response::new(convert::watched(reply, &self.shared.directory))),
             other => Err(unexpected(self.answer(other))),
@@ -334,7 +356,12 @@ impl Kv for KvService {
         let headers = Headers::of(&call)?;
         let keyspace = call.get_ref().keyspace.clone();
         match self
-            .long_poll(&headers, &keyspace, admit::changes(&headers.requester, call.into_inner()))
+            .long_poll(
+                &self.feeds,
+                &headers,
+                &keyspace,
+                admit::changes(&headers.requester, call.into_inner()),
+            )
             .await?
         {
             Outcome::Changes(reply) => Ok(Response::new(convert::changed(reply, &self.shared.directory))),

@@ -4,12 +4,17 @@ mod table;
 
 use crate::cluster::access::{Access, Requester};
 use crate::net::accept::Caller;
+use crate::net::slots::{Holder, Usage};
 use crate::services::messages::problem;
 use merganser_core::model::catalog::Right;
 use std::sync::Arc;
 use table::Needs;
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
+
+/// The methods that wait for changes.
+const WATCHES: [&str; 2] = ["merganser.v1.Kv/Watch", "merganser.v1.Kv/Changes"];
+const RETRY_AFTER_MS: u32 = 100;
 
 impl Requester {
     /// Like [`Requester::may`], but returns a status that fails the whole call.
@@ -34,7 +39,13 @@ impl Access {
     ) -> Result<Requester, Status> {
         let (call, needs) = table::row(method).ok_or_else(|| Status::unimplemented("unknown gRPC method"))?;
         let requester = self.requester(call, headers, caller);
-        authorize(&requester, needs).map(|()| requester)
+        authorize(&requester, needs)?;
+        let usage = if WATCHES.contains(&call) { Usage::Watch } else { Usage::Request };
+        if caller.is_some_and(|caller| !caller.claim_slot(Holder { user: requester.name(), usage })) {
+            let message = "this node has reached `limits.connections`; retry later or on another node";
+            return Err(problem::overloaded(message, RETRY_AFTER_MS));
+        }
+        Ok(requester)
     }
 }
 

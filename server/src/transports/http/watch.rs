@@ -90,18 +90,26 @@ pub(super) async fn run(
         ends: args.number(DURATION).map(|ms| Instant::now() + Duration::from_millis(ms)),
     };
     // The first poll does not wait, so that a bad request gets its status at once.
-    let events = Events::new(match watch.poll(Duration::ZERO).await {
-        Ok(event) => (event, Some(watch)),
-        // A browser's `EventSource` reconnects when a stream ends, but gives up at any status other than 200.
-        Err(status) if accepts_events(&watch.head) && problem_of(&status).retry() != Retry::No => {
-            failed(&status)
-        }
-        Err(status) => return Err(status),
-    });
-    let mut response = response(CONTENT_TYPE, "").map(|_| Body::new(events));
+    match watch.poll(Duration::ZERO).await {
+        Ok(event) => Ok(stream((event, Some(watch)))),
+        Err(status) => refuse(&watch.head, status),
+    }
+}
+
+/// Answers a watch that cannot begin.
+pub(super) fn refuse(head: &Parts, status: Status) -> Result<Response<Body>, Status> {
+    // A browser's `EventSource` reconnects when a stream ends, but gives up at any status other than 200.
+    if accepts_events(head) && problem_of(&status).retry() != Retry::No {
+        return Ok(stream(failed(&status)));
+    }
+    Err(status)
+}
+
+fn stream(first: Step) -> Response<Body> {
+    let mut response = response(CONTENT_TYPE, "").map(|_| Body::new(Events::new(first)));
     // nginx would hold events back.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    Ok(response)
+    response
 }
 
 impl Watch {
