@@ -1,5 +1,6 @@
 // Typed handles on one key of a keyspace with a built-in plugin.
 
+import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
 import { InvalidArgument, InvalidValue, ServerError } from "./errors.js";
 import { type Dot, State } from "./generated/merganser/v1/kv.js";
@@ -155,7 +156,11 @@ export class JsonDocument<T = Json> extends Handle {
         const resolved = await options.onConflict(entry.values.map((value) => parseJson(value) as T));
         return { resolution: keepNumbers(entry.values.join(" "), stringifyJson(resolved)) };
       }
-      document = await edit(entry.json() as T | undefined);
+      const given = entry.json();
+      document = await edit(given as T | undefined);
+      // `(board) => board.todo.push(card)` would otherwise replace the board with a number.
+      const isByproduct = kindOf(document) !== kindOf(given) && !isDeepStrictEqual(given, entry.json());
+      if (document === undefined || isByproduct) throw new InvalidArgument("`edit` must return the edited document");
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
     const mayDropCondition = options?.ifUnchanged === undefined;
@@ -169,4 +174,8 @@ export class JsonDocument<T = Json> extends Handle {
     if (merge) options?.onMerge?.(merge);
     return document as T;
   }
+}
+
+function kindOf(value: unknown): string {
+  return Array.isArray(value) ? "array" : typeof value;
 }

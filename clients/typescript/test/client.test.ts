@@ -219,3 +219,17 @@ test("an undo can keep later edits", async (t) => {
     ],
   );
 });
+
+test("an edit in place must return the document", async (t) => {
+  const puts: wire.PutRequest[] = [];
+  const db = await scripted(t, { get: () => found(["[1]"]), put: recording(puts) });
+  const list = db.keyspace("lists").document<unknown>("ada");
+  for (const edit of [(old: unknown) => (old as number[]).push(2), () => undefined]) {
+    await assert.rejects(list.update(edit), /must return the edited document/);
+  }
+  await list.update(() => 3);
+  assert.deepEqual(
+    puts.map(({ value }) => String(value)),
+    ["3"],
+  );
+});
