@@ -251,6 +251,11 @@ fn no_edit_is_lost_in_silence() {
 }
 
 #[test]
+fn json_documents_survive_partitions() {
+    assert_profile_holds(Profile::Json, 40, &[("merge discarded an edit", 10), ("steps replayed", 10)]);
+}
+
+#[test]
 fn retries_survive_isolated_coordinators() {
     assert_profile_holds(Profile::Isolations, 60, &[("coordinator isolated", 60), ("retry", 600)]);
 }

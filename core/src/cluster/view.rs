@@ -35,6 +35,15 @@ impl View {
         entry.settings.conflict_log_ms.is_some() && distinct(now, state) > self.siblings.len().max(1)
     }
 
+    /// Returns whether a reader may get this view only once it is in the conflict log. The reader's next put would
+    /// otherwise make a discard permanent, at a node that may be unable to repeat the join (R23).
+    pub(crate) fn must_await_log(&self, entry: &KeyspaceEntry) -> bool {
+        let Resolution::Resolved { report, .. } = &self.resolution else { return false };
+        entry.settings.merge_at_write
+            && entry.settings.conflict_log_ms.is_some()
+            && report.as_ref().is_none_or(|report| report.may_have_discarded())
+    }
+
     /// Identifies the one value that the reader gets, if there is at most one.
     pub(crate) fn shown(&self) -> Shown {
         match &self.siblings[..] {

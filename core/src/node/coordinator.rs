@@ -77,6 +77,11 @@ impl Node {
                         component.on_logged(ctx, cluster_view, write, id)
                     })
                 }
+                Action::JoinLogged(read, answer) => {
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.view_done(ctx, cluster_view, read, answer)
+                    })
+                }
                 Action::WriteBackPostponed => self.request_conflict_sweep(now, effects),
                 Action::PollPage(page) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {

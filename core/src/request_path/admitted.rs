@@ -3,7 +3,7 @@
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Requirement};
-use crate::model::request::{Problem, Want, WriteId};
+use crate::model::request::{Level, Problem, Want, WriteId};
 use crate::model::target::Target;
 use crate::model::version::KeyState;
 use crate::request_path::origin::Origin;
@@ -60,6 +60,21 @@ pub(crate) struct Resolved {
     pub(crate) read: PreReadResult,
     /// The plugin's answer, or `None` if no plugin was called.
     pub(crate) answer: Option<PluginAnswer>,
-    /// Whether the resolution is to be stored once it is logged.
-    pub(crate) is_write_back: bool,
+    pub(crate) waiter: LogWaiter,
+}
+
+/// What waits until a resolution is in the conflict log.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum LogWaiter {
+    /// Its reader has been answered already.
+    Nobody,
+    WriteBack,
+    /// The get with this id. The entry is written at this level.
+    Get(OpId, Level),
+}
+
+/// Returns the level of a log entry for a request that needs so many replicas. A request that one replica can answer
+/// may have no more within reach.
+pub(crate) fn log_level(needed: u32) -> Level {
+    if needed == 1 { Level::One } else { Level::Keyspace }
 }

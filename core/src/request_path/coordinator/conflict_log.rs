@@ -1,8 +1,8 @@
 //! Writes resolutions to their keyspace's conflict log, as ordinary puts.
 //!
-//! A write-back waits until its entry is complete, and is dropped if that fails (R21). A resolution that is only
-//! shown to a reader is logged in the background, and counted as a miss if that fails. A merge at write waits
-//! for its entry, and leaves siblings if that fails.
+//! A write-back waits until its entry is complete, and is dropped if that fails (R21). In a keyspace that merges at
+//! write, so does a put or a get that would discard an edit, which then stays a sibling. Other resolutions that are
+//! only shown to a reader are logged in the background, and counted as a miss if that fails.
 
 use super::{Action, Coordinator};
 use crate::cluster::view;
@@ -15,7 +15,7 @@ use crate::cluster::conflict::{Conflict, EntryId, LogEntry};
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::request::{Basis, Level, MergeOptions, Operation, Request, Sloppiness};
 use crate::model::version::KeyState;
-use crate::request_path::admitted::{PreReadResult, Resolved};
+use crate::request_path::admitted::{LogWaiter, PreReadResult, Resolved};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -27,6 +27,8 @@ const BYTES_PER_S: usize = 16 << 20;
 const WRITING_MAX: usize = 1_024;
 /// The maximum number of entries that are remembered, so that repeated reads do not write them again.
 const RECENT_MAX: usize = 16_384;
+/// Why a reader gets the siblings of a document.
+const NOT_LOGGED: &str = "the merge may discard an edit, and the conflict log cannot be written";
 
 /// Identifies a resolution more cheaply than its encoded entry.
 type Fingerprint = [u8; 32];
@@ -61,6 +63,14 @@ struct Writing {
 impl LogWriter {
     pub(super) fn is_writing(&self, op: OpId) -> bool {
         self.writing.contains_key(&op)
+    }
+
+    fn remember(&mut self, now: Millis, resolved: &Resolved, fingerprint: Fingerprint) {
+        if self.recent.len() >= RECENT_MAX {
+            self.recent.clear();
+        }
+        let retention_ms = resolved.read.target.entry.settings.conflict_log_ms.unwrap_or(0);
+        self.recent.insert(fingerprint, now.after(retention_ms / 2));
     }
 }
 
@@ -107,35 +117,41 @@ impl Coordinator {
     /// Starts writing the entry of a resolution.
     pub(crate) fn log_resolution(&mut self, ctx: &mut StepContext, resolved: Box<Resolved>) {
         if resolved.is_exempt() {
-            return self.write_back(*resolved);
+            return self.resume_waiter(*resolved);
         }
         let (log, fingerprint) = (&mut self.conflict_log, resolved.fingerprint());
-        let is_needed = match resolved.is_write_back {
-            true => resolved.is_settled_by_plugin(),
-            false => log.recent.get(&fingerprint).is_none_or(|again| *again <= ctx.now),
-        };
-        if !is_needed {
-            return;
+        if resolved.waiter == LogWaiter::WriteBack {
+            if !resolved.is_settled_by_plugin() {
+                return;
+            }
+        } else if log.recent.get(&fingerprint).is_some_and(|again| ctx.now < *again) {
+            return self.resume_waiter(*resolved);
         }
         if log.spent.0 != ctx.now.0 / 1_000 {
             log.spent = (ctx.now.0 / 1_000, 0);
         }
-        if log.writing.len() >= WRITING_MAX || log.spent.1 >= BYTES_PER_S {
+        let level = match resolved.waiter {
+            // Like a put, a get that waits needs no limit, because it slows down its client.
+            LogWaiter::Get(_, level) => level,
+            _ if log.writing.len() >= WRITING_MAX || log.spent.1 >= BYTES_PER_S => {
+                return self.not_logged(ctx, &resolved);
+            }
+            _ => Level::Keyspace,
+        };
+        let Some(mut rows) = resolved.entry().map(|entry| entry.rows()) else {
             return self.not_logged(ctx, &resolved);
-        }
-        let Some(mut rows) = resolved.entry().map(|entry| entry.rows()) else { return };
+        };
         if mutant!(ctx, FirstPartFirst) {
             rows.reverse();
         }
         log.spent.1 += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        if log.recent.len() >= RECENT_MAX {
-            log.recent.clear();
+        // A get that must wait cannot rely on an entry that may still fail.
+        if resolved.waiter == LogWaiter::Nobody || !resolved.read.target.entry.settings.merge_at_write {
+            log.remember(ctx.now, &resolved, fingerprint);
         }
-        let retention_ms = resolved.read.target.entry.settings.conflict_log_ms.unwrap_or(0);
-        log.recent.insert(fingerprint, ctx.now.after(retention_ms / 2));
         let log = KeyspaceEntry::log_name(&resolved.read.target.entry.name);
         let purpose = Purpose::Read(resolved, fingerprint);
-        self.write_next_row(ctx, Writing { purpose, log, level: Level::Keyspace, rows, deadline: ctx.now });
+        self.write_next_row(ctx, Writing { purpose, log, level, rows, deadline: ctx.now });
     }
 
     /// Starts writing the entry that a put waits for. It needs no rate limit, because it slows down its client.
@@ -153,9 +169,11 @@ impl Coordinator {
         self.write_next_row(ctx, Writing { purpose, log, level, rows, deadline: ctx.now });
     }
 
-    fn write_back(&mut self, resolved: Resolved) {
-        if let Resolved { read, answer: Some(answer), is_write_back: true } = resolved {
-            self.actions.push(Action::WriteBack(read, answer));
+    fn resume_waiter(&mut self, Resolved { read, answer, waiter }: Resolved) {
+        match (waiter, answer) {
+            (LogWaiter::WriteBack, Some(answer)) => self.actions.push(Action::WriteBack(read, answer)),
+            (LogWaiter::Get(op, _), Some(answer)) => self.actions.push(Action::JoinLogged(op, answer)),
+            _ => {}
         }
     }
 
@@ -163,7 +181,10 @@ impl Coordinator {
         let Some((key, value)) = writing.rows.pop() else {
             ctx.counters.resolutions_logged += 1;
             return match writing.purpose {
-                Purpose::Read(resolved, _) => self.write_back(*resolved),
+                Purpose::Read(resolved, fingerprint) => {
+                    self.conflict_log.remember(ctx.now, &resolved, fingerprint);
+                    self.resume_waiter(*resolved)
+                }
                 Purpose::Merge(write, id) => self.actions.push(Action::MergeLogged(write, id)),
             };
         };
@@ -204,11 +225,15 @@ impl Coordinator {
     }
 
     fn not_logged(&mut self, ctx: &mut StepContext, resolved: &Resolved) {
-        if resolved.is_write_back {
-            ctx.counters.write_backs_postponed += 1;
-            self.actions.push(Action::WriteBackPostponed);
-        } else {
-            ctx.counters.resolutions_unlogged += 1;
+        match resolved.waiter {
+            LogWaiter::Nobody => ctx.counters.resolutions_unlogged += 1,
+            LogWaiter::WriteBack => {
+                ctx.counters.write_backs_postponed += 1;
+                self.actions.push(Action::WriteBackPostponed);
+            }
+            LogWaiter::Get(op, _) => {
+                self.actions.push(Action::JoinLogged(op, PluginAnswer::Failed(NOT_LOGGED.into())))
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 use crate::base::id::RequestId;
 use crate::base::key;
+use crate::base::mutant::Mutant;
 use crate::cluster::conflict::{Answer, EntryId, INDEX, LogEntry};
 use crate::model::catalog::{Change, DeleteSemantics, KeyspaceEntry, Policy, Settings};
 use crate::model::plugin::PluginCall;
@@ -254,16 +255,27 @@ fn edits_stay_siblings_until_their_merge_is_logged() {
     };
     let stale = put(&mut cluster, "a c", base);
     assert!(matches!(stale, Outcome::Wrote(WriteReply { siblings: 2, merge: None, .. })), "{stale:?}");
-    let joined = cluster.get(0, Level::All);
-    assert_eq!(values(&joined), ["a b c"]);
-    let on_join = put(&mut cluster, "a b c d", joined.context);
-    assert!(matches!(on_join, Outcome::Failed(Problem::Overloaded { .. })), "{on_join:?}");
+    for (mutant, expected) in [(Some(Mutant::ShowsUnloggedJoin), &["a b c"][..]), (None, &["a b", "a c"])] {
+        cluster.set_mutant(mutant);
+        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+        let request = Request::strict("k".into(), "key".into(), Level::All, get);
+        // The second get must not rely on the entry that the first is still writing.
+        let tickets = [cluster.send(0, request.clone()), cluster.send(0, request)];
+        cluster.run_for(15_000);
+        for ticket in tickets {
+            let Some(Outcome::Got(reply)) = cluster.outcomes.remove(&ticket) else { panic!("the get fails") };
+            assert_eq!(values(&reply), expected);
+        }
+    }
     assert_eq!(open(&mut cluster), ["key"]);
 
     cluster.release();
-    cluster.get(0, Level::All);
-    cluster.run_for(15_000);
+    let joined = cluster.get(0, Level::All);
+    assert_eq!(values(&joined), ["a b c"]);
+    // That get has logged the join, so its reader's put does not depend on the log.
+    cluster.holds = |_, message| matches!(message, Message::Replicate { key, .. } if key != "key");
+    assert!(matches!(put(&mut cluster, "a b c d", joined.context), Outcome::Wrote(_)));
     assert_eq!(open(&mut cluster), [""; 0]);
-    assert_eq!(values(&cluster.get(0, Level::All)), ["a b c"]);
+    assert_eq!(values(&cluster.get(0, Level::All)), ["a b c d"]);
     assert!(cluster.nodes.iter().any(|node| node.node_services.counters.resolutions_logged > 0));
 }

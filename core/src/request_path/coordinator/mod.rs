@@ -78,6 +78,8 @@ pub(crate) enum Action {
     WriteBackPostponed,
     /// The entry that a put waits for has been logged under this id, or could not be.
     MergeLogged(OpId, Option<EntryId>),
+    /// The join that a get waits for has been logged, or could not be. The get continues with this answer.
+    JoinLogged(OpId, PluginAnswer),
 }
 
 /// Admits and routes client requests, and tracks forwarded requests and scan pages.

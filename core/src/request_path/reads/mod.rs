@@ -135,6 +135,8 @@ enum Awaits {
     Join,
     /// The final result for the client.
     View,
+    /// The conflict log's entry for that result.
+    Log,
 }
 
 impl Read {

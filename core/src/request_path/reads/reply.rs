@@ -2,7 +2,7 @@
 //! replies.
 //!
 //! ```text
-//!   joined state ─▶ view ─▶ (plugin) ─▶ reply
+//!   joined state ─▶ view ─▶ (plugin) ─▶ (conflict log) ─▶ reply
 //!                     └ a query, unless its answer is cached ─▶ (plugin joins) ─▶ plugin projects ─▶ reply
 //! ```
 
@@ -18,7 +18,7 @@ use crate::model::request::{
 use crate::model::three_way;
 use crate::model::version::{Context, EffectiveStatus, Fragment, Fragments, KeyState};
 use crate::protocol::event::Effect;
-use crate::request_path::admitted::{Goal, Resolved};
+use crate::request_path::admitted::{Goal, LogWaiter, Resolved, log_level};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::plugin_calls::{
     count_report, key_info, plugin_failed, reason, result_of_query, unresolved, within_limit,
@@ -133,8 +133,8 @@ impl Reads {
         self.view_done(ctx, cluster_view, op, answer);
     }
 
-    /// Continues with the plugin's result, which may be fresh, cached or a timeout.
-    pub(super) fn view_done(
+    /// Continues with the plugin's result, which may be fresh, cached, logged or a timeout.
+    pub(crate) fn view_done(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
@@ -147,7 +147,8 @@ impl Reads {
         if let Some(id) = read.call.take() {
             self.view_cache.put(id, &answer, ctx.config.view_cache_bytes);
         }
-        if answer.is_transient_failure() || matches!(answer, PluginAnswer::Broke(_)) {
+        let has_failed = answer.is_transient_failure() || matches!(answer, PluginAnswer::Broke(_));
+        if has_failed && read.awaits != Awaits::Log {
             plugin_failed(ctx, &read.target.entry, reason(answer.clone()));
         }
         match (&read.goal, read.awaits) {
@@ -181,14 +182,21 @@ impl Reads {
                     self.actions.push(Action::Log(Box::new(Resolved {
                         read,
                         answer: Some(answer),
-                        is_write_back: waits,
+                        waiter: if waits { LogWaiter::WriteBack } else { LogWaiter::Nobody },
                     })));
                 }
             }
             (Goal::PreRead { .. } | Goal::Outcome(_), _) => {}
             (Goal::Get(_), _) => {
                 let view = view::with_plugin_result(&read.target.entry, &read.live(), answer.clone());
-                self.reply_to_get(ctx, cluster_view, op, view, Some(answer));
+                let must_wait = view.must_await_log(&read.target.entry) && !mutant!(ctx, ShowsUnloggedJoin);
+                if !must_wait || read.awaits == Awaits::Log {
+                    return self.reply_to_get(ctx, cluster_view, op, view, Some(answer));
+                }
+                read.awaits = Awaits::Log;
+                let waiter = LogWaiter::Get(op, log_level(read.quorum.tracker.needed()));
+                let read = read.clone().into_pre_read_result();
+                self.actions.push(Action::Log(Box::new(Resolved { read, answer: Some(answer), waiter })));
             }
         }
     }
@@ -245,11 +253,12 @@ impl Reads {
                 self.actions.push(Action::Recheck(read.target.storage_key.clone(), at));
             }
         }
-        if view.must_be_logged(&read.target.entry, &read.merged, read.viewed_at)
+        if read.awaits != Awaits::Log
+            && view.must_be_logged(&read.target.entry, &read.merged, read.viewed_at)
             && !mutant!(ctx, LogsOnlyWriteBack)
         {
             let read = read.clone().into_pre_read_result();
-            self.actions.push(Action::Log(Box::new(Resolved { read, answer, is_write_back: false })));
+            self.actions.push(Action::Log(Box::new(Resolved { read, answer, waiter: LogWaiter::Nobody })));
         }
         debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
         if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {

@@ -117,8 +117,8 @@ impl Reads {
             (read.waiters, read.deadline) = (remaining, next);
             ctx.set_timer(next, Timer::Read(op));
         }
-        if let Awaits::Join | Awaits::View = read.awaits {
-            // The plugin took too long. The timed-out waiters get the unresolved siblings (R7).
+        if let Awaits::Join | Awaits::View | Awaits::Log = read.awaits {
+            // The plugin or the conflict log took too long. The timed-out waiters get the siblings (R7).
             let shown = if is_over { op } else { self.split_off(ctx, op, late) };
             return self.view_done(ctx, cluster_view, shown, PluginAnswer::TimedOut);
         }

@@ -21,6 +21,7 @@ use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{Acks, Level};
 use crate::protocol::event::Effect;
+use crate::request_path::admitted::log_level;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::{Component, StepContext, Timer};
 
@@ -148,8 +149,7 @@ impl Writes {
                 return self.send_probes(ctx, cluster_view, op);
             }
             Step::Log(entry, until) => {
-                // A put that one replica can acknowledge may have no more within reach.
-                let level = if write.needed == 1 { Level::One } else { Level::Keyspace };
+                let level = log_level(write.needed);
                 self.actions.push(Action::Log {
                     write: op,
                     keyspace: write.target.entry.name.clone(),

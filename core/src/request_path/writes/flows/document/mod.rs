@@ -117,11 +117,6 @@ impl Document {
                 }
                 Ok(self.log_next(cx, work))
             }
-            // Even as a sibling, this put makes the discards of the join final.
-            Next::Sibling if work.unmerged.is_none() && !work.unlogged.is_empty() => {
-                cx.ctx.counters.unmerged_puts += 1;
-                Ok(self.log_next(cx, work))
-            }
             Next::Sibling => self.store_unmerged(cx),
         }
     }

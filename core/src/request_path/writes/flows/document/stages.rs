@@ -28,9 +28,11 @@ pub(super) struct Work {
     current: Option<SiblingView>,
     /// The entries that must be logged before the result is stored. The last is next.
     pub(super) unlogged: Vec<LogEntry>,
-    /// The put as it was before its merge, which is stored instead if the entries cannot be. It is `None` if even that
-    /// would lose an edit, because it replaces a version whose join must be logged.
+    /// The put as it was before its merge, which is stored instead if the entries cannot be. If its client has read a
+    /// join, that read has logged it.
     pub(super) unmerged: Option<(Change, Option<Context>)>,
+    /// Whether the write is a patch of `current`, and so cannot be stored without the join.
+    patches_current: bool,
 }
 
 /// What a stage leads to.
@@ -68,6 +70,7 @@ impl Work {
             conflict,
             unlogged: Vec::new(),
             unmerged: None,
+            patches_current: false,
         }
     }
 
@@ -149,6 +152,7 @@ impl Merger<'_> {
             if self.work.is_behind || !is_primary {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
+            self.work.patches_current = true;
             self.descend_from_current();
         } else if self.write.base() == Base::Lost {
             let current = self.work.value();
@@ -197,7 +201,7 @@ impl Merger<'_> {
 
     /// Merges the client's value with the current one.
     fn merge(&mut self) -> Result<Next, Problem> {
-        if self.work.unlogged.is_empty() || !self.replaces_joined_version() {
+        if !self.work.patches_current {
             self.work.unmerged = Some((self.write.change.clone(), self.write.context.clone()));
         }
         if self.work.has_seen_all {
@@ -243,17 +247,6 @@ impl Merger<'_> {
         let call = self.resolve(&conflict);
         self.work.conflict = Some(conflict);
         Ok(Next::call(Call::Merge, call))
-    }
-
-    /// Returns whether the put replaces a version that its client has seen only as part of a join.
-    fn replaces_joined_version(&self) -> bool {
-        let KeyState::Causal(siblings) = &self.work.state else { return false };
-        let (seen, parent) = (self.write.seen(), self.write.parent());
-        let mut replaced = siblings.iter().filter(|(dot, _)| seen.contains(*dot));
-        self.work.has_seen_all
-            || replaced.any(|(dot, version)| {
-                parent.is_none_or(|parent| parent.lineage != Lineage::of_version(*dot, version))
-            })
     }
 
     /// Makes the write a put of the merged value.
