@@ -76,7 +76,7 @@ pub enum Exemption {
     FirstAttemptUnreachable,
     /// api.md, "Retries": the key had replaced too many later versions to remember the first attempt.
     FirstAttemptForgotten,
-    /// P4: an attempt was itself a retry, or its retry did not say that it was one.
+    /// P4: a retry did not say that it was one.
     AttemptNotReplaced,
     /// P4: a lattice delete has a context from before a retirement of actors.
     DeleteBeforeCheckpoint,

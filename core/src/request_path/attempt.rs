@@ -1,9 +1,10 @@
 //! One attempt of a client's write, and how it finds an earlier attempt of the same write (R19).
 
 use crate::base::id::{Dot, Millis, RequestId};
-use crate::model::request::Request;
+use crate::model::request::{Basis, Operation, Request};
 use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_MAX, Stamp, rank_of_retry};
 use crate::runtime::draft::Issued;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// What identifies a client's write, and what its client knows of earlier attempts.
 #[derive(Clone, Copy)]
@@ -107,6 +108,17 @@ impl Attempt {
         } else {
             Found::New
         }
+    }
+}
+
+/// Returns a short hash of the context token of a put or delete.
+pub(crate) fn context_hash(request: &Request) -> u16 {
+    let (Operation::Put { basis, .. } | Operation::Delete { basis, .. }) = &request.operation else {
+        return 0;
+    };
+    match basis {
+        Basis::Context(token) | Basis::Unchanged(token) if !token.is_empty() => xxh3_64(token) as u16,
+        _ => 0,
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Check, Final, violated};
 use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{DotSet, KeyState};
+use merganser_core::model::version::{DotSet, KeyState, Siblings};
 
 /// How many replaced versions a key remembers the requests of.
 const REPLACED_MAX: usize = 8;
@@ -33,13 +33,17 @@ pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     siblings
         .iter()
         .filter(|(_, version)| version.ancestry.is_none())
-        .try_for_each(|(dot, _)| check_not_retried(history, siblings.seen(), *dot))
+        .try_for_each(|(dot, _)| check_not_retried(history, siblings, *dot))
 }
 
-/// Checks that a live version is not an earlier attempt of a retry that the key has seen.
-fn check_not_retried(history: &History, seen: &DotSet, dot: Dot) -> Check {
+/// Checks that a live version is not an earlier attempt of a retry that the key has replaced.
+fn check_not_retried(history: &History, siblings: &Siblings, dot: Dot) -> Check {
     let Some(DotFact { op: Some(op), .. }) = history.dots.get(&dot) else { return Ok(()) };
-    match history.retries_of(dot).find(|retry| seen.contains(**retry)) {
+    // Readers get the value of two live attempts once.
+    if history.retries_of(dot).any(|retry| siblings.iter().any(|(live, _)| live == retry)) {
+        return Ok(());
+    }
+    match history.retries_of(dot).find(|retry| siblings.seen().contains(**retry)) {
         Some(retry) => {
             violated("C16", format!("op {op} was retried as {retry}, but its earlier attempt {dot} is live"))
         }
@@ -56,10 +60,10 @@ fn check_not_abandoned(history: &History, seen: &DotSet, dot: Dot) -> Check {
         later.any(|later| seen.contains(*later) && history.dots[later].op.is_some())
     };
     for retry in history.acknowledgements.iter().filter(|ack| ack.op == op) {
-        let is_covered = issued_us < retried_us && retried_us <= history.issued_us(retry.dot);
+        let is_marked = retried_us.is_some() && retried_us <= history.issued_us(retry.dot);
         if issued_us < history.issued_us(retry.dot)
             && is_replaced(retry.dot)
-            && !Exemption::AttemptNotReplaced.applies_if(!is_covered)
+            && !Exemption::AttemptNotReplaced.applies_if(!is_marked)
             && !history.is_excused(retry)
         {
             return violated(

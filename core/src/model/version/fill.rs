@@ -30,15 +30,8 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     for (dot, _) in state.iter() {
         live.join(&DotSet::only(*dot));
     }
-    // Whoever has seen one attempt of a request replaces the others.
-    for done in state.done().iter().filter(|done| state.has_live_attempt(done.request)) {
-        live.join(&DotSet::only(done.dot));
-    }
-    let mut filled = state.seen().minus(&live);
-    if state.iter().any(|(_, version)| version.lists_requests()) {
-        // Such a dot would hide an attempt at a replica that lacks the retry, and the edit would then be lost.
-        filled = filled.without(&[FIRST_ATTEMPTS]);
-    }
+    // The dot of a first attempt would remove it from a replica that lacks the retry, and the write would be lost.
+    let mut filled = state.seen().minus(&live).without(&[FIRST_ATTEMPTS]);
     filled.join(client);
     if filled.spans().len() + EXTRA_SPANS_MAX < client.spans().len() { filled } else { client.clone() }
 }

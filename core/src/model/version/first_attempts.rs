@@ -1,12 +1,12 @@
-//! Lets a retry replace the earlier attempts that its coordinator has never seen (R19).
+//! Once a write has replaced one attempt of a request, removes its other attempts (R19).
 //!
-//! A put can reach only its coordinator's disk before that node crashes. The client's retry is then stored by
-//! another node, under another dot. When the first node returns, its version would be concurrent with the retry,
-//! and with every write that has replaced the retry since.
+//! A put can reach only its coordinator's disk before that node is cut off. The client's retry is then stored by
+//! another node, under another dot. While both versions are live, readers get their value once. But if a client
+//! replaces one of them, the other must not return as a concurrent write.
 //!
-//! The retry cannot name that version's dot, so it adds dots to its context that are derived from the request's mark,
-//! one for each rank below its own. A context with such a dot covers every version with that mark and rank. Ranks are
-//! totally ordered, so two attempts never remove each other. See `docs/decisions/retries.md`.
+//! The key's list of replaced requests shows that, but is short. So a retry also adds dots to its context that are
+//! derived from the request's mark, one for each rank below its own. They last through any number of writes. See
+//! `docs/decisions/retries.md`.
 
 use super::mark::{RANK_BITS, RANK_MAX};
 use super::{DotSet, RequestMark, Siblings, Version};
@@ -43,14 +43,14 @@ impl RequestMark {
     #[must_use]
     pub fn request(mut self) -> RequestMark {
         self.0[15] &= !1;
-        self.with_rank(0)
+        self.with_rank(0).with_context(0)
     }
 
     /// Returns the dot that stands for the versions with this mark.
     pub fn dot(&self) -> Dot {
         // The shifts leave room to add one, because a counter is never zero.
         let before = match self.rank() {
-            Some(rank) => ((xxh3_64(&self.with_rank(0).0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
+            Some(rank) => ((xxh3_64(&self.request().0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
             None => xxh3_64(&self.0) >> 2,
         };
         Dot { actor: FIRST_ATTEMPTS, counter: before + 1 }
@@ -101,44 +101,50 @@ impl DotSet {
 }
 
 impl Version {
-    /// Returns whether this version can go once a client has replaced the attempt with this mark. Nodes before protocol
-    /// 9 would keep it, and one with ancestors is hidden instead (see `redundant`).
+    /// Returns whether this version goes together with the attempt that has this mark. Their contexts must be equal,
+    /// because an attempt with a newer context may itself be the write that replaced the other.
     fn duplicates(&self, mark: RequestMark) -> bool {
         self.ancestry.is_none()
-            && self.request.is_some_and(|own| own.rank().is_some() && own.request() == mark.request())
+            && self.has_rank()
+            && self.request.is_some_and(|own| own.with_rank(0) == mark.with_rank(0))
+    }
+
+    /// Returns whether a client wrote the version under protocol 9 or later.
+    pub(super) fn has_rank(&self) -> bool {
+        self.request.is_some_and(|mark| mark.rank().is_some())
     }
 }
 
 impl Siblings {
-    /// Returns whether a live version is an attempt of the request with this mark.
-    pub(super) fn has_live_attempt(&self, mark: RequestMark) -> bool {
-        self.iter().any(|(_, version)| version.duplicates(mark))
+    /// Returns whether the client with this context has seen a version, or another attempt of its request.
+    pub(crate) fn is_seen_in(&self, context: &DotSet, (dot, version): &(Dot, Version)) -> bool {
+        let mut seen = self.iter().filter(|(dot, _)| context.contains(*dot)).filter_map(|(_, it)| it.request);
+        context.contains(*dot)
+            || context.covers_first_attempt(version)
+            || seen.any(|mark| version.duplicates(mark))
     }
 
-    /// Returns the versions of `other` that this state has not seen, but of whose request a write has replaced another
-    /// attempt here. For example, Ben deletes Ada's first attempt while her retry is stored across a network partition.
-    pub(super) fn replaced_attempts_in(&self, other: &Siblings) -> Vec<Dot> {
+    /// Returns the live versions of whose request a write has replaced another attempt.
+    pub(super) fn replaced_attempts(&self) -> Vec<Dot> {
+        let has_retries = self.seen().last(FIRST_ATTEMPTS) > 0;
         let mut replaced = Vec::new();
-        for (dot, version) in other.iter().filter(|(dot, _)| !self.seen().contains(*dot)) {
-            // An attempt that only gave way to its retry does not count, because the write would then be lost.
-            let was_replaced =
-                |mark: RequestMark| !self.seen().contains(mark.dot()) && !self.has_live_attempt(mark);
-            if self.done().iter().any(|done| version.duplicates(done.request) && was_replaced(done.request)) {
+        for (dot, version) in self.iter() {
+            let is_listed =
+                self.done().iter().any(|done| done.dot != *dot && version.duplicates(done.request));
+            if is_listed
+                || (has_retries && self.seen().covers_first_attempt(version) && !self.has_live_retry(version))
+            {
                 replaced.push(*dot);
             }
         }
         replaced
     }
 
-    /// Returns whether the client with this context has seen another attempt of a version's request.
-    pub(super) fn has_shown_attempt(&self, context: &DotSet, version: &Version) -> bool {
-        let mut live =
-            self.iter().filter(|(dot, _)| context.contains(*dot)).filter_map(|(_, seen)| seen.request);
-        let mut done = self.done().iter().filter(|done| context.contains(done.dot)).map(|done| done.request);
-        let was_retried_since =
-            |mark: RequestMark| self.seen().contains(mark.dot()) && !context.contains(mark.dot());
-        live.any(|mark| version.duplicates(mark))
-            || done.any(|mark| version.duplicates(mark) && was_retried_since(mark))
+    /// Returns whether the latest known attempt of this version's request is live.
+    fn has_live_retry(&self, version: &Version) -> bool {
+        let request = version.request.map(RequestMark::request);
+        let mut marks = self.iter().filter_map(|(_, live)| live.request);
+        marks.any(|mark| Some(mark.request()) == request && !self.seen().contains(mark.dot()))
     }
 }
 

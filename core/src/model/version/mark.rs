@@ -2,26 +2,27 @@
 //! with the same id (R19).
 //!
 //! ```text
-//!   12 bytes of the id's hash                              │ 4 bytes of the request's fingerprint
-//!    8 bytes of the id's hash │ a tag, 20 bits │ rank, 12 bits │ the same
+//!   12 bytes of the id's hash                                                        │ 4 bytes of the fingerprint
+//!    6 bytes of the id's hash │ 2 of the context's hash │ a tag, 20 bits │ rank, 12 bits │ the same
 //! ```
 //!
 //! Since protocol 9, siblings have the second form, whose *rank* orders the attempts of a request.
 //!
-//! Both hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
+//! The hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
 //! The id itself is not stored, because a lookup always supplies it.
 
 use crate::base::id::RequestId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-const ID_BYTES: usize = 8;
+const ID_BYTES: usize = 6;
+const TAG_AT: usize = 8;
 const FINGERPRINT_AT: usize = 12;
 pub(super) const RANK_BITS: u32 = 12;
 pub(super) const RANK_MAX: u32 = (1 << RANK_BITS) - 1;
 /// Tells the two forms apart. One in a million marks of the first form has it too, and passes for a later attempt.
 const RANK_TAG: u32 = 0xa77e9;
 
-/// Identifies a request and its retries. Marks with the same request id begin with the same eight bytes.
+/// Identifies a request and its retries. Marks with the same request id begin with the same six bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestMark(pub [u8; 16]);
 
@@ -42,7 +43,14 @@ impl RequestMark {
     #[must_use]
     pub fn with_rank(mut self, rank: u32) -> RequestMark {
         let field = (RANK_TAG << RANK_BITS) | rank.min(RANK_MAX);
-        self.0[ID_BYTES..FINGERPRINT_AT].copy_from_slice(&field.to_be_bytes());
+        self.0[TAG_AT..FINGERPRINT_AT].copy_from_slice(&field.to_be_bytes());
+        self
+    }
+
+    /// Returns the mark of an attempt whose context token has this hash.
+    #[must_use]
+    pub fn with_context(mut self, hash: u16) -> RequestMark {
+        self.0[ID_BYTES..TAG_AT].copy_from_slice(&hash.to_be_bytes());
         self
     }
 

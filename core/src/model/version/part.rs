@@ -29,7 +29,7 @@ impl Siblings {
         let part = self.part(seen)?.with_done(self.done().clone());
         let mut merged = part.clone();
         let is_exact =
-            merged.sync(older).is_empty() && merged.seen() == self.seen() && merged.iter().eq(self.iter());
+            merged.fold(older).is_empty() && merged.seen() == self.seen() && merged.iter().eq(self.iter());
         is_exact.then_some(part)
     }
 

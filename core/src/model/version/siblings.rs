@@ -1,8 +1,8 @@
 //! The state of a key in a `siblings` or `resolver` keyspace: a causal context and the live versions.
 //!
 //! A merge keeps each version that is on both sides, or is on one side and not covered by the other's
-//! context. The merged context is the union, and also removes the first attempts that it covers (see
-//! `first_attempts`). Resolution and sibling limits are handled elsewhere.
+//! context. The merged context is the union, and a replaced version takes the other attempts of its request with it
+//! (see `first_attempts`). Resolution and sibling limits are handled elsewhere.
 
 use super::{Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
 use crate::base::id::{Dot, Millis, RequestId};
@@ -125,12 +125,12 @@ impl Siblings {
     pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {
         assert!(!self.seen.contains(dot), "{dot} was issued before");
         assert!(!context.contains(dot), "a client has seen {dot} before it was issued");
-        let replaced =
-            self.iter().filter(|(dot, live)| context.contains(*dot) || self.has_shown_attempt(context, live));
+        let replaced = self.iter().filter(|(dot, _)| context.contains(*dot));
         self.remove(&Vec::from_iter(replaced.map(|(dot, _)| *dot)));
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
+        self.remove(&self.replaced_attempts());
         debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
         self.versions.insert(at, (dot, version));
@@ -141,19 +141,14 @@ impl Siblings {
     /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
-        let mut duplicates = self.replaced_attempts_in(other);
-        duplicates.extend(other.replaced_attempts_in(self));
-        self.merge(other, &duplicates)
+        let reused = self.fold(other);
+        self.remove(&self.replaced_attempts());
+        reused
     }
 
-    /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it looks for no
-    /// duplicate attempts: the fragment may list a request that the copy had forgotten when it stored a newer version,
-    /// and the disk must return what was written.
-    pub(crate) fn fold(&mut self, older: &Siblings) {
-        self.merge(older, &[]);
-    }
-
-    fn merge(&mut self, other: &Siblings, duplicates: &[Dot]) -> Vec<Dot> {
+    /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it removes no
+    /// duplicate attempts: that takes the whole state, and the disk must return what was written.
+    pub(crate) fn fold(&mut self, other: &Siblings) -> Vec<Dot> {
         let mut reused = Vec::new();
         self.done.join(&other.done);
         if self.seen == other.seen && self.same_dots(other) {
@@ -205,16 +200,17 @@ impl Siblings {
         }
         self.versions = joined;
         self.seen.join(&other.seen);
-        self.remove(duplicates);
         self.drop_first_attempts();
         self.check();
         reused
     }
 
-    /// Drops the versions that a retry of their request has replaced.
+    /// Drops the first attempts from before protocol 9 that have been retried, as nodes of protocol 8 do.
     fn drop_first_attempts(&mut self) {
         if self.seen.last(FIRST_ATTEMPTS) > 0 {
-            let covered = self.iter().filter(|(_, version)| self.seen.covers_first_attempt(version));
+            let covered = self
+                .iter()
+                .filter(|(_, version)| !version.has_rank() && self.seen.covers_first_attempt(version));
             self.remove(&Vec::from_iter(covered.map(|(dot, _)| *dot)));
         }
     }

@@ -176,7 +176,8 @@ fn a_third_attempt_finds_the_retry() {
     bring_back(&mut cluster);
     let read = cluster.get(0, Level::All);
     let of_v1 = read.siblings.iter().find(|sibling| sibling.content.as_deref() == Some(b"v1"));
-    assert_eq!(of_v1.map(|sibling| &sibling.dots[..]), Some(&[third.dot][..]));
+    let dots = &of_v1.unwrap().dots;
+    assert!(dots.len() == 2 && dots.contains(&third.dot), "only two attempts were stored");
     assert_eq!(retry(&mut cluster, 0, Level::All, "v3", ID), Outcome::Failed(Problem::RequestIdReused));
 }
 
@@ -214,25 +215,60 @@ fn a_retry_replaces_earlier_retries() {
     assert_eq!(values(&cluster.get(0, Level::All)), ["v2"]);
 }
 
+/// Stores a put at the isolated nodes 0 and 1, and returns the contexts of their replies.
+fn store_twice(is_marked: bool) -> (Cluster, [Basis; 2]) {
+    let mut cluster = isolated_nodes();
+    let first = cluster.put_as(0, Level::One, "v1", Basis::Blind, ID);
+    let second = match is_marked {
+        true => retry(&mut cluster, 1, Level::One, "v1", ID),
+        false => cluster.put_as(1, Level::One, "v1", Basis::Blind, ID),
+    };
+    (cluster, [first, second].map(context_of))
+}
+
 #[test]
 fn replacing_any_attempt_replaces_all() {
     for (is_marked, heals_first) in [(true, false), (true, true), (false, false), (false, true)] {
-        for node in [0, 1] {
-            let mut cluster = isolated_nodes();
-            let first = cluster.put_as(0, Level::One, "v1", Basis::Blind, ID);
-            let second = match is_marked {
-                true => retry(&mut cluster, 1, Level::One, "v1", ID),
-                false => cluster.put_as(1, Level::One, "v1", Basis::Blind, ID),
-            };
+        for (seen, node) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
+            let (mut cluster, contexts) = store_twice(is_marked);
             cluster.run_for(61_000);
             if heals_first {
                 heal(&mut cluster);
                 assert_eq!(values(&cluster.get(node, Level::All)), ["v1"]);
             }
-            cluster.wrote(node, Level::One, "v2", context_of(if node == 0 { first } else { second }));
+            cluster.wrote(node, Level::One, "v2", contexts[seen].clone());
             heal(&mut cluster);
-            assert_eq!(values(&cluster.get(2, Level::All)), ["v2"], "{is_marked} {heals_first} {node}");
+            assert_eq!(
+                values(&cluster.get(2, Level::All)),
+                ["v2"],
+                "{is_marked} {heals_first} {seen} {node}"
+            );
         }
+    }
+}
+
+#[test]
+fn a_second_attempt_fails_no_condition() {
+    for (is_marked, seen) in [(true, 0), (true, 1), (false, 0)] {
+        let (mut cluster, contexts) = store_twice(is_marked);
+        heal(&mut cluster);
+        cluster.run_for(3_000);
+        let Basis::Context(token) = contexts[seen].clone() else { panic!() };
+        assert_eq!(cluster.wrote(2, Level::All, "v2", Basis::Unchanged(token)).siblings, 1);
+    }
+}
+
+#[test]
+fn a_retry_with_a_newer_context_survives() {
+    for retry_of_ms_ago in [None, Some(5)] {
+        let mut cluster = isolated_nodes();
+        let mut request = blind_put(Level::One, "v1", ID);
+        let newer = context_of(send(&mut cluster, 0, request.clone()));
+        let Operation::Put { basis, .. } = &mut request.operation else { panic!() };
+        *basis = newer;
+        context_of(send(&mut cluster, 1, Request { retry_of_ms_ago, ..request }));
+        heal(&mut cluster);
+        assert_eq!(values(&cluster.get(2, Level::All)), ["v1"]);
     }
 }
 

@@ -61,7 +61,7 @@ impl Condition {
         match (self, state) {
             (Condition::Absent, state) => !state.is_live(now),
             (Condition::Unchanged, KeyState::Causal(siblings)) => {
-                siblings.visible().all(|(dot, _)| context.seen.contains(*dot))
+                siblings.visible().all(|entry| siblings.is_seen_in(&context.seen, entry))
             }
             (Condition::Unchanged, KeyState::Lww(register)) => {
                 register.winner.as_ref().is_none_or(|(dot, version)| {
@@ -156,8 +156,8 @@ impl AppliedWrite {
     /// Counts the versions that a read after the write has found beside it.
     pub(super) fn count_siblings(&mut self, found: &Siblings, now: Millis) {
         // Versions with equal bytes count separately: two clients that take a lock often write the same value.
-        let concurrent = found.visible().filter(|(dot, version)| {
-            *dot != self.issued.dot && !self.seen.contains(*dot) && !version.is_expired(now)
+        let concurrent = found.visible().filter(|entry @ (dot, version)| {
+            *dot != self.issued.dot && !found.is_seen_in(&self.seen, entry) && !version.is_expired(now)
         });
         self.siblings = self.siblings.max(1 + concurrent.count() as u32);
     }

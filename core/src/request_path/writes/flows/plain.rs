@@ -15,6 +15,7 @@ use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{DotSet, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled};
 use crate::protocol::event::{Effect, Notice};
+use crate::request_path::attempt::context_hash;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::ancestors::lists_requests;
 use crate::request_path::writes::mutants;
@@ -117,7 +118,8 @@ fn cover_earlier_attempts(
     let stored = if protocol >= Protocol::V9 {
         // An attempt that arrives after a later one must not be covered at once.
         let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
-        mark.with_rank(if may_cover { attempt.rank().max(lowest) } else { lowest })
+        let rank = if may_cover { attempt.rank().max(lowest) } else { lowest };
+        mark.with_rank(rank).with_context(context_hash(write.request.as_ref()?))
     } else if known.contains(mark.dot())
         || seen.contains(mark.dot())
         || (may_cover && protocol >= Protocol::V8)
