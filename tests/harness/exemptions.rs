@@ -94,7 +94,7 @@ pub enum Exemption {
     RemovalUndecidable,
     /// P4: a resolution was stored while the delete was on its way.
     ResolutionRacedDelete,
-    /// documents.md, "Resent edits": an edit was stored again, and not as a first attempt that a retry replaces.
+    /// documents.md, "Resent edits": an edit was stored again, under another request id.
     EditResent,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,

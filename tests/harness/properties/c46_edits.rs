@@ -160,9 +160,9 @@ fn check_items(history: &History, shown: &Document) -> Check {
 /// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".
 fn may_apply_twice(history: &History, id: EditId) -> bool {
     let ledger = &history.ledger;
-    let is_stored_twice = ledger.stored.iter().filter(|stored| stored.edit == Some(id)).count() > 1;
-    Exemption::EditResent
-        .applies_if(is_stored_twice && (ledger.edits[&id].is_blind || ledger.unreceived.contains(&id)))
+    let writes = ledger.stored.iter().filter(|stored| stored.edit == Some(id));
+    let has_new_id = BTreeSet::from_iter(writes.map(|write| write.op)).len() > 1;
+    Exemption::EditResent.applies_if(has_new_id && ledger.unreceived.contains(&id))
 }
 
 /// Checks what the reply to a put says about its merge.

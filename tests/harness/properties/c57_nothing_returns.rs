@@ -41,7 +41,8 @@ pub struct Stored {
     /// The edit that the write applied, or `None` for a resolution.
     pub edit: Option<EditId>,
     key: KeyIndex,
-    op: Option<OpIndex>,
+    /// The request, or `None` for a resolution.
+    pub op: Option<OpIndex>,
     /// The stored value.
     pub document: Document,
     lineage: DotSet,
@@ -167,7 +168,7 @@ fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Optio
 /// Returns whether a write may survive a delete that has not seen it.
 fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
     match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
-        Some(deleted) => Exemption::EditResent.applies_if(!write.is_first_attempt_of(deleted)),
+        Some(deleted) => Exemption::EditResent.applies_if(write.op != deleted.op),
         None => write.edit.is_some() || Exemption::ResolutionRacedDelete.applies_if(write.op.is_none()),
     }
 }

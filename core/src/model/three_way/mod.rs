@@ -53,8 +53,10 @@ pub(crate) fn bases(
             places.entry(ancestor.lineage.clone()).or_default().push((version, index));
         }
     }
-    let resends = Resends::of(&pasts, mutant);
-    let attempts = resends.with_attempts(state, mutant);
+    let edits = Resends::of(&pasts, mutant);
+    let attempts = edits.with_attempts(state, mutant);
+    // A keyspace that merges at read has no edit ids.
+    let resends = if settings.merge_at_write { edits } else { attempts.clone() };
     Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX, mutant }
         .bases(lineages)
 }
@@ -65,8 +67,9 @@ type Place = (usize, usize);
 struct Search<'a> {
     state: &'a Siblings,
     pasts: Vec<Past>,
+    /// The writes that a merge must not apply twice.
     resends: Resends,
-    /// `resends`, and the attempts that have no edit ids.
+    /// `resends`, and the attempts from before a delete.
     attempts: Resends,
     /// Where the value of each lineage is kept.
     places: &'a BTreeMap<Lineage, Vec<Place>>,

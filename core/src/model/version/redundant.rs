@@ -8,7 +8,7 @@
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
 //! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
 
-use super::{Lineage, RequestMark, Siblings, Version};
+use super::{Lineage, RequestMark, Siblings, StoredRequest, Version};
 use crate::base::id::Dot;
 use std::collections::BTreeSet;
 
@@ -35,19 +35,37 @@ impl Siblings {
         redundant.extend(remove(&mut remaining, |candidate, others| {
             candidate.adds_only(others, |mark| self.seen().contains(mark.dot()))
         }));
-        if remaining.len() > 1 && has_repeated_request(&remaining) {
+        if remaining.len() > 1 && self.repeats_request_of(&remaining) {
             redundant.extend(remove(&mut remaining, |candidate, others| {
-                candidate.adds_only(others, |mark| others.iter().any(|other| other.has_request(mark)))
+                candidate.adds_only(others, |mark| self.has_attempt_in(others, mark))
             }));
         }
         redundant
     }
 
+    /// Returns the writes that any version lists. A hidden one may be the only one that lists a write of the others.
+    fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+        self.iter().flat_map(|(_, version)| version.requests())
+    }
+
+    /// Returns whether one of these versions descends from an attempt of the request with this mark.
+    fn has_attempt_in(&self, versions: &[Candidate], mark: RequestMark) -> bool {
+        let mut attempts = self.requests().filter(|write| write.mark.request() == mark.request());
+        attempts.any(|attempt| versions.iter().any(|version| version.lineage.dots.contains(attempt.dot)))
+    }
+
+    /// Returns whether the request of some candidate is listed more than once. This saves comparing all pairs of lists.
+    fn repeats_request_of(&self, candidates: &[Candidate]) -> bool {
+        let own = BTreeSet::from_iter(
+            candidates.iter().filter_map(|it| Some(it.version.requests().next()?.mark.request())),
+        );
+        self.requests().filter(|write| own.contains(&write.mark.request())).count() > own.len()
+    }
+
     /// Returns whether the key's versions must still be joined, and one of them has an attempt that a retry replaced.
     /// The context must then go on covering that attempt.
     pub(super) fn has_abandoned_attempt(&self) -> bool {
-        let mut writes = self.iter().flat_map(|(_, version)| version.requests());
-        self.len() > 1 && writes.any(|write| self.seen().contains(write.mark.dot()))
+        self.len() > 1 && self.requests().any(|write| self.seen().contains(write.mark.dot()))
     }
 }
 
@@ -60,10 +78,6 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     fn of((dot, version): &(Dot, Version)) -> Candidate<'_> {
         Candidate { dot: *dot, version, lineage: Lineage::of_version(*dot, version) }
-    }
-
-    fn has_request(&self, mark: RequestMark) -> bool {
-        self.version.requests().any(|write| write.mark.request() == mark.request())
     }
 
     /// Returns whether the version is a duplicate attempt, and so are all its other writes that `others` lack.
@@ -95,13 +109,4 @@ fn remove(
         }
     }
     removed
-}
-
-/// Returns whether the request of some version is listed more than once. This saves comparing all pairs of lists.
-fn has_repeated_request(candidates: &[Candidate]) -> bool {
-    let own = BTreeSet::from_iter(
-        candidates.iter().filter_map(|it| Some(it.version.requests().next()?.mark.request())),
-    );
-    let writes = candidates.iter().flat_map(|candidate| candidate.version.requests());
-    writes.filter(|write| own.contains(&write.mark.request())).count() > own.len()
 }

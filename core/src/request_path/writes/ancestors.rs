@@ -209,36 +209,6 @@ impl Write {
         }
     }
 
-    /// Returns the dots that a new version replaces, if they differ from those that its client has `seen`.
-    ///
-    /// A document does not replace the versions that its client built on, but that this node has not received. Only
-    /// they have the earlier values and edit ids that a join needs. Its lineage hides them until a later write
-    /// inherits those (see `model::version::redundant`).
-    pub(super) fn replaced_by(
-        &self,
-        ctx: &StepContext,
-        version: &Version,
-        siblings: &Siblings,
-        seen: &DotSet,
-    ) -> Option<DotSet> {
-        if !self.target.entry.settings.merge_at_write || !version.lists_requests() {
-            return None;
-        }
-        let lineage = &version.ancestry.as_ref()?.lineage;
-        let mut replaced = seen.clone();
-        for (dot, earlier) in siblings.iter().filter(|(dot, _)| seen.contains(*dot)) {
-            // A lineage of a new era cannot hide what the replaced one did.
-            if !lineage.dots.contains(*dot) {
-                replaced.join(&Lineage::of_version(*dot, earlier).dots);
-            }
-        }
-        if version.content.value().is_some() && version.receipt.is_none() && !mutant!(ctx, ReplacesUnreceived)
-        {
-            replaced = replaced.minus(&lineage.dots.minus(siblings.seen()));
-        }
-        Some(replaced)
-    }
-
     /// Returns the writes in the lineage `read` whose versions this node has not received.
     fn unreceived(
         &self,
@@ -269,6 +239,35 @@ impl Write {
             return heard_at;
         }
         if is_repaired { Millis(heard_at.0.saturating_sub(REPLICATION_MS_MAX)) } else { Millis(0) }
+    }
+}
+
+/// Returns the dots that a new version replaces, if they can differ from those that its client has `seen`.
+///
+/// It does not replace the versions that its client built on, but that this node has not received. Only they have
+/// their requests, and the earlier values and edit ids that a join needs. Its lineage hides them until a later write
+/// inherits those (see `model::version::redundant`).
+pub(super) fn replaced_by(
+    ctx: &StepContext,
+    version: &Version,
+    siblings: &Siblings,
+    seen: &DotSet,
+) -> Option<DotSet> {
+    let lineage = version.ancestry.as_ref().filter(|_| version.lists_requests()).map(|it| &it.lineage.dots);
+    let mut replaced = None;
+    for (dot, earlier) in
+        siblings.iter().filter(|(dot, earlier)| earlier.lists_requests() && seen.contains(*dot))
+    {
+        // A lineage of a new era cannot hide what the replaced one did.
+        if !lineage.is_some_and(|lineage| lineage.contains(*dot)) {
+            replaced.get_or_insert_with(|| seen.clone()).join(&Lineage::of_version(*dot, earlier).dots);
+        }
+    }
+    match lineage {
+        Some(lineage) if version.receipt.is_none() && !mutant!(ctx, ReplacesUnreceived) => {
+            Some(replaced.as_ref().unwrap_or(seen).minus(&lineage.minus(siblings.seen())))
+        }
+        _ => replaced,
     }
 }
 

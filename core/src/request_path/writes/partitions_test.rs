@@ -305,6 +305,38 @@ fn retry_undoes_no_delete_of_its_first_attempt() {
 }
 
 #[test]
+fn delete_covers_attempts_that_its_node_lacks() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        for deleter in [1, 2] {
+            check(settings.clone(), GONE, &[Mutant::ReplacesUnreceived], |scene, nodes| {
+                retry_elsewhere(scene, nodes, &["tea=1"]);
+                let basis = Basis::Context(scene.read(nodes[0]).context);
+                let delete = Operation::Delete { basis, request_id: scene.request_id() };
+                scene.send(nodes[deleter], &delete);
+            });
+        }
+    }
+}
+
+#[test]
+fn attempt_without_its_value_is_not_merged_twice() {
+    let scene = &mut Scene::new(&merge_at_read(), None);
+    scene.set_links(false);
+    // A failover is long over, so no value is kept for it.
+    scene.cluster.run_for(15_000);
+    scene.count(0, "id", 5);
+    scene.deliver(0, 1);
+    let create = scene.put("tea=1", Basis::Blind, None, None);
+    scene.send(0, &create);
+    scene.retry(2, &create);
+    scene.update(2, "m=0 tea=");
+    scene.count(0, "n", 9);
+    scene.count(2, "m", 9);
+    let healed = scene.heal();
+    assert!(healed.split(" | ").any(|document| !document.contains("tea")), "{healed}");
+}
+
+#[test]
 fn abandoned_delete_hides_no_successor() {
     let settings = Settings { delete_semantics: DeleteSemantics::DeleteWins, ..merge_at_write() };
     check(settings, "id=2", &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, _]| {

@@ -17,7 +17,7 @@ use crate::model::version::{DotSet, KeyState, Parent, Past, RequestMark, Shown, 
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::attempt::context_hash;
 use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::writes::ancestors::lists_requests;
+use crate::request_path::writes::ancestors::{lists_requests, replaced_by};
 use crate::request_path::writes::mutants;
 use crate::runtime::draft::{Applied, Draft};
 use crate::runtime::step::StepContext;
@@ -67,8 +67,7 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
         Box::new(Parent { lineage: ancestry.lineage.clone().shortened(), shown })
     });
-    let replaced =
-        mutants::superseded(ctx, &known).or_else(|| write.replaced_by(ctx, &version, siblings, &seen));
+    let replaced = mutants::superseded(ctx, &known).or_else(|| replaced_by(ctx, &version, siblings, &seen));
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
     // A primary that has been cut off may still return with another attempt of a replaced request.
     siblings.forget_requests(write.settled_at(ctx, issuer.membership));
