@@ -7,6 +7,7 @@
 
 use super::Fragments;
 use crate::base::id::{Dot, Millis};
+use crate::model::version::expiry::later_expiry;
 use crate::model::version::{DotSet, RequestMark};
 
 /// How many of each actor's latest writes a key remembers. An abandoned attempt is among the last that its actor
@@ -24,7 +25,8 @@ pub struct StoredAttempt {
     pub previous: u64,
     /// The [`RequestMark::short`] of the request.
     pub request: u64,
-    /// The deadline with which the write was stored. Merges and later writes can only postpone it.
+    /// The deadline with which the write was stored. Merges and later writes can only postpone it. A delete clears
+    /// it, so that the removal is not later taken for an expiry.
     pub expires_at: Option<Millis>,
     /// Whether the request may have been sent more than once.
     pub is_retry: bool,
@@ -64,11 +66,22 @@ impl Fragments {
         self.attempts.dedup_by(|later, earlier| {
             if later.dot == earlier.dot {
                 earlier.is_retry |= later.is_retry;
+                earlier.expires_at = later_expiry(earlier.expires_at, later.expires_at);
             }
             later.dot == earlier.dot
         });
         self.remove_deleted_requests();
         self.forget_oldest_attempts();
+    }
+
+    /// Records that a delete at this time has seen `context`. A context also covers the values that had expired.
+    pub(super) fn note_deleted_attempts(&mut self, context: &DotSet, now: Millis) {
+        let live = DotSet::union(self.live_at(now).iter().map(|fragment| &fragment.claim));
+        for attempt in &mut self.attempts {
+            if context.contains(attempt.dot) && live.contains(attempt.dot) {
+                attempt.expires_at = None;
+            }
+        }
     }
 
     /// Adds to `removed` every attempt of a request of which one attempt was deleted. The caller must normalize the

@@ -200,6 +200,7 @@ impl Fragments {
 
     /// Applies a delete that has seen `context`. With `reset`, it also wins against all concurrent writes.
     pub fn delete(&mut self, context: &DotSet, dot: Dot, previous: u64, stamp: Stamp, reset: bool) {
+        self.note_deleted_attempts(context, Millis(stamp.millis));
         if reset {
             self.epoch += 1;
             self.removed.join(&self.seen());
