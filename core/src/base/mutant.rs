@@ -320,6 +320,8 @@ pub enum Mutant {
     EditorBeginsEra,
     /// A document that was created after a delete is joined only if the deleted value is still kept.
     SuccessorNeedsBase,
+    /// The dots of first attempts are retired only while their key is not written.
+    BusyKeyKeepsAttempts,
     /// A get returns a join that discards an edit before the conflict log has it.
     ShowsUnloggedJoin,
     /// A merge at write discards an edit without a log entry.

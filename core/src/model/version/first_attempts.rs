@@ -14,7 +14,7 @@ use crate::base::id::{ActorId, Dot};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The actor of the dots that stand for first attempts. It counts as dead, so tombstone GC retires them. That happens
-/// only once all replicas agree on the key's state, when no first attempt is left on any of them.
+/// only once all replicas have them, when no first attempt is left that they would remove.
 pub const FIRST_ATTEMPTS: ActorId = ActorId(u64::from_be_bytes(*b"attempts"));
 
 /// A key that covers this many first attempts covers no more, which bounds its context while GC is paused.

@@ -64,7 +64,7 @@ impl Siblings {
 
     /// Returns whether the key's versions must still be joined, and one of them has an attempt that a retry replaced.
     /// The context must then go on covering that attempt.
-    pub(super) fn has_abandoned_attempt(&self) -> bool {
+    pub(crate) fn has_abandoned_attempt(&self) -> bool {
         self.len() > 1 && self.requests().any(|write| self.seen().contains(write.mark.dot()))
     }
 }

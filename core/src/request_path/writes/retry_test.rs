@@ -1,12 +1,14 @@
 //! Scenario tests of retries: through the same node, through another, and after a restart (R19).
 
 use crate::base::id::{ClientTicket, RequestId};
+use crate::base::mutant::Mutant;
 use crate::model::catalog::Policy;
 use crate::model::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
 use crate::model::storage_key;
 use crate::model::version::{DotSet, codec};
 use crate::protocol::event::Event;
+use crate::protocol::message::Message;
 use crate::scenario::{Cluster, values};
 use bytes::Bytes;
 
@@ -328,6 +330,29 @@ fn retries_keep_the_context_small() {
     assert_eq!([0, 1, 2].map(|node| stored_context(&cluster, node).first_attempts()), [0; 3]);
 }
 
+#[test]
+fn a_busy_key_keeps_room_for_retries() {
+    let is_ever_full = |mutant| {
+        let mut cluster = Cluster::new(3);
+        cluster.keyspace("k", Policy::Siblings);
+        cluster.set_mutant(mutant);
+        let mut most = 0;
+        for number in 0..100 {
+            // The key is written between the start of each GC round and its arrival.
+            cluster.holds = |_, message| matches!(message, Message::TombstoneGc(..));
+            cluster.run_for(300);
+            context_of(retry(&mut cluster, 0, Level::All, "v", RequestId([number; 16])));
+            let context = cluster.get(0, Level::All).context;
+            cluster.wrote(0, Level::All, "v", Basis::Context(context));
+            cluster.release();
+            most = most.max(stored_context(&cluster, 0).first_attempts());
+        }
+        most == 64
+    };
+    assert!(!is_ever_full(None));
+    assert!(is_ever_full(Some(Mutant::BusyKeyKeepsAttempts)));
+}
+
 /// Returns the key's context on a node's disk.
 fn stored_context(cluster: &Cluster, node: usize) -> DotSet {
     let object = cluster.disks[node].iter().find(|(key, _)| storage_key::parse_object(key).is_some());
@@ -394,7 +419,7 @@ fn an_id_with_another_request_is_refused_by_every_node_after_its_version_has_gon
 #[test]
 fn a_reused_id_that_passes_for_a_retry_is_noticed() {
     let mut cluster = begin(&Policy::Siblings);
-    cluster.nodes[1].node_services.config.mutant = Some(crate::base::mutant::Mutant::ReusedIdIsARetry);
+    cluster.nodes[1].node_services.config.mutant = Some(Mutant::ReusedIdIsARetry);
     assert!(matches!(reuse(&mut cluster, 1, false), Outcome::Wrote(_)));
     assert_ne!(cluster.get(2, Level::All).presence, Presence::Found, "acknowledged, and not stored");
 }
@@ -439,8 +464,7 @@ fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_
 fn a_retry_that_takes_effect_elsewhere_is_noticed() {
     for policy in [Policy::Siblings, Policy::Lww] {
         let mut cluster = begin(&policy);
-        cluster.nodes[1].node_services.config.mutant =
-            Some(crate::base::mutant::Mutant::RetryElsewhereTakesEffect);
+        cluster.nodes[1].node_services.config.mutant = Some(Mutant::RetryElsewhereTakesEffect);
         delete(&mut cluster, 0);
         cluster.advance(50);
         again(&mut cluster, 1, "v1", 100);

@@ -14,7 +14,7 @@ use crate::base::id::{ActorId, KeyspaceId, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::target::Target;
-use crate::model::version::{KeyState, Kind, codec};
+use crate::model::version::{FIRST_ATTEMPTS, KeyState, Kind, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, KEYS_MAX, TombstoneGcMessage};
 use crate::runtime::step::StepContext;
@@ -205,9 +205,10 @@ impl TombstoneGc {
         let mut reads = Vec::new();
         let objects = request.subjects.iter().map(|(target, _, _)| target.storage_key.clone()).collect();
         let in_flight = cluster_view.writes.among(&objects);
-        for (index, (target, _, _)) in request.subjects.iter().enumerate() {
-            let is_quiet = !in_flight.contains(&target.storage_key);
-            request.confirmed[index] &= is_quiet && self.is_quiescent(ctx, cluster_view, target, of.1);
+        for (index, (target, _, subject)) in request.subjects.iter().enumerate() {
+            let is_quiet = !in_flight.contains(&target.storage_key)
+                && self.is_quiescent(ctx, cluster_view, target, of.1);
+            request.confirmed[index] &= is_quiet || may_be_busy(cluster_view, target, subject);
             if request.confirmed[index] && cluster_view.is_primary(target) {
                 reads.push((index, target.storage_key.clone()));
             }
@@ -244,6 +245,7 @@ impl TombstoneGc {
         // By each primary's own clock, an expired value must be expired and an `lww` timestamp must be in the
         // past.
         let now = ctx.now.min(cluster_view.membership.wall_time(ctx.now));
+        let may_be_busy = may_be_busy(cluster_view, target, subject);
         let agrees = held.is_some_and(|held| {
             let is_due = held.collectable_at().is_some_and(|at| at <= now);
             match (&subject.action, &held, &outline) {
@@ -252,10 +254,14 @@ impl TombstoneGc {
                 (GcAction::Remove, KeyState::Lattice(held), KeyState::Lattice(proposed)) => {
                     is_due && held.epoch == proposed.epoch && held.seen() == proposed.seen()
                 }
+                (_, KeyState::Causal(held), KeyState::Causal(proposed)) if may_be_busy => {
+                    proposed.seen().within(held.seen()) && !held.has_abandoned_attempt()
+                }
                 (action, ..) => held.digest() == outline.digest() && (*action != GcAction::Remove || is_due),
             }
         });
-        request.confirmed[index] &= agrees && self.is_quiescent(ctx, cluster_view, target, of.1);
+        request.confirmed[index] &=
+            agrees && (may_be_busy || self.is_quiescent(ctx, cluster_view, target, of.1));
         request.unread = request.unread.map(|unread| unread.saturating_sub(1));
         self.member.asked.insert(of, request);
         self.answer_if_complete(cluster_view, of);
@@ -456,4 +462,14 @@ impl TombstoneGc {
         }
         !failed && coordinator != own
     }
+}
+
+/// Returns whether this node may confirm a key whose state has moved on. The dots of first attempts have done their job
+/// at a primary that has stored them, whatever it has stored since. A key that is never idle could not retire them
+/// otherwise, and would soon have no room for more.
+fn may_be_busy(cluster_view: &GcView, target: &Target, subject: &GcCandidate) -> bool {
+    matches!(&subject.action, GcAction::Retire(actors) if actors[..] == [FIRST_ATTEMPTS])
+        && cluster_view.is_primary(target)
+        && !cluster_view.hints.holds(&target.storage_key)
+        && !mutant!(cluster_view.config, BusyKeyKeepsAttempts)
 }

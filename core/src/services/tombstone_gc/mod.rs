@@ -42,7 +42,7 @@ use crate::cluster::placement::Placement;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::target::Target;
-use crate::model::version::{Ballot, DotSet, KeyState};
+use crate::model::version::{Ballot, DotSet, FIRST_ATTEMPTS, KeyState};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
 use crate::runtime::step::{self, Component, StepContext, Tasks, Timer};
 use crate::services::handoff::Hints;
@@ -226,7 +226,11 @@ pub(crate) fn collector(
 /// a round.
 fn to_retire(membership: &Membership, state: &KeyState) -> Vec<ActorId> {
     let mut dead = state.retirable(|actor| membership.is_dead_actor(actor));
-    if dead.len() < RETIRE_FROM && !has_many_first_attempts(state) {
+    if has_many_first_attempts(state) && dead.contains(&FIRST_ATTEMPTS) {
+        // On their own, they can be retired while the key is being written.
+        return vec![FIRST_ATTEMPTS];
+    }
+    if dead.len() < RETIRE_FROM {
         dead.clear();
     }
     dead
