@@ -65,6 +65,9 @@ pub struct Context {
     /// The version into which the client's last write was merged. Its next read must include that version, but its
     /// next write must not replace it unmerged.
     pub requires: Option<Dot>,
+    /// If the keyspace merged at write, when the client's document was last written, since protocol 9. A token has it
+    /// in the place of `stamp`.
+    pub written_at: Option<Stamp>,
     /// Whether the keyspace merged at write. It only informs clients.
     pub merges_at_write: bool,
     /// Whether the keyspace is atomic, so that a dot is a revision. It only informs clients.
@@ -90,7 +93,8 @@ impl Context {
             _ => None,
         };
         let saw_deleted = !state.is_empty() && !state.is_live(now);
-        Context { parent, saw_deleted, ..Context::of(&state.seen(), state) }
+        let written_at = parent.is_some().then(|| state.stamp());
+        Context { parent, saw_deleted, written_at, ..Context::of(&state.seen(), state) }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
@@ -299,7 +303,8 @@ impl SigningKey {
         context: &Context,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
-        let (stamp, parent) = (context.stamp, context.parent.as_deref());
+        let stamp = if context.merges_at_write { context.written_at } else { context.stamp };
+        let parent = context.parent.as_deref();
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
@@ -389,13 +394,15 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
     reader.end("context")?;
     let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown }));
+    let merges_at_write = flags & MERGES_AT_WRITE != 0;
     Ok(Context {
         seen,
-        stamp,
+        stamp: stamp.filter(|_| !merges_at_write),
+        written_at: stamp.filter(|_| merges_at_write),
         parent,
         saw_deleted: flags & SAW_DELETED != 0,
         requires,
-        merges_at_write: flags & MERGES_AT_WRITE != 0,
+        merges_at_write,
         is_atomic: flags & ATOMIC != 0,
     })
 }

@@ -119,6 +119,14 @@ impl Scene {
         self.cluster.run();
     }
 
+    fn cut_off(&mut self, node: usize) {
+        self.cluster.isolate(node);
+        for other in [1, 2] {
+            self.cluster.link(node, (node + other) % 3, false);
+        }
+        self.cluster.run();
+    }
+
     /// Restores all links, and returns the values that all nodes then show.
     fn heal(&mut self) -> String {
         self.set_links(true);
@@ -581,9 +589,9 @@ fn edit_beside_a_delete_is_joined() {
 
 #[test]
 fn stale_put_copies_nothing_into_a_successor() {
-    // The second time, no node remembers the old writes, and another actor creates the key.
-    for restarts in [false, true] {
-        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+    // After restarts, no node remembers the old writes, and another actor creates the key.
+    for (restarts, loses_node) in [(false, false), (true, false), (true, true)] {
+        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, c]| {
             scene.update(a, "item=old title=old");
             let mut ada = scene.read(a);
             scene.delete(b);
@@ -591,6 +599,9 @@ fn stale_put_copies_nothing_into_a_successor() {
             for node in (0..3).filter(|_| restarts) {
                 scene.cluster.boot(node);
                 scene.cluster.run_for(3_000);
+            }
+            if loses_node {
+                scene.cut_off(c);
             }
             scene.update(b, "title=new");
             scene.save(a, &mut ada, "note=1");
@@ -601,7 +612,8 @@ fn stale_put_copies_nothing_into_a_successor() {
 #[test]
 fn unreachable_document_is_not_taken_for_collected() {
     check(merge_at_write(), "a=2 b=1 c=1", &[], |scene, [a, b, _]| {
-        scene.set_links(false);
+        scene.cluster.run_for(10_000);
+        scene.cut_off(a);
         scene.update(a, "a=1 c=1");
         scene.update(b, "b=1");
         let mut ada = scene.read(a);

@@ -22,7 +22,7 @@ impl Document {
         }
         self.stage = Stage::Admitting { has_read: true };
         let is_unrelated = cx.write.is_unrelated_to(siblings) && !mutant!(cx.ctx, AwaitsCollectedWrites);
-        if is_unrelated && (self.has_read_all || cx.write.is_seen_by(siblings)) {
+        if is_unrelated && (self.has_searched || cx.write.is_seen_by(siblings)) {
             cx.write.follow_successor(siblings);
         }
         let is_behind = cx.write.has_seen_more_than(siblings) && !mutant!(cx.ctx, MergesWhenBehind);
@@ -46,7 +46,7 @@ impl Document {
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
         // No node has a document that was deleted and collected, so a patch's tests fail instead of waiting for it.
         let patches_collected =
-            cx.write.is_patch() && is_unrelated && self.has_read_all && siblings.is_empty();
+            cx.write.is_patch() && is_unrelated && self.has_searched && siblings.is_empty();
         let work = Work::new(cx.ctx, cx.write, state, wall, is_behind && !patches_collected);
         let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)

@@ -30,8 +30,8 @@ use stages::{Merger, Next, Work};
 pub(crate) struct Document {
     /// What the client had seen. A merge replaces the write's own context.
     client_seen: DotSet,
-    /// Whether every node that may hold the key has been read.
-    has_read_all: bool,
+    /// Whether enough nodes have been read to find the client's writes, if they still exist.
+    has_searched: bool,
     stage: Stage,
 }
 
@@ -60,7 +60,7 @@ impl Document {
     pub(super) fn new(write: &Write) -> Document {
         Document {
             client_seen: write.seen(),
-            has_read_all: false,
+            has_searched: false,
             stage: Stage::Admitting { has_read: write.condition.is_some() },
         }
     }
@@ -70,8 +70,7 @@ impl Document {
             cx.write.edit = edit_id(cx);
         }
         if let Input::Read(read) = input {
-            self.has_read_all =
-                read.quorum.is_ok() && successor::scope(cx).iter().all(|node| read.replied.contains(node));
+            self.has_searched = successor::is_conclusive(cx, read);
         }
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
             (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),

@@ -4,12 +4,16 @@
 //! sibling, a join would take it for a concurrent creation, and copy the whole old document into the new one.
 
 use super::{FlowContext, Read, Write};
-use crate::base::id::NodeId;
+use crate::base::id::{Millis, NodeId};
 use crate::model::quorum::{Count, Scope};
 use crate::model::version::{Lineage, Shown, Siblings};
+use crate::request_path::admitted::PreReadResult;
+
+/// How long a connected node may take to send a write to another, including the difference between their clocks.
+const SENDING_MS_MAX: u64 = 5_000;
 
 /// Returns the nodes that may hold a state of the key: its primaries and fallback replicas.
-pub(super) fn scope(cx: &FlowContext) -> Vec<NodeId> {
+fn scope(cx: &FlowContext) -> Vec<NodeId> {
     let (replica_map, token) = (cx.cluster_view.replica_map(&cx.write.target), cx.write.target.token);
     let mut nodes = replica_map.fallbacks(token).to_vec();
     nodes.retain(|node| replica_map.is_fallback(*node, token));
@@ -17,13 +21,26 @@ pub(super) fn scope(cx: &FlowContext) -> Vec<NodeId> {
     nodes
 }
 
-/// Widens a read so that it shows whether the client's writes are left on any node, if all can be reached.
+/// Widens a read so that it looks for the client's writes on all nodes that can be reached.
 pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
-    if !scope(cx).iter().all(|node| cx.cluster_view.is_reachable(*node)) {
-        return read;
-    }
     let count = cx.cluster_view.requirement(&cx.write.target, read.need).needed;
     Read { need: Count::Exactly(count).within(Scope::Global), sloppy: true, ..read }
+}
+
+/// Returns whether the client's writes must have been collected, if this read has not found them.
+///
+/// A node that did not answer cannot have the only copies if it takes more nodes to acknowledge a write. A request may
+/// lower that number, so the node must also have had time to send them.
+pub(super) fn is_conclusive(cx: &FlowContext, read: &PreReadResult) -> bool {
+    let silent = Vec::from_iter(scope(cx).into_iter().filter(|node| !read.replied.contains(node)));
+    let of_writes = Count::of_writes(&cx.write.target.entry.settings).within(Scope::Local);
+    let copies = cx.cluster_view.requirement(&cx.write.target, of_writes).needed.max(1) as usize;
+    let written_at = cx.write.context.as_ref().and_then(|context| context.written_at);
+    let has_had_time = |node: &NodeId| {
+        let heard_at = cx.cluster_view.membership.last_message_at(*node, cx.ctx.now);
+        written_at.is_some_and(|at| Millis(at.millis).after(SENDING_MS_MAX) < heard_at)
+    };
+    read.quorum.is_ok() && silent.len() < copies && silent.iter().all(has_had_time)
 }
 
 impl Write {
