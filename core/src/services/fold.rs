@@ -89,7 +89,7 @@ pub fn fold(storage_key: &[u8], fragments_newest_first: &[Record]) -> Result<Rec
         }
         // A reused dot is reported when the state is received. Here the newer bytes win.
         match (&mut state, &older) {
-            (KeyState::Causal(newer), KeyState::Causal(older)) => newer.fold(older),
+            (KeyState::Causal(newer), KeyState::Causal(older)) => drop(newer.fold(older)),
             _ => drop(state.sync(&older)),
         }
     }

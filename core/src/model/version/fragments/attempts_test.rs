@@ -85,7 +85,9 @@ fn expiry_spares_the_other_attempt() {
         after(Fragments::default(), StoredAttempt { expires_at: Some(Millis(at)), ..attempt })
     };
     let (mut early, late) = (expiring(1, 100), expiring(2, 200));
-    assert!(merged(&deleted(early.clone(), &early.seen(), false), &late).is_empty());
+    let mut gone = deleted(early.clone(), &early.seen(), false);
+    gone.advance_to(Stamp { millis: 150, logical: 0 });
+    assert!(merged(&merged(&gone, &early), &late).is_empty());
     assert_eq!(merged(&early.all_expired(), &late).len(), 1);
     early.advance_to(Stamp { millis: 100, logical: 0 });
     assert!(merged(&early, &late).iter().eq(late.iter()));

@@ -19,7 +19,7 @@ use super::{Action, AppliedWrite, Write, Writes};
 use crate::base::id::{Millis, OpId, Ticket};
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
-use crate::model::request::{Acks, Level};
+use crate::model::request::Acks;
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::log_level;
 use crate::request_path::cluster_view::ClusterView;
