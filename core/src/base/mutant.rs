@@ -322,6 +322,8 @@ pub enum Mutant {
     SuccessorNeedsBase,
     /// The dots of first attempts are retired only while their key is not written.
     BusyKeyKeepsAttempts,
+    /// A long lineage begins a new era although another coordinator may be writing.
+    EraDuringPartition,
     /// A get returns a join that discards an edit before the conflict log has it.
     ShowsUnloggedJoin,
     /// A merge at write discards an edit without a log entry.

@@ -12,7 +12,9 @@ use crate::base::wire::{Malformed, Reader};
 use bytes::{BufMut, BytesMut};
 
 /// A lineage with more spans than this is replaced by a new era when it is given to a client.
-pub(super) const LINEAGE_SPANS_MAX: usize = 64;
+pub(super) const LINEAGE_SPANS_MAX: usize = 128;
+/// A lineage with more spans than this may be replaced. Before protocol 9, it always is.
+const LONG_SPANS: usize = 64;
 
 /// The writes that a value descends from, including its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,7 +85,7 @@ impl Lineage {
         {
             all = siblings.values().map(lineage_of).collect();
         }
-        Lineage::union(all).shortened()
+        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.lists_requests()))
     }
 
     /// Returns the lineage of a merge. Lineages of different eras begin a new one.
@@ -94,9 +96,19 @@ impl Lineage {
         if eras.all(|other| other == era) { Lineage { era, dots } } else { Lineage::era_after(&all) }
     }
 
-    /// Returns the lineage itself or, if it is too long, the era that stands for it.
+    /// Returns the lineage itself or, if it is long, the era that stands for it.
     pub(crate) fn shortened(self) -> Lineage {
-        if self.dots.spans().len() <= LINEAGE_SPANS_MAX { self } else { Lineage::era_after(&[self]) }
+        if self.is_long() { Lineage::era_after(&[self]) } else { self }
+    }
+
+    pub(crate) fn is_long(&self) -> bool {
+        self.dots.spans().len() > LONG_SPANS
+    }
+
+    /// Returns the lineage for a context token. A new era cannot be joined with concurrent writes, so since protocol 9
+    /// a lineage `may_stay_long` until a write finds a safe moment.
+    pub(crate) fn for_client(self, may_stay_long: bool) -> Lineage {
+        if may_stay_long && self.dots.spans().len() <= LINEAGE_SPANS_MAX { self } else { self.shortened() }
     }
 
     /// Clients that read the same versions get the same era.

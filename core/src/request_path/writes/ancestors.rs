@@ -43,6 +43,8 @@ const MISFITS_MAX: usize = 2;
 const IN_FLIGHT: usize = 2;
 /// For how long after a primary's last message writes may fail, before they are routed around it.
 const FAILOVER_MS_MAX: u64 = 10_000;
+/// After this many writes in a row, a coordinator counts as the only one.
+const SOLE_WRITES: usize = 16;
 
 /// The index of a [`Past`], and of an ancestor in it.
 pub(super) type Place = (usize, usize);
@@ -66,6 +68,9 @@ impl Write {
             None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
         };
+        if lineage.is_long() && self.may_begin_era(ctx, membership, siblings, issued) {
+            lineage = lineage.shortened();
+        }
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
@@ -217,13 +222,38 @@ impl Write {
         siblings: &Siblings,
         read: &Lineage,
     ) -> DotSet {
-        let is_connected = |node: &NodeId| {
-            *node == ctx.config.node
-                || (membership.is_reachable(*node) && membership.heard_for_ms(*node) >= REPLICATION_MS_MAX)
-        };
         // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
-        let is_healed = self.primaries.iter().all(is_connected);
+        let is_healed = self.is_connected(ctx, membership);
         read.dots.minus(&if is_healed { siblings.seen_or_inherited() } else { siblings.received() })
+    }
+
+    /// Returns whether all primaries have been connected for long enough to have exchanged their writes.
+    fn is_connected(&self, ctx: &StepContext, membership: &Membership) -> bool {
+        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        others.all(|node| {
+            membership.is_reachable(*node) && membership.heard_for_ms(*node) >= REPLICATION_MS_MAX
+        })
+    }
+
+    /// Returns whether this node is a document's only recent coordinator, so that no other write is likely to be
+    /// concurrent with this one. A lineage grows at a failover, which is the worst moment for a new era.
+    fn may_begin_era(
+        &self,
+        ctx: &StepContext,
+        membership: &Membership,
+        siblings: &Siblings,
+        issued: Issued,
+    ) -> bool {
+        let is_own = |(dot, version): &(Dot, Version)| {
+            self.seen().contains(*dot)
+                && dot.actor == issued.dot.actor
+                && version.requests().take(SOLE_WRITES).all(|write| write.dot.actor == dot.actor)
+        };
+        let is_safe =
+            siblings.len() == 1 && siblings.iter().all(is_own) && self.is_connected(ctx, membership);
+        self.target.entry.settings.merge_at_write
+            && !self.is_retry()
+            && (is_safe || mutant!(ctx, EraDuringPartition))
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not

@@ -11,7 +11,7 @@ use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSi
 use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request, Want};
 use crate::model::storage_key;
 use crate::model::three_way::fold;
-use crate::model::version::{Context, KeyState, codec};
+use crate::model::version::{Context, KeyState, Lineage, codec};
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, MockReply, named, values};
@@ -538,16 +538,45 @@ fn retired_writes_are_not_awaited() {
 
 #[test]
 fn editors_keep_saving_beside_each_other() {
-    check(merge_at_write(), "ada=70 ben=70 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=130 ben=130 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         let mut ben = ada.clone();
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "ada=0");
-        for round in 1..=70 {
+        for round in 1..=130 {
             scene.save(b, &mut ben, &format!("ben={round}"));
             scene.save(b, &mut ada, &format!("ada={round}"));
         }
     });
+}
+
+#[test]
+fn a_new_era_waits_until_the_partition_heals() {
+    for mutant in [None, Some(Mutant::EraDuringPartition)] {
+        let scene = &mut Scene::new(&merge_at_write(), mutant);
+        let crash_and_count = |scene: &mut Scene, number| {
+            scene.cluster.crash(0, true);
+            scene.cluster.boot(0);
+            scene.set_links(false);
+            scene.cluster.run_for(3_000);
+            scene.update(0, &format!("n={number}"));
+        };
+        scene.split_at("id=1");
+        scene.update(1, "ben=1");
+        for number in 1..=70 {
+            crash_and_count(scene, number);
+        }
+        assert_eq!(scene.heal() == "ben=1 id=1 n=70", mutant.is_none());
+        if mutant.is_none() {
+            scene.cluster.run_for(61_000);
+            let mut ada = scene.read(0);
+            scene.count(0, "n", 20);
+            scene.save(0, &mut ada, "ada=1");
+            assert_eq!(scene.heal(), "ada=1 ben=1 id=1 n=20");
+            let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+            assert!(!Lineage::of_siblings(&siblings).is_long());
+        }
+    }
 }
 
 #[test]
