@@ -22,7 +22,7 @@ use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, codec};
+use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, Version, codec};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -476,11 +476,22 @@ impl World {
                 let live = self.final_state(key).joined.live_at(END).live_dots();
                 c46_edits::at_end(&self.history, key, &shown, &live)?;
                 if shown.len() > 1 {
+                    self.trace_versions(key);
                     c57_nothing_returns::on_unresolved_at_end(&self.history, key, &live)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Adds a key's context and versions to the trace, including hidden ones, to explain why they are not joined.
+    fn trace_versions(&mut self, key: KeyIndex) {
+        let KeyState::Causal(siblings) = self.final_state(key).joined else { return };
+        self.trace.note(self.now_us, "==", [0; 3], || {
+            let requests = |version: &Version| version.ancestry.as_ref().and_then(|it| it.requests.clone());
+            let versions = Vec::from_iter(siblings.iter().map(|(dot, version)| (dot, requests(version))));
+            format!("key {key} has seen {:?}, and has the versions {versions:?}", siblings.seen())
+        });
     }
 
     fn read_document(&mut self, key: KeyIndex) -> Result<Vec<Document>, Violation> {

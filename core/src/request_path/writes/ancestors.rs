@@ -15,7 +15,7 @@
 use super::pins::{self, PINNED_BYTES_MAX, REPAIR_MS_MAX, REPLICATION_MS_MAX};
 use super::shown_values::ShownValues;
 use super::{Change, Write};
-use crate::base::id::{Dot, Millis, NodeId};
+use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::{MemberState, Membership};
