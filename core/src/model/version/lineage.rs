@@ -13,7 +13,7 @@ use bytes::{BufMut, BytesMut};
 
 /// A lineage with more spans than this is replaced by a new era when it is given to a client.
 pub(super) const LINEAGE_SPANS_MAX: usize = 128;
-/// A lineage with more spans than this may be replaced. Before protocol 9, it always is.
+/// A lineage with more spans than this is replaced too, unless a version defers that.
 const LONG_SPANS: usize = 64;
 
 /// The writes that a value descends from, including its own.
@@ -85,7 +85,7 @@ impl Lineage {
         {
             all = siblings.values().map(lineage_of).collect();
         }
-        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.lists_requests()))
+        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.defers_era()))
     }
 
     /// Returns the lineage of a merge. Lineages of different eras begin a new one.
@@ -105,8 +105,8 @@ impl Lineage {
         self.dots.spans().len() > LONG_SPANS
     }
 
-    /// Returns the lineage for a context token. A new era cannot be joined with concurrent writes, so since protocol 9
-    /// a lineage `may_stay_long` until a write finds a safe moment.
+    /// Returns the lineage for a context token. A new era cannot be joined with concurrent writes, so a document's
+    /// lineage `may_stay_long` until a write finds a safe moment.
     pub(crate) fn for_client(self, may_stay_long: bool) -> Lineage {
         if may_stay_long && self.dots.spans().len() <= LINEAGE_SPANS_MAX { self } else { self.shortened() }
     }

@@ -39,6 +39,8 @@ pub struct Requests {
     pub(crate) list: Bytes,
     /// The writes whose requests are unknown, because the coordinator had not received them.
     pub(crate) unreceived: DotSet,
+    /// Whether other coordinators may be writing, so that the version's readers should begin no new era.
+    pub(crate) defers_era: bool,
 }
 
 impl Requests {
@@ -61,7 +63,7 @@ impl Requests {
                 buffer.put_slice(&mark.0);
             }
         }
-        Requests { list: buffer.freeze(), unreceived: DotSet::new() }
+        Requests { list: buffer.freeze(), ..Requests::default() }
     }
 
     /// Returns the writes. It stops at a malformed one.
@@ -88,6 +90,10 @@ impl Version {
     /// read it by the rules of that protocol.
     pub(crate) fn lists_requests(&self) -> bool {
         self.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some())
+    }
+
+    pub(crate) fn defers_era(&self) -> bool {
+        self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).any(|requests| requests.defers_era)
     }
 
     /// Returns the newest writes of clients in the version's lineage, beginning with its own.

@@ -68,9 +68,6 @@ impl Write {
             None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
         };
-        if lineage.is_long() && self.may_begin_era(ctx, membership, siblings, issued) {
-            lineage = lineage.shortened();
-        }
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
@@ -82,8 +79,11 @@ impl Write {
         let previous = span_start(ctx, membership, &pasts, issued);
         lineage.dots.join(&DotSet::single(issued.dot, previous));
         let request = mark.map(|mark| StoredRequest { dot: issued.dot, previous, mark });
-        let requests =
-            lists_requests(cluster_view).then(|| self.requests(ctx, membership, siblings, &read, request));
+        let defers_era = self.target.entry.settings.merge_at_write
+            && !(lineage.is_long() && self.is_sole_writer(ctx, membership, siblings, issued))
+            && !mutant!(ctx, EraDuringPartition);
+        let requests = lists_requests(cluster_view)
+            .then(|| Requests { defers_era, ..self.requests(ctx, membership, siblings, &read, request) });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
@@ -237,7 +237,7 @@ impl Write {
 
     /// Returns whether this node is a document's only recent coordinator, so that no other write is likely to be
     /// concurrent with this one. A lineage grows at a failover, which is the worst moment for a new era.
-    fn may_begin_era(
+    fn is_sole_writer(
         &self,
         ctx: &StepContext,
         membership: &Membership,
@@ -249,11 +249,10 @@ impl Write {
                 && dot.actor == issued.dot.actor
                 && version.requests().take(SOLE_WRITES).all(|write| write.dot.actor == dot.actor)
         };
-        let is_safe =
-            siblings.len() == 1 && siblings.iter().all(is_own) && self.is_connected(ctx, membership);
-        self.target.entry.settings.merge_at_write
-            && !self.is_retry()
-            && (is_safe || mutant!(ctx, EraDuringPartition))
+        !self.is_retry()
+            && siblings.len() == 1
+            && siblings.iter().all(is_own)
+            && self.is_connected(ctx, membership)
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not

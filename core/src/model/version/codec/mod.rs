@@ -543,6 +543,7 @@ fn put_version(
             head.put_u8(LISTS_REQUESTS);
             head.bytes(&requests.list);
             put_dots(head, &requests.unreceived);
+            head.put_u8(u8::from(requests.defers_era));
         }
         ancestry.lineage.put(head);
     }
@@ -640,7 +641,11 @@ fn read_requests(head: &mut Reader) -> Result<Option<Requests>, Malformed> {
     if !head.read("lineage", take_tag)? {
         return Ok(None);
     }
-    Ok(Some(Requests { list: head.bytes("requests")?, unreceived: read_dots(head)? }))
+    Ok(Some(Requests {
+        list: head.bytes("requests")?,
+        unreceived: read_dots(head)?,
+        defers_era: head.u8("defers era")? != 0,
+    }))
 }
 
 pub(crate) fn put_receipt(buffer: &mut BytesMut, receipt: &Receipt) {

@@ -65,7 +65,7 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
     let parent = version.ancestry.as_ref().map(|ancestry| {
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
-        Box::new(Parent { lineage: ancestry.lineage.clone().for_client(version.lists_requests()), shown })
+        Box::new(Parent { lineage: ancestry.lineage.clone().for_client(version.defers_era()), shown })
     });
     let replaced = mutants::superseded(ctx, &known).or_else(|| replaced_by(ctx, &version, siblings, &seen));
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
@@ -141,7 +141,7 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
         let index = past.ancestors().iter().position(|ancestor| ancestor.dot == Some(dot))?;
         let shown = past.value(index).map_or(Shown::Unknown, |value| Shown::of(Some(&value)));
         Some(Box::new(Parent {
-            lineage: past.ancestors()[index].lineage.clone().for_client(version.lists_requests()),
+            lineage: past.ancestors()[index].lineage.clone().for_client(version.defers_era()),
             shown,
         }))
     })
