@@ -52,7 +52,7 @@ impl Reads {
         if !read.quorum.primaries.contains(&ctx.config.node) {
             return self.actions.push(Action::Gather(op, read.target.clone()));
         }
-        if let Some(state) = copies.state(&read.target.storage_key).filter(|_| read.durable.is_none()) {
+        if let Some(state) = copies.state(&read.target.storage_key).filter(|_| !read.needs_stored_copies()) {
             return self.on_local_copy(ctx, cluster_view, op, Ok(state.clone()));
         }
         // Other replicas may have acknowledged a write of this node that its own disk still lacks. A condition must see
@@ -264,13 +264,20 @@ impl Read {
         }
     }
 
+    /// Returns whether the read must not see a write that is only in memory. If a client edited such a document, and a
+    /// crash then lost its version, the edit would wait for that version forever (R23).
+    fn needs_stored_copies(&self) -> bool {
+        self.durable.is_some()
+            || (self.target.entry.settings.merge_at_write && matches!(self.goal, Goal::Get(_)))
+    }
+
     /// Requests a replica's state. The replica omits it if it equals the local copy.
     fn ask(&self, ctx: &mut StepContext, op: OpId, to: NodeId) {
         debug_assert!(self.quorum.awaited_since(to).is_some(), "the quorum has recorded the request");
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(ctx.config.node);
         let as_fallback = !self.quorum.primaries.contains(&to);
-        let (plan, is_local, is_durable) = (ctx.plan, self.is_local, self.durable.is_some());
+        let (plan, is_local, is_durable) = (ctx.plan, self.is_local, self.needs_stored_copies());
         ctx.send(to, Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local, is_durable });
     }
 

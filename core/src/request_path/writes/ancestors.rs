@@ -224,7 +224,13 @@ impl Write {
     ) -> DotSet {
         // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
         let is_healed = self.is_connected(ctx, membership);
-        read.dots.minus(&if is_healed { siblings.seen_or_inherited() } else { siblings.received() })
+        let mut unreceived = read.dots.clone();
+        // A version that was merged is not awaited either, even if this node's disk has since failed to store it.
+        for state in [siblings].into_iter().chain(self.inputs.as_deref()) {
+            unreceived =
+                unreceived.minus(&if is_healed { state.seen_or_inherited() } else { state.received() });
+        }
+        unreceived
     }
 
     /// Returns whether all primaries have been connected for long enough to have exchanged their writes.
