@@ -86,15 +86,21 @@ impl Context {
     /// Returns the context for a client that has seen all of `state` at the wall-clock time `now`. `shown`
     /// identifies the value that it was given, and is `None` if the keyspace keeps no ancestors.
     pub(crate) fn of_state(state: &KeyState, now: Millis, shown: Option<Shown>) -> Context {
+        let mut seen = state.seen();
         let parent = match (state, shown) {
             (KeyState::Causal(siblings), Some(shown)) if !state.is_empty() => {
-                Some(Box::new(Parent { lineage: Lineage::of_siblings(siblings), shown }))
+                let lineage = Lineage::of_siblings(siblings);
+                if lineage.era.is_some() {
+                    // A new era cannot hide the versions that have yet to arrive, so the next write must replace them.
+                    seen.join(&siblings.seen_or_inherited().minus(&siblings.received()).minus(&lineage.dots));
+                }
+                Some(Box::new(Parent { lineage, shown }))
             }
             _ => None,
         };
         let saw_deleted = !state.is_empty() && !state.is_live(now);
         let written_at = parent.is_some().then(|| state.stamp());
-        Context { parent, saw_deleted, written_at, ..Context::of(&state.seen(), state) }
+        Context { parent, saw_deleted, written_at, ..Context::of(&seen, state) }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not

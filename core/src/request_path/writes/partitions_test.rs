@@ -14,6 +14,7 @@ use crate::model::three_way::fold;
 use crate::model::version::{Context, KeyState, Lineage, codec};
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
+use crate::protocol::message::tombstone_gc::TombstoneGcMessage;
 use crate::scenario::{Cluster, MockReply, named, values};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -145,8 +146,13 @@ impl Scene {
 
     /// Lets one node receive the state of another, although their link is down.
     fn deliver(&mut self, from: usize, to: usize) {
-        let (keyspace, key) = self.cluster.disks[from].keys().find_map(storage_key::parse_object).unwrap();
-        let record = codec::record(&self.stored(from).unwrap());
+        self.receive(to, &self.stored(from).unwrap());
+    }
+
+    fn receive(&mut self, to: usize, state: &KeyState) {
+        let mut keys = self.cluster.disks.iter().flat_map(|disk| disk.keys());
+        let (keyspace, key) = keys.find_map(storage_key::parse_object).unwrap();
+        let record = codec::record(state);
         let plan = self.cluster.nodes[to].metadata().layout.plan;
         let message = Message::Replicate { plan, op: None, keyspace, key, record };
         // A node ignores the messages of a peer to which it has no link.
@@ -376,6 +382,32 @@ fn hidden_attempt_is_gone_for_everyone() {
     assert_eq!(state.live_dots().len(), 2);
     assert_eq!(SlotCounts::of(&codec::outline(&codec::record(&state).head).unwrap(), 0), SlotCounts::NONE);
     assert_eq!(scene.cluster.list(1, Level::One, 10), Ok(Vec::new()));
+    assert_eq!(scene.heal(), GONE);
+    scene.await_collection();
+}
+
+#[test]
+fn attempt_that_arrives_during_collection_stays_hidden() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    scene.set_links(false);
+    let create = scene.put("id=1", Basis::Blind, None, None);
+    scene.send(0, &create);
+    // This copy stands for a hint that a fallback replica hands off just before it confirms.
+    let hint = scene.stored(0).unwrap();
+    scene.cluster.disks[0].retain(|key, _| storage_key::parse_object(key).is_none());
+    scene.retry(1, &create);
+    scene.delete(1);
+    scene.cluster.holds =
+        |_, message| matches!(message, Message::TombstoneGc(_, TombstoneGcMessage::Hold { .. }));
+    scene.heal();
+    assert!((0..400).any(|_| {
+        scene.cluster.run_for(50);
+        !scene.cluster.held.is_empty()
+    }));
+    for node in 0..3 {
+        scene.receive(node, &hint);
+    }
+    scene.cluster.release();
     assert_eq!(scene.heal(), GONE);
     scene.await_collection();
 }
@@ -630,6 +662,7 @@ fn stale_put_copies_nothing_into_a_successor() {
                 scene.cluster.run_for(3_000);
             }
             if loses_node {
+                scene.cluster.run_for(5_000);
                 scene.cut_off(c);
             }
             scene.update(b, "title=new");

@@ -9,6 +9,8 @@ use super::gc_marker::GcMarker;
 use crate::base::id::{NodeId, OpId};
 use crate::base::ring::Scope;
 use crate::model::version::DotSet;
+use crate::model::version::KeyState;
+use crate::protocol::message::tombstone_gc::GcAction;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -183,7 +185,17 @@ impl GcMarkers {
 
     /// Returns whether a key has the marker of `round`.
     pub(super) fn holds(&self, storage_key: &Bytes, round: OpId) -> bool {
-        self.get(storage_key).is_some_and(|gc_marker| gc_marker.round == round)
+        self.get(storage_key).is_some_and(|gc_marker| gc_marker.round == round && !gc_marker.is_withdrawn)
+    }
+
+    /// Withdraws this node's confirmation of a key's removal if `state` has gained a hidden version. Only the tombstone
+    /// hides that version, so it would return without it.
+    pub(super) fn withdraw_if_hiding(&mut self, storage_key: &Bytes, state: &KeyState) {
+        if let (Some(entry), KeyState::Causal(siblings)) = (self.gc_markers.get_mut(storage_key), state) {
+            entry.gc_marker.is_withdrawn |= entry.gc_marker.fate == GcAction::Remove
+                && !siblings.redundant_dots().is_empty()
+                && !entry.gc_marker.is_of(state);
+        }
     }
 
     /// Ages the markers by `by_ms`, except those whose scope includes a member in `away`, and drops the

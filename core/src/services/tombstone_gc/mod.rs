@@ -359,6 +359,7 @@ impl TombstoneGc {
         membership: &Membership,
         collects: impl FnOnce() -> bool,
     ) {
+        self.gc_markers.withdraw_if_hiding(&target.storage_key, state);
         let actors = match state {
             KeyState::Causal(siblings) => siblings.seen().actors(),
             KeyState::Lattice(fragments) => fragments.seen().actors(),

@@ -36,6 +36,8 @@ pub(crate) struct GcMarker {
     pub(super) closed: bool,
     /// Whether the key has been written since the marker was created.
     pub(super) touched: bool,
+    /// Whether this member refuses to hold the marker, which ends its round.
+    pub(super) is_withdrawn: bool,
 }
 
 /// The dots that one round removed from a key's context.
@@ -109,7 +111,19 @@ impl GcMarker {
         }
         earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
         let (closed, touched) = (false, false);
-        GcMarker { round, covers, spent, digest, outline, fate, retirement, earlier, closed, touched }
+        GcMarker {
+            round,
+            covers,
+            spent,
+            digest,
+            outline,
+            fate,
+            retirement,
+            earlier,
+            closed,
+            touched,
+            is_withdrawn: false,
+        }
     }
 
     /// Retires dead actors from a lattice without a checkpoint. Only used by `Mutant::RetireAtOnce`.
