@@ -50,7 +50,7 @@ impl RequestMark {
     pub fn dot(&self) -> Dot {
         // The shifts leave room to add one, because a counter is never zero.
         let before = match self.rank() {
-            Some(rank) => ((xxh3_64(&self.request().0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
+            Some(rank) => ((xxh3_64(&self.with_rank(0).0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
             None => xxh3_64(&self.0) >> 2,
         };
         Dot { actor: FIRST_ATTEMPTS, counter: before + 1 }
@@ -142,9 +142,9 @@ impl Siblings {
 
     /// Returns whether the latest known attempt of this version's request is live.
     fn has_live_retry(&self, version: &Version) -> bool {
-        let request = version.request.map(RequestMark::request);
+        let request = version.request.map(|mark| mark.with_rank(0));
         let mut marks = self.iter().filter_map(|(_, live)| live.request);
-        marks.any(|mark| Some(mark.request()) == request && !self.seen().contains(mark.dot()))
+        marks.any(|mark| Some(mark.with_rank(0)) == request && !self.seen().contains(mark.dot()))
     }
 }
 

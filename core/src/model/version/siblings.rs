@@ -120,6 +120,14 @@ impl Siblings {
             .or_else(|| self.iter().find_map(listed))
     }
 
+    /// Returns the mark under which a write was stored, if the state still knows it.
+    pub(crate) fn mark_of(&self, dot: Dot) -> Option<RequestMark> {
+        let live = self.iter().filter_map(|(dot, version)| Some((*dot, version.request?)));
+        let done = self.done.iter().map(|done| (done.dot, done.request));
+        let listed = self.requests().map(|write| (write.dot, write.mark));
+        Some(live.chain(done).chain(listed).find(|(other, _)| *other == dot)?.1)
+    }
+
     /// Applies a write: drops the versions that `context` covers, and adds `version` under `dot`, whose span
     /// starts after `previous`.
     pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {

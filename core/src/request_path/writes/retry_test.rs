@@ -255,6 +255,7 @@ fn a_second_attempt_fails_no_condition() {
         let (mut cluster, contexts) = store_twice(is_marked);
         heal(&mut cluster);
         cluster.run_for(3_000);
+        cluster.get(2, Level::All);
         let Basis::Context(token) = contexts[seen].clone() else { panic!() };
         assert_eq!(cluster.wrote(2, Level::All, "v2", Basis::Unchanged(token)).siblings, 1);
     }
@@ -266,6 +267,7 @@ fn a_retry_with_a_newer_context_survives() {
         let mut cluster = isolated_nodes();
         let mut request = blind_put(Level::One, "v1", ID);
         let newer = context_of(send(&mut cluster, 0, request.clone()));
+        context_of(retry(&mut cluster, 2, Level::One, "v1", ID));
         let Operation::Put { basis, .. } = &mut request.operation else { panic!() };
         *basis = newer;
         context_of(send(&mut cluster, 1, Request { retry_of_ms_ago, ..request }));
@@ -336,14 +338,15 @@ fn a_busy_key_keeps_room_for_retries() {
         let mut cluster = Cluster::new(3);
         cluster.keyspace("k", Policy::Siblings);
         cluster.set_mutant(mutant);
-        let mut most = 0;
+        let (mut most, mut basis) = (0, Basis::Blind);
         for number in 0..100 {
             // The key is written between the start of each GC round and its arrival.
             cluster.holds = |_, message| matches!(message, Message::TombstoneGc(..));
             cluster.run_for(300);
-            context_of(retry(&mut cluster, 0, Level::All, "v", RequestId([number; 16])));
-            let context = cluster.get(0, Level::All).context;
-            cluster.wrote(0, Level::All, "v", Basis::Context(context));
+            let mut request = blind_put(Level::All, "v", RequestId([number; 16]));
+            let Operation::Put { basis: sent, .. } = &mut request.operation else { panic!() };
+            *sent = basis;
+            basis = context_of(send(&mut cluster, 0, Request { retry_of_ms_ago: Some(1), ..request }));
             cluster.release();
             most = most.max(stored_context(&cluster, 0).first_attempts());
         }

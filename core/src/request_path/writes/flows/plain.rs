@@ -13,7 +13,9 @@ use crate::base::mutant::mutant;
 use crate::model::catalog::Protocol;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
-use crate::model::version::{DotSet, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled};
+use crate::model::version::{
+    DotSet, FIRST_ATTEMPTS, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled,
+};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::attempt::context_hash;
 use crate::request_path::cluster_view::ClusterView;
@@ -49,6 +51,11 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     write.recheck_condition(ctx, &issuer.cluster_view(), state)?;
     let (known, mut seen) = (state.seen(), write.seen());
     issuer.observe(ctx, draft, &seen, &known);
+    if seen.first_attempts() > 0 && seen.without(&[FIRST_ATTEMPTS]).within(&known) {
+        // The key has the client's retries, so GC has retired the dots that it lacks. A client that never reads would
+        // otherwise bring them back with every put.
+        seen = seen.minus(&seen.minus(&known));
+    }
     check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, &write.change)?;
     let Some(issued) = issuer.issue(ctx, &mut shared.last_dots, draft, &known) else {
         return Ok(Commit::Needs(Applied::NoDot));
@@ -90,11 +97,12 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
 pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &mut AppliedWrite) {
     let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
     if let Some(earlier) = cx.write.earlier {
-        if let Some(stored) = cx.write.attempt.and_then(|attempt| siblings.of_request(attempt.id))
-            && stored.dot == earlier.dot
-            && stored.request.earlier_attempts().within(siblings.seen())
+        if let Some(mark) = siblings
+            .mark_of(earlier.dot)
+            .filter(|mark| cx.write.mark().is_some_and(|own| own.request() == mark.request()))
+            && mark.earlier_attempts().within(siblings.seen())
         {
-            applied_write.seen.join(&stored.request.earlier_attempts());
+            applied_write.seen.join(&mark.earlier_attempts());
         }
         applied_write.parent =
             cx.write.target.if_ancestors(|| written_earlier(siblings, earlier.dot)).flatten();
@@ -115,10 +123,10 @@ fn cover_earlier_attempts(
     let mark = attempt.mark();
     let may_cover = attempt.is_retry() && known.has_room_for_first_attempt();
     let stored = if protocol >= Protocol::V9 {
+        let mark = mark.with_context(context_hash(write.request.as_ref()?));
         // An attempt that arrives after a later one must not be covered at once.
         let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
-        let rank = if may_cover { attempt.rank().max(lowest) } else { lowest };
-        mark.with_rank(rank).with_context(context_hash(write.request.as_ref()?))
+        mark.with_rank(if may_cover { attempt.rank().max(lowest) } else { lowest })
     } else if known.contains(mark.dot())
         || seen.contains(mark.dot())
         || (may_cover && protocol >= Protocol::V8)
