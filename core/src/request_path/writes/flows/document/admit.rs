@@ -24,6 +24,7 @@ impl Document {
         let is_unrelated = cx.write.is_unrelated_to(siblings) && !mutant!(cx.ctx, AwaitsCollectedWrites);
         if is_unrelated && (self.has_searched || cx.write.is_seen_by(siblings)) {
             cx.write.follow_successor(siblings);
+            self.client_seen = cx.write.seen();
         }
         let is_behind = cx.write.has_seen_more_than(siblings) && !mutant!(cx.ctx, MergesWhenBehind);
         if !has_read && let Some(read) = catch_up(cx, is_behind) {

@@ -31,8 +31,8 @@ pub(super) struct Work {
     /// The put as it was before its merge, which is stored instead if the entries cannot be. If its client has read a
     /// join, that read has logged it.
     pub(super) unmerged: Option<(Change, Option<Context>)>,
-    /// Whether the write is a patch of `current`, and so cannot be stored without the join.
-    patches_current: bool,
+    /// Whether even the unmerged write would discard an edit that no read has had to log.
+    needs_log: bool,
 }
 
 /// What a stage leads to.
@@ -70,7 +70,7 @@ impl Work {
             conflict,
             unlogged: Vec::new(),
             unmerged: None,
-            patches_current: false,
+            needs_log: false,
         }
     }
 
@@ -128,6 +128,8 @@ impl Merger<'_> {
             }),
             Answer::Deleted | Answer::Siblings => None,
         };
+        // A get does not wait for the log where the keyspace's setting lets a delete win.
+        self.work.needs_log = self.work.has_seen_all && self.work.current.is_none() && report.is_none();
         self.log_if_lossy(answer, report);
         self.edit()
     }
@@ -152,7 +154,7 @@ impl Merger<'_> {
             if self.work.is_behind || !is_primary {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
-            self.work.patches_current = true;
+            self.work.needs_log = true;
             self.descend_from_current();
         } else if self.write.base() == Base::Lost {
             let current = self.work.value();
@@ -201,7 +203,7 @@ impl Merger<'_> {
 
     /// Merges the client's value with the current one.
     fn merge(&mut self) -> Result<Next, Problem> {
-        if !self.work.patches_current {
+        if !self.work.needs_log {
             self.work.unmerged = Some((self.write.change.clone(), self.write.context.clone()));
         }
         if self.work.has_seen_all {

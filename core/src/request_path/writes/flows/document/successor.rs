@@ -34,13 +34,18 @@ pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
 pub(super) fn is_conclusive(cx: &FlowContext, read: &PreReadResult) -> bool {
     let silent = Vec::from_iter(scope(cx).into_iter().filter(|node| !read.replied.contains(node)));
     let of_writes = Count::of_writes(&cx.write.target.entry.settings).within(Scope::Local);
-    let copies = cx.cluster_view.requirement(&cx.write.target, of_writes).needed.max(1) as usize;
+    let copies = cx.cluster_view.requirement(&cx.write.target, of_writes).needed as usize;
     let written_at = cx.write.context.as_ref().and_then(|context| context.written_at);
     let has_had_time = |node: &NodeId| {
-        let heard_at = cx.cluster_view.membership.last_message_at(*node, cx.ctx.now);
-        written_at.is_some_and(|at| Millis(at.millis).after(SENDING_MS_MAX) < heard_at)
+        let membership = cx.cluster_view.membership;
+        let heard_at = membership.last_message_at(*node, cx.ctx.now);
+        membership.heard_for_ms(*node) >= SENDING_MS_MAX
+            && written_at.is_some_and(|at| Millis(at.millis).after(SENDING_MS_MAX) < heard_at)
     };
-    read.quorum.is_ok() && silent.len() < copies && silent.iter().all(has_had_time)
+    let primaries = cx.write.primaries.iter().filter(|node| read.replied.contains(node)).count();
+    let rebuilding = primaries.saturating_sub(read.complete_copies as usize);
+    read.quorum.is_ok()
+        && (silent.is_empty() || (silent.len() + rebuilding < copies && silent.iter().all(has_had_time)))
 }
 
 impl Write {
@@ -58,11 +63,12 @@ impl Write {
     /// applied to that, whether now or by a later replay.
     pub(super) fn follow_successor(&mut self, siblings: &Siblings) {
         let successor = siblings.visible().find(|(_, version)| version.content.value().is_some());
-        let parent = self.context.as_mut().and_then(|context| context.parent.as_mut());
-        if let (Some((dot, _)), Some(parent), Some(attempt)) = (successor, parent, self.attempt)
-            && parent.shown != Shown::Unknown
+        if let (Some((dot, _)), Some(context), Some(attempt)) = (successor, &mut self.context, self.attempt)
+            && let Some(parent) = context.parent.as_mut().filter(|parent| parent.shown != Shown::Unknown)
         {
             parent.lineage = Lineage::after_merge(*dot, attempt.fingerprint);
+            // The result lacks the old document, so it must not replace a copy that turns up after all.
+            context.seen = context.seen.minus(&context.seen.minus(siblings.seen()));
         }
     }
 }
