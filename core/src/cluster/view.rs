@@ -134,11 +134,7 @@ pub(crate) fn with_plugin_result(entry: &KeyspaceEntry, state: &KeyState, answer
         KeyState::Lww(_) | KeyState::Atomic(_) => Vec::new(),
     };
     let resolution = Resolution::Resolved { plugin, epoch, report: answer.report().cloned().map(Box::new) };
-    let settled = match answer {
-        PluginAnswer::Value(value) if matches!(state, KeyState::Lattice(_)) => Ok((value, None)),
-        answer => resolved_value(answer, &candidates),
-    };
-    match settled {
+    match resolved_value(answer, &candidates) {
         Ok((value, content_type)) => {
             let mut dots: Vec<_> =
                 candidates.iter().flat_map(|sibling| sibling.dots.iter().copied()).collect();

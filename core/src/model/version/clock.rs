@@ -151,6 +151,11 @@ impl DotSet {
         left
     }
 
+    /// Returns the dots that both sets have.
+    pub(crate) fn intersection(&self, other: &DotSet) -> DotSet {
+        self.minus(&self.minus(other))
+    }
+
     /// Returns the number of distinct actors.
     pub fn actors(&self) -> usize {
         let first = |index: &usize| *index == 0 || self.spans[index - 1].actor != self.spans[*index].actor;

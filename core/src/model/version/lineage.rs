@@ -127,7 +127,7 @@ impl Lineage {
         } else {
             return None;
         };
-        Some(Lineage { era, dots: self.dots.minus(&self.dots.minus(&other.dots)) })
+        Some(Lineage { era, dots: self.dots.intersection(&other.dots) })
     }
 
     /// Returns whether a value with this lineage is `other` or one of its ancestors.

@@ -54,7 +54,7 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     if seen.first_attempts() > 0 && seen.without(&[FIRST_ATTEMPTS]).within(&known) {
         // The key has the client's retries, so GC has retired the dots that it lacks. A client that never reads would
         // otherwise bring them back with every put.
-        seen = seen.minus(&seen.minus(&known));
+        seen = seen.intersection(&known);
     }
     check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, &write.change)?;
     let Some(issued) = issuer.issue(ctx, &mut shared.last_dots, draft, &known) else {

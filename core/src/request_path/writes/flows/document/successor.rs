@@ -68,7 +68,7 @@ impl Write {
         {
             parent.lineage = Lineage::after_merge(*dot, attempt.fingerprint);
             // The result lacks the old document, so it must not replace a copy that turns up after all.
-            context.seen = context.seen.minus(&context.seen.minus(siblings.seen()));
+            context.seen = context.seen.intersection(siblings.seen());
         }
     }
 }
