@@ -96,6 +96,8 @@ pub enum Exemption {
     ResolutionRacedDelete,
     /// documents.md, "Resent edits": an edit was stored again, under another request id.
     EditResent,
+    /// documents.md, "Which edit wins, and who is told": no node has the value from which a concurrent put was made.
+    StepNotKept,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
     /// documents.md, "When readers get siblings": two clients resolved the same siblings without a condition.

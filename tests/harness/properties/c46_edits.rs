@@ -5,7 +5,7 @@
 //! shown must also have each of its edits once, together with the edits on which they were based, and must show no
 //! value that one of them replaced.
 
-use super::c57_nothing_returns::{Delete, Stored};
+use super::c57_nothing_returns::{Delete, Stored, may_span_join};
 use super::{Check, violated};
 use crate::document::{self, Document, EditId, Field};
 use crate::exemptions::Exemption;
@@ -62,6 +62,8 @@ pub struct Ledger {
     pub chosen: BTreeSet<EditId>,
     /// The edits that a put had in its base, from a write that its coordinator had not received.
     pub unreceived: BTreeSet<EditId>,
+    /// The edits that were stored without the value from which they were made, because their client sent none.
+    pub without_parent: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
@@ -136,7 +138,9 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         }
         let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
         let is_back = |old: &EditId| shown.shows(*old) && is_kept(old) && !may_return(old);
-        if let Some(old) = edit.replaced().filter(is_back) {
+        if let Some(old) = edit.replaced().filter(is_back)
+            && !may_span_join(history, shown, *id)
+        {
             return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
         }
     }

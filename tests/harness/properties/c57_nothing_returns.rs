@@ -191,7 +191,7 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         // An edit that was stored twice takes effect at either place, unless one is an abandoned first attempt.
         let has_other_place = write.duplicates(history).any(|other| !is_abandoned(history, other, write))
             || ledger.stored.iter().filter(|other| other.edit == Some(*old)).count() > 1;
-        if !has_other_place {
+        if !has_other_place && !may_span_join(history, shown, edit) {
             let name = history.name(write.dot);
             return violated(
                 "C57",
@@ -200,6 +200,16 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         }
     }
     Ok(())
+}
+
+/// Returns whether a document has a put that replay cannot apply by itself, and that the writer of `edit` lacked.
+pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId) -> bool {
+    let ledger = &history.ledger;
+    let is_concurrent = |other: &EditId| {
+        shown.has(*other)
+            && ledger.stored.iter().any(|write| write.edit == Some(edit) && !write.document.has(*other))
+    };
+    Exemption::StepNotKept.applies_if(ledger.without_parent.iter().any(is_concurrent))
 }
 
 /// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.

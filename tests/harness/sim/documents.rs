@@ -450,6 +450,13 @@ impl World {
                 lineage,
                 &self.stored_at(node, key).0,
             );
+            let ledger = &mut self.history.ledger;
+            if let Some(edit) = stored.edit
+                && (ledger.edits[&edit].resolves_siblings || ledger.edits[&edit].is_of_stub)
+                && !keeps_parent(&Past::of(*dot, version))
+            {
+                ledger.without_parent.insert(edit);
+            }
             c57_nothing_returns::on_stored(&mut self.history, stored)?;
             c46_edits::on_document(&self.history, &document)?;
         }
@@ -534,4 +541,12 @@ fn resolve_by_hand(history: &History, empty: Document, siblings: &[Document]) ->
     }
     let passed_over = values.iter().map(|(_, edit)| **edit).filter(|edit| !resolved.shows(*edit)).collect();
     (resolved, passed_over)
+}
+
+/// Returns whether a version keeps the value that has all its writes except its own.
+fn keeps_parent(past: &Past) -> bool {
+    let [own, earlier @ ..] = past.ancestors() else { return false };
+    let (Some(dot), Some(edit)) = (own.dot, own.edit) else { return true };
+    let inherited = own.lineage.dots.minus(&DotSet::single(dot, edit.previous));
+    inherited.is_empty() || earlier.iter().any(|value| inherited.within(&value.lineage.dots))
 }
