@@ -15,7 +15,7 @@ use super::driver::{Probe, Read, Turns};
 use super::issue::{LastDots, seen_after};
 use super::shown_values::ShownValues;
 use super::{AppliedWrite, Change, DotIssuer, Write};
-use crate::base::id::{Millis, OpId};
+use crate::base::id::{Millis, NodeId, OpId};
 use crate::cluster::conflict::{EntryId, LogEntry};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::Problem;
@@ -117,6 +117,17 @@ pub(super) struct CommitContext<'a, 'c, 'i> {
 impl FlowContext<'_, '_> {
     fn wall(&self) -> Millis {
         self.cluster_view.membership.wall_time(self.ctx.now)
+    }
+
+    /// Returns the key's primaries and fallback replicas that have not answered a read.
+    fn silent_nodes(&self, read: &PreReadResult) -> Vec<NodeId> {
+        let (replica_map, token) =
+            (self.cluster_view.replica_map(&self.write.target), self.write.target.token);
+        let mut nodes = replica_map.fallbacks(token).to_vec();
+        nodes.retain(|node| replica_map.is_fallback(*node, token));
+        nodes.extend(self.write.primaries.iter());
+        nodes.retain(|node| !read.replied.contains(node));
+        nodes
     }
 }
 

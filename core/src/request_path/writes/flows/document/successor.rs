@@ -12,15 +12,6 @@ use crate::request_path::admitted::PreReadResult;
 /// How long a connected node may take to send a write to another, including the difference between their clocks.
 const SENDING_MS_MAX: u64 = 5_000;
 
-/// Returns the nodes that may hold a state of the key: its primaries and fallback replicas.
-fn scope(cx: &FlowContext) -> Vec<NodeId> {
-    let (replica_map, token) = (cx.cluster_view.replica_map(&cx.write.target), cx.write.target.token);
-    let mut nodes = replica_map.fallbacks(token).to_vec();
-    nodes.retain(|node| replica_map.is_fallback(*node, token));
-    nodes.extend(cx.write.primaries.iter());
-    nodes
-}
-
 /// Widens a read so that it looks for the client's writes on all nodes that can be reached.
 pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
     let count = cx.cluster_view.requirement(&cx.write.target, read.need).needed;
@@ -32,7 +23,7 @@ pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
 /// A node that did not answer cannot have the only copies if it takes more nodes to acknowledge a write. A request may
 /// lower that number, so the node must also have had time to send them.
 pub(super) fn is_conclusive(cx: &FlowContext, read: &PreReadResult) -> bool {
-    let silent = Vec::from_iter(scope(cx).into_iter().filter(|node| !read.replied.contains(node)));
+    let silent = cx.silent_nodes(read);
     let of_writes = Count::of_writes(&cx.write.target.entry.settings).within(Scope::Local);
     let copies = cx.cluster_view.requirement(&cx.write.target, of_writes).needed as usize;
     let written_at = cx.write.context.as_ref().and_then(|context| context.written_at);

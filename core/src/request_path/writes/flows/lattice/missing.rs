@@ -60,7 +60,7 @@ impl MissingWrites {
     }
 
     pub(super) fn on_read(&mut self, cx: &FlowContext, result: &PreReadResult) -> Step {
-        if result.caught_up.is_err() && have_all_replied(cx, result) {
+        if result.caught_up.is_err() && cx.silent_nodes(result).is_empty() {
             if self.reads < READS_MAX {
                 return self.read_everywhere(cx);
             }
@@ -78,14 +78,4 @@ impl MissingWrites {
             at_least: self.dots.clone(),
         })
     }
-}
-
-/// Returns whether a read includes all the key's primaries and fallback replicas.
-fn have_all_replied(cx: &FlowContext, result: &PreReadResult) -> bool {
-    let target = &cx.write.target;
-    let replica_map = cx.cluster_view.replica_map(target);
-    let mut nodes = replica_map.fallbacks(target.token).to_vec();
-    nodes.retain(|node| replica_map.is_fallback(*node, target.token));
-    nodes.extend(cx.cluster_view.primaries(target).iter());
-    nodes.iter().all(|node| result.replied.contains(node))
 }
