@@ -10,7 +10,7 @@ use super::steps::{self, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, EditId, Past, Siblings, Version};
+use crate::model::version::{Ancestor, EditId, Era, Past, Siblings, Version};
 use std::cmp::Reverse;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
@@ -34,6 +34,7 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     let mut found = steps::find(state, &pasts, mutant);
     if found.is_none()
         && state.iter().any(|(_, version)| version.lists_requests())
+        && !awaits_merge(state, &pasts)
         && !mutant!(mutant, SuccessorNeedsBase)
     {
         // A delete keeps no base. The document that follows it can still be joined as a concurrent creation.
@@ -57,6 +58,14 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
         siblings.push(after);
     }
     Some(Base::Replay { siblings, bases })
+}
+
+/// Returns whether a version follows a merge that has yet to arrive. A join without that merge would begin an era, and
+/// could then never be joined with it.
+fn awaits_merge(state: &Siblings, pasts: &[Past]) -> bool {
+    let known = state.seen_or_inherited();
+    let mut eras = pasts.iter().take(state.values().count()).map(|past| past.ancestors()[0].lineage.era);
+    eras.any(|era| matches!(era, Some(Era::Submitted { merge, .. }) if !known.contains(merge)))
 }
 
 fn restore(pasts: &mut [Past], (version, index): Place) -> Option<PluginSibling> {

@@ -637,6 +637,21 @@ fn successor_of_an_editors_delete_is_joined() {
 }
 
 #[test]
+fn successor_waits_for_its_editors_merge() {
+    check(merge_at_write(), "a=1 ben=2 cy=1 id=1 new=1", &[], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        let mut ben = ada.clone();
+        scene.update(a, "cy=1");
+        scene.save(b, &mut ben, "ben=1");
+        scene.save(a, &mut ada, "a=1");
+        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+        let mut ada = Editor { document: String::new(), context: scene.send(a, &delete) };
+        scene.save(b, &mut ada, "new=1");
+        scene.save(b, &mut ben, "ben=2");
+    });
+}
+
+#[test]
 fn edit_beside_a_delete_is_joined() {
     check(merge_at_write(), "a=1 b=1 ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
