@@ -51,6 +51,7 @@ impl World {
     /// write may be lost, or still be in a hint or in another datacenter.
     pub(super) fn is_session_ahead(&self, op: OpIndex, entry: Entry, request: &Request) -> bool {
         let Some(asked) = self.session_context(entry.key, request) else { return false };
+        let asked = Context { seen: asked.required(), ..asked };
         let is_ahead = |datacenter: Option<Datacenter>| {
             c30_sessions::on_read(&self.history, op, &asked, &self.held_by_primaries(entry.key, datacenter))
                 .is_err()
