@@ -18,6 +18,7 @@ use merganser_lattice::Attempt;
 use merganser_plugin_sdk::{Operation, Rejection};
 
 use crate::codec::{Reader, Writer};
+use crate::duplicates::may_replace;
 use crate::entries::{Entries, RawEntry, Spliced, common_prefix, weight};
 use crate::fold::{Effects, Fold};
 use crate::hidden::Filter;
@@ -158,16 +159,27 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
     }
 
     /// Returns the state after an operation.
-    pub fn apply(mut self, operation: &Operation, change: Change<P>) -> Result<Vec<u8>, Rejection> {
+    pub fn apply(self, operation: &Operation, change: Change<P>) -> Result<Vec<u8>, Rejection> {
         let attempt = Attempt::current();
         let is_retry = attempt.as_ref().is_some_and(|it| it.is_retry) && !operation.op_id.is_empty();
+        self.apply_attempt(operation, change, attempt.as_ref(), is_retry)
+    }
+
+    fn apply_attempt(
+        mut self,
+        operation: &Operation,
+        change: Change<P>,
+        attempt: Option<&Attempt>,
+        is_retry: bool,
+    ) -> Result<Vec<u8>, Rejection> {
+        let history_before_retry = is_retry.then(|| self.history.clone());
         // A second attempt of a removal brings nothing back, so it need not be remembered as one.
         let is_write = matches!(change, Change::Write(_));
         if self.history.record_write(operation, is_retry && is_write)? == Outcome::Known {
             return Ok(self.into_bytes());
         }
-        let fold = self.history.due_fold(operation.dot.actor, attempt.as_ref());
-        let Attempt { unseen, missing, may_forget, .. } = attempt.unwrap_or_default();
+        let fold = self.history.due_fold(operation.dot.actor, attempt);
+        let Attempt { unseen, missing, may_forget, .. } = attempt.cloned().unwrap_or_default();
         if !missing.is_empty() {
             match &change {
                 Change::Remove(names) if !names.is_empty() => {
@@ -192,7 +204,8 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
             Change::Clear => return self.clear(&observed, &hidden),
         };
         let (mut weight_before, mut weight_after) = (0, 0);
-        let state = self.rewrite(edits.keys().cloned().collect(), &hidden, |name, writes| {
+        let (mut retried, mut kept_dots) = (BTreeMap::new(), BTreeSet::new());
+        let state = self.rewrite(edits.keys().cloned().collect(), &hidden, |name, writes, result| {
             weight_before += weight(name, writes);
             if let Some(mut payload) = edits.remove(name).flatten() {
                 if is_retry {
@@ -205,12 +218,29 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
                 observed.remove(writes)?;
             }
             weight_after += weight(name, writes);
+            result.add(name, writes);
+            if is_retry && let Some(payload) = writes.remove(&operation.dot.order()) {
+                retried.insert(String::from_utf8_lossy(name).into_owned(), payload);
+                kept_dots.extend(writes.keys());
+            }
             Ok(())
         })?;
-        if state.len() > STATE_BYTES_MAX && weight_after > weight_before {
-            return Err(Rejection::too_large(P::TOO_LARGE));
+        if state.len() <= STATE_BYTES_MAX || weight_after <= weight_before {
+            return Ok(state);
         }
-        Ok(state)
+        // There is no room for the writes that a retry keeps, but an unmarked write replaces them and may fit.
+        if let Some(history) = history_before_retry
+            && !kept_dots.is_empty()
+            && may_replace(&history, &operation.op_id, &kept_dots)
+        {
+            return DotMap { history, ..self }.apply_attempt(
+                operation,
+                Change::Write(retried),
+                attempt,
+                false,
+            );
+        }
+        Err(Rejection::too_large(P::TOO_LARGE))
     }
 
     /// Encodes the state without the hidden and the observed writes.
@@ -226,12 +256,12 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
         Ok(result.finish(P::MAGIC, &self.history))
     }
 
-    /// Encodes the state without the hidden writes, after `edit` has changed the writes of each of `names`.
+    /// Encodes the state without the hidden writes. For each of `names`, `edit` adds the changed entry to the result.
     fn rewrite(
         &self,
         names: BTreeSet<Vec<u8>>,
         hidden: &Hidden<'a>,
-        mut edit: impl FnMut(&[u8], &mut Writes<P>) -> Result<(), Rejection>,
+        mut edit: impl FnMut(&[u8], &mut Writes<P>, &mut Spliced<'a>) -> Result<(), Rejection>,
     ) -> Result<Vec<u8>, Rejection> {
         let (mut entries, mut result) = (Entries::of(self.entries.rest), Spliced::default());
         let mut untouched = self.count;
@@ -245,9 +275,10 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
                 writes = Entry::without(raw, hidden).writes()?;
             }
             if names.contains(name) {
-                edit(name, &mut writes)?;
+                edit(name, &mut writes, &mut result)?;
+            } else {
+                result.add(name, &writes);
             }
-            result.add(name, &writes);
         }
         result.copy(entries.rest, untouched);
         Ok(result.finish(P::MAGIC, &self.history))
@@ -333,7 +364,7 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
     fn try_retire(&mut self, actors: &[u64]) -> Result<Vec<u8>, Rejection> {
         let hidden = self.compact(&self.history.last_folds(actors), &[], None)?;
         self.history.retire_cleared(actors);
-        self.rewrite(BTreeSet::new(), &hidden, |_, _| Ok(()))
+        self.rewrite(BTreeSet::new(), &hidden, |_, _, _| Ok(()))
     }
 
     /// Encodes the state.

@@ -6,7 +6,7 @@
 //! This needs one attempt that is marked as a retry. Unmarked attempts replace the writes that they see, so two
 //! additions whose attempts cross could hide each other, although nobody removed the name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dot_map::{Payload, Writes};
 use crate::history::{Folded, History, Said};
@@ -61,6 +61,11 @@ impl Duplicates {
         self.ids.contains_key(&dot)
     }
 
+    /// Returns whether two dots are equal, or are attempts of one operation.
+    pub(crate) fn is_same_operation(&self, dot: (u64, u64), other: (u64, u64)) -> bool {
+        dot == other || self.ids.get(&dot).is_some_and(|id| self.ids.get(&other) == Some(id))
+    }
+
     /// Returns the duplicates among one name's writes that must not win, because a retry has outranked one of their
     /// attempts. If every operation is outranked, as when two have seen each other, all may win.
     pub(crate) fn outranked<'a>(&self, writes: &Writes<impl Payload<'a>>) -> Vec<(u64, u64)> {
@@ -82,6 +87,20 @@ impl Duplicates {
             |attempt: &Option<(u64, u64)>| attempt.is_none_or(|dot| live.binary_search(&dot).is_err());
         self.ids.get(&dot).is_some_and(|id| self.attempts[id].iter().any(is_lost))
     }
+}
+
+/// Returns whether the retry with this id may replace the writes with these dots. Two operations that replaced each
+/// other's marked attempts would both be hidden, so only the one with the greater id may do so.
+pub(crate) fn may_replace(history: &History<()>, id: &[u8], dots: &BTreeSet<(u64, u64)>) -> bool {
+    let id = OpId::of(id);
+    for (actor, _, said) in history.spans() {
+        for retry in said.retries() {
+            if Some(retry.id) > id && dots.contains(&(actor, retry.counter)) {
+                return false;
+            }
+        }
+    }
+    true
 }
 
 /// Adds the unmarked attempts that a folded span has of these operations.

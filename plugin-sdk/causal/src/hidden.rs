@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use merganser_plugin_sdk::Rejection;
 
 use crate::deferred::Ranges;
-use crate::dot_map::Payload;
+use crate::dot_map::{Payload, Writes};
 use crate::duplicates::Duplicates;
 use crate::entries::RawEntry;
 use crate::history::History;
@@ -52,17 +52,48 @@ impl<'h> Filter<'h> {
         }
         let removed = self.removed.get(entry.name).map_or(&[][..], Vec::as_slice);
         let (mut hidden, mut live_attempts) = (Vec::new(), Vec::new());
+        let mut count = 0;
         entry.for_each_dot(|dot| {
+            count += 1;
             if contains(&self.cleared, dot) || removed.iter().any(|ranges| contains(ranges, dot)) {
                 hidden.push(dot);
             } else if self.duplicates.contains(dot) {
                 live_attempts.push(dot);
             }
         })?;
+        if !hidden.is_empty() && hidden.len() < count {
+            let outranked = self.outranked_by(&hidden, &entry.writes()?);
+            live_attempts.retain(|dot| !outranked.contains(dot));
+            hidden.extend(outranked);
+        }
         hidden.extend(
             live_attempts.iter().filter(|dot| self.duplicates.has_lost_attempt(**dot, &live_attempts)),
         );
         Ok(hidden)
+    }
+
+    /// Returns the writes that the `removed` ones have outranked instead of replacing them. A deferred removal does
+    /// not name those, so it would uncover an earlier value.
+    ///
+    /// A mark does not tell which retry made it. So a write stays if another operation that ranks above it stays.
+    fn outranked_by<'a>(&self, removed: &[(u64, u64)], writes: &Writes<impl Payload<'a>>) -> Vec<(u64, u64)> {
+        let highest_removed = removed.iter().filter_map(|dot| writes.get(dot)).max();
+        let (mut outranked, mut current) = (Vec::new(), Vec::new());
+        for (&dot, write) in writes {
+            if removed.iter().any(|&other| self.duplicates.is_same_operation(dot, other)) {
+                continue;
+            }
+            if !write.is_outranked() {
+                current.push(dot);
+            } else if Some(write) < highest_removed {
+                outranked.push(dot);
+            }
+        }
+        outranked.retain(|dot| {
+            let mut above = current.iter().filter(|other| writes[other] > writes[dot]);
+            above.all(|other| self.duplicates.is_same_operation(*dot, *other))
+        });
+        outranked
     }
 }
 

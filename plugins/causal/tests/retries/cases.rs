@@ -1,7 +1,7 @@
 //! One history for each rule and limit.
 
 use lww_map::LwwMap;
-use merganser_causal::{Attempt, RETRIES_MAX};
+use merganser_causal::{Attempt, RETRIES_MAX, STATE_BYTES_MAX};
 use merganser_plugin_sdk::testing::{key, operation};
 use merganser_plugin_sdk::{RejectionKind, ReplicatedType};
 use or_set::OrSet;
@@ -181,6 +181,107 @@ fn a_removal_waits_for_missing_writes() {
             left.apply(3, r#"{"add":"eggs"}"#, first());
             left.join(&isolated.state);
         });
+    }
+}
+
+#[test]
+fn a_deferred_removal_uncovers_no_earlier_value() {
+    for removal in [r#"{"remove":"a"}"#, r#"{"clear":true}"#] {
+        // A fourth node has nothing, another attempt of the earlier write, or a concurrent write.
+        for (id, minute, body, expected) in [
+            (4, 1, LwwMap::NOTHING, "{}"),
+            (1, 9, r#"{"set":{"a":1}}"#, "{}"),
+            (4, 0, r#"{"set":{"a":4}}"#, r#"{"a":4}"#),
+            (4, 9, r#"{"set":{"a":4}}"#, r#"{"a":4}"#),
+        ] {
+            check::<LwwMap>(&[("", expected)], |left, right| {
+                let [mut earlier, mut fourth] = [3, 4].map(Node::<LwwMap>::new);
+                earlier.apply(1, r#"{"set":{"a":1}}"#, first());
+                left.join(&earlier.state);
+                left.apply(2, r#"{"set":{"a":2}}"#, retry());
+                right.apply(3, removal, left.followed());
+                fourth.minute = minute;
+                fourth.apply(id, body, retry());
+                left.join(&fourth.state);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_deferred_removal_spares_crossing_attempts() {
+    let body = r#"{"set":{"a":1}}"#;
+    check::<LwwMap>(&[("a", "1")], |left, right| {
+        let mut removed = Node::<LwwMap>::new(3);
+        removed.minute = 9;
+        removed.apply(3, r#"{"set":{"a":3}}"#, retry());
+        right.apply(4, r#"{"remove":"a"}"#, removed.followed());
+        left.apply(1, body, first());
+        right.apply(2, body, first());
+        right.apply(1, body, retry());
+        left.apply(2, body, retry());
+        left.join(&removed.state);
+    });
+}
+
+/// Returns a state above the size limit. `write` makes an operation that adds about 50 KB.
+fn overfull<T: Type>(write: fn(u64) -> String) -> Vec<u8> {
+    let mut sides = [8, 9].map(Node::<T>::new);
+    for id in 1_000..1_044 {
+        sides[id as usize % 2].apply(id, &write(id), first());
+    }
+    let state = merge::<T>(&sides[0].state, &sides[1].state);
+    assert!(state.len() > STATE_BYTES_MAX);
+    state
+}
+
+fn many_members(id: u64) -> String {
+    let members: Vec<String> = (0..50).map(|member| format!("{id}{member:0996}")).collect();
+    format!(r#"{{"add":{members:?}}}"#)
+}
+
+#[test]
+fn a_full_set_takes_a_member_again() {
+    for attempt in [first(), retry()] {
+        let mut node = Node::<OrSet>::new(1);
+        node.apply(0, ADD, attempt);
+        node.join(&overfull::<OrSet>(many_members));
+        node.apply(1, ADD, retry());
+        assert_eq!(node.read("has/milk"), "true");
+        assert_eq!(node.try_apply(2, r#"{"add":"eggs"}"#, retry()), Err(RejectionKind::TooLarge));
+    }
+}
+
+#[test]
+fn a_full_map_takes_an_equally_long_value() {
+    let set = |value: u64| format!(r#"{{"set":{{"a":{value}}}}}"#);
+    let [mut marked, mut unmarked] = [1, 1].map(Node::<LwwMap>::new);
+    let full = overfull::<LwwMap>(|id| format!(r#"{{"set":{{"{id}":"{id:050000}"}}}}"#));
+    for (node, attempt) in [(&mut marked, retry()), (&mut unmarked, first())] {
+        node.apply(0, &set(0), first());
+        node.join(&full);
+        for id in [3, 2, 1, 3] {
+            node.apply(id, &set(id), attempt.clone());
+        }
+        assert_eq!(node.read("a"), "1");
+        assert_eq!(node.try_apply(10, &set(10), attempt), Err(RejectionKind::TooLarge));
+    }
+    assert_eq!(marked.state.len(), unmarked.state.len());
+}
+
+#[test]
+fn crossing_attempts_lose_nothing_in_a_full_set() {
+    let full = overfull::<OrSet>(many_members);
+    for (attempt, second_retry) in [(first(), Ok(())), (retry(), Err(RejectionKind::TooLarge))] {
+        let [mut left, mut right] = [1, 2].map(Node::<OrSet>::new);
+        for node in [&mut left, &mut right] {
+            node.apply(node.actor, ADD, attempt.clone());
+            node.join(&full);
+        }
+        left.apply(2, ADD, retry());
+        assert_eq!(right.try_apply(1, ADD, retry()), second_retry);
+        left.join(&right.state);
+        assert_eq!(left.read("has/milk"), "true");
     }
 }
 

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use merganser_causal::Attempt;
 use merganser_plugin_sdk::testing::{key, operation};
-use merganser_plugin_sdk::{ReplicatedType, Span};
+use merganser_plugin_sdk::{RejectionKind, ReplicatedType, Span};
 
 /// Enough operations to fold all earlier ones.
 pub(crate) const BUSY: u64 = 170;
@@ -48,21 +48,27 @@ impl<T: Type> Node<T> {
     }
 
     pub(crate) fn apply(&mut self, id: u64, body: &str, attempt: Attempt) {
-        self.apply_in_session([u64::MAX, id], body, attempt);
+        self.try_apply(id, body, attempt).unwrap();
     }
 
-    fn apply_in_session(&mut self, id: [u64; 2], body: &str, attempt: Attempt) {
+    pub(crate) fn try_apply(&mut self, id: u64, body: &str, attempt: Attempt) -> Result<(), RejectionKind> {
+        self.apply_in_session([u64::MAX, id], body, attempt)
+    }
+
+    fn apply_in_session(&mut self, id: [u64; 2], body: &str, attempt: Attempt) -> Result<(), RejectionKind> {
         self.counter += 1;
         let mut operation = operation(body, self.actor, self.counter);
         operation.op_id = id.map(u64::to_be_bytes).concat();
         operation.at.millis += self.minute * 60_000;
-        self.state = attempt.run(|| T::apply(&key("k"), Some(&self.state), &operation)).unwrap();
+        self.state =
+            attempt.run(|| T::apply(&key("k"), Some(&self.state), &operation)).map_err(|it| it.kind)?;
+        Ok(())
     }
 
     /// Applies operations of another client.
     pub(crate) fn work(&mut self, operations: u64) {
         for _ in 0..operations {
-            self.apply_in_session([self.actor, self.counter], T::NOTHING, first());
+            self.apply_in_session([self.actor, self.counter], T::NOTHING, first()).unwrap();
         }
     }
 
@@ -70,7 +76,8 @@ impl<T: Type> Node<T> {
     pub(crate) fn grow_old(&mut self, may_forget: bool) {
         for _ in 0..LONG_MINUTES {
             self.minute += 1;
-            self.apply_in_session([self.actor, self.counter], T::NOTHING, Attempt { may_forget, ..first() });
+            self.apply_in_session([self.actor, self.counter], T::NOTHING, Attempt { may_forget, ..first() })
+                .unwrap();
         }
     }
 
