@@ -118,10 +118,11 @@ impl Version {
 impl Siblings {
     /// Returns whether the client with this context has seen a version, or another attempt of its request.
     pub(crate) fn is_seen_in(&self, context: &DotSet, (dot, version): &(Dot, Version)) -> bool {
-        let mut seen = self.iter().filter(|(dot, _)| context.contains(*dot)).filter_map(|(_, it)| it.request);
+        let is_duplicate = |other: &Version| other.request.is_some_and(|mark| version.duplicates(mark));
         context.contains(*dot)
             || context.covers_first_attempt(version)
-            || seen.any(|mark| version.duplicates(mark))
+            || (!context.is_empty()
+                && self.iter().any(|(dot, other)| is_duplicate(other) && context.contains(*dot)))
     }
 
     /// Returns the live versions of whose request a write has replaced another attempt.

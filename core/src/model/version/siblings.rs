@@ -133,7 +133,7 @@ impl Siblings {
     pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {
         assert!(!self.seen.contains(dot), "{dot} was issued before");
         assert!(!context.contains(dot), "a client has seen {dot} before it was issued");
-        let replaced = self.iter().filter(|(dot, _)| context.contains(*dot));
+        let replaced = self.iter().filter(|entry| self.is_seen_in(context, entry));
         self.remove(&Vec::from_iter(replaced.map(|(dot, _)| *dot)));
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);

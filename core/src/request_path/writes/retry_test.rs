@@ -250,6 +250,20 @@ fn replacing_any_attempt_replaces_all() {
 }
 
 #[test]
+fn old_attempts_go_together() {
+    let (mut cluster, [first, _]) = store_twice(true);
+    heal(&mut cluster);
+    cluster.get(2, Level::All);
+    // These fill the list of replaced requests with newer ones.
+    let mut basis = Basis::Blind;
+    for _ in 0..10 {
+        basis = context_of(cluster.put(2, Level::All, "v2", basis));
+    }
+    cluster.wrote(2, Level::All, "v2", first);
+    assert_eq!(values(&cluster.get(2, Level::All)), ["v2"]);
+}
+
+#[test]
 fn a_second_attempt_fails_no_condition() {
     for (is_marked, seen) in [(true, 0), (true, 1), (false, 0)] {
         let (mut cluster, contexts) = store_twice(is_marked);
