@@ -116,6 +116,10 @@ impl Document {
                 }
                 Ok(self.log_next(cx, work))
             }
+            Next::Sibling if work.needs_log => {
+                cx.ctx.counters.unmerged_puts += 1;
+                Ok(self.log_next(cx, work))
+            }
             Next::Sibling => self.store_unmerged(cx),
         }
     }

@@ -32,7 +32,7 @@ pub(super) struct Work {
     /// join, that read has logged it.
     pub(super) unmerged: Option<(Change, Option<Context>)>,
     /// Whether even the unmerged write would discard an edit that no read has had to log.
-    needs_log: bool,
+    pub(super) needs_log: bool,
 }
 
 /// What a stage leads to.
@@ -128,8 +128,15 @@ impl Merger<'_> {
             }),
             Answer::Deleted | Answer::Siblings => None,
         };
-        // A get does not wait for the log where the keyspace's setting lets a delete win.
-        self.work.needs_log = self.work.has_seen_all && self.work.current.is_none() && report.is_none();
+        if self.work.current.is_none() && report.is_none() {
+            // The keyspace's setting has let a delete win, and a get does not wait for the log in that case.
+            let seen = self.write.seen();
+            let has_seen_delete = self.write.parent().is_some_and(|parent| parent.shown == Shown::Nothing);
+            let mut edits =
+                self.work.conflict.iter().flat_map(|it| &it.inputs).filter(|it| it.content.is_some());
+            self.work.needs_log =
+                has_seen_delete && edits.any(|edit| edit.dots.iter().any(|dot| seen.contains(*dot)));
+        }
         self.log_if_lossy(answer, report);
         self.edit()
     }
