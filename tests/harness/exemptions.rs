@@ -96,6 +96,8 @@ pub enum Exemption {
     ResolutionRacedDelete,
     /// documents.md, "Resent edits": an edit was stored again, under another request id.
     EditResent,
+    /// merging-at-write.md: clients have used two copies of an edit, so it takes the place of either.
+    StoredTwice,
     /// documents.md, "Which edit wins, and who is told": no node has the value from which a concurrent put was made.
     StepNotKept,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.

@@ -188,10 +188,17 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         {
             continue;
         }
+        let is_unseen_copy = |copy: &Stored| {
+            let mut seen = copy.duplicates(history).filter(|other| write.lineage.contains(other.dot));
+            copy.edit == Some(*old)
+                && copy.duplicates(history).next().is_some()
+                && !write.lineage.contains(copy.dot)
+                && !seen.any(|retry| is_abandoned(history, copy, retry))
+        };
         // An edit that was stored twice takes effect at either place, unless one is an abandoned first attempt.
         let has_other_place = write.duplicates(history).any(|other| !is_abandoned(history, other, write))
-            || ledger.stored.iter().filter(|other| other.edit == Some(*old)).count() > 1;
-        if !has_other_place && !may_span_join(history, shown, edit) {
+            || ledger.stored.iter().any(is_unseen_copy);
+        if !Exemption::StoredTwice.applies_if(has_other_place) && !may_span_join(history, shown, edit) {
             let name = history.name(write.dot);
             return violated(
                 "C57",
@@ -202,14 +209,17 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
     Ok(())
 }
 
-/// Returns whether a document has a put that replay cannot apply by itself, and that the writer of `edit` lacked.
+/// Returns whether a document has a put that replay cannot apply by itself, and that is concurrent with `edit`.
 pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId) -> bool {
     let ledger = &history.ledger;
-    let is_concurrent = |other: &EditId| {
-        shown.has(*other)
-            && ledger.stored.iter().any(|write| write.edit == Some(edit) && !write.document.has(*other))
+    let lacks = |one: EditId, other: EditId| {
+        ledger.stored.iter().any(|write| write.edit == Some(one) && !write.document.has(other))
     };
-    Exemption::StepNotKept.applies_if(ledger.without_parent.iter().any(is_concurrent))
+    let is_concurrent = |other: &EditId| shown.has(*other) && lacks(edit, *other) && lacks(*other, edit);
+    let writes = ledger.stored.iter().filter(|write| write.edit.is_some_and(|edit| shown.has(edit)));
+    let coordinators = BTreeSet::from_iter(writes.map(|write| write.dot.actor));
+    Exemption::StepNotKept
+        .applies_if(coordinators.len() >= 3 && ledger.without_parent.iter().any(is_concurrent))
 }
 
 /// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.
