@@ -72,6 +72,7 @@ impl World {
             self.check_scope_of_disk(node)?;
         }
         let check = self.kinds.on_catalog(&name, &metadata.catalog, self.options.copies_permille > 0);
-        Exemption::MetadataLost.excuse(check, self.metadata_log.is_forked)
+        Exemption::MetadataLost
+            .excuse(check, self.metadata_log.is_forked || self.metadata_log.has_lost_version)
     }
 }
