@@ -90,9 +90,9 @@ impl Context {
         let parent = match (state, shown) {
             (KeyState::Causal(siblings), Some(shown)) if !state.is_empty() => {
                 let lineage = Lineage::of_siblings(siblings);
-                if lineage.era.is_some() {
-                    // A new era cannot hide the versions that have yet to arrive, so the next write must replace them.
-                    seen.join(&siblings.seen_or_inherited().minus(&siblings.received()).minus(&lineage.dots));
+                if lineage.era.is_some() || siblings.len() > 1 {
+                    // The next write must replace the awaited versions that its lineage will not hide, as in a new era.
+                    seen.join(&siblings.awaited().minus(&lineage.dots));
                 }
                 Some(Box::new(Parent { lineage, shown }))
             }

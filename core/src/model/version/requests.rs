@@ -103,6 +103,11 @@ impl Version {
 }
 
 impl Siblings {
+    /// Returns the writes that a version descends from, and whose own versions have yet to arrive.
+    pub(crate) fn awaited(&self) -> DotSet {
+        self.seen_or_inherited().minus(&self.received())
+    }
+
     /// Returns the writes that are not awaited. The context alone lacks those of retired actors.
     pub(crate) fn received(&self) -> DotSet {
         let mut received = self.seen().clone();

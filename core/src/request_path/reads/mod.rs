@@ -28,7 +28,7 @@ use crate::model::quorum::read::ReadQuorum;
 use crate::model::quorum::{Need, QuorumTracker, Requirement};
 use crate::model::request::{Outcome, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Context, KeyState, Stamp};
+use crate::model::version::{Context, FIRST_ATTEMPTS, KeyState, Stamp};
 use crate::protocol::event::Record;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult, Resolved};
 use crate::request_path::cluster_view::ClusterView;
@@ -182,7 +182,7 @@ impl Read {
 
     /// Returns the error that lists the required writes that were not found.
     fn stale(&self) -> Problem {
-        let missing = self.at_least.seen.minus(&self.merged.seen());
+        let missing = self.at_least.seen.minus(&self.merged.seen()).without(&[FIRST_ATTEMPTS]);
         let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
         Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
     }
