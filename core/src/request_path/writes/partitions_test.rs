@@ -547,6 +547,18 @@ fn editor_brings_a_retry_to_its_first_attempt() {
 }
 
 #[test]
+fn editor_brings_a_first_attempt_before_its_retry() {
+    check(merge_at_write(), "id=1", &[], |scene, [a, b, _]| {
+        let ada = scene.split_at("id=1");
+        let put = scene.edit(&ada, "tea=1");
+        scene.send(a, &put);
+        let mut ben = scene.read(a);
+        scene.save(b, &mut ben, "tea=");
+        scene.retry(b, &put);
+    });
+}
+
+#[test]
 fn retired_writes_are_not_awaited() {
     let settings = Settings { write_back_delay_ms: Some(1), ..merge_at_write() };
     let scene = &mut Scene::new(&settings, None);

@@ -48,7 +48,8 @@ impl Document {
         // No node has a document that was deleted and collected, so a patch's tests fail instead of waiting for it.
         let patches_collected =
             cx.write.is_patch() && is_unrelated && self.has_searched && siblings.is_empty();
-        let work = Work::new(cx.ctx, cx.write, state, wall, is_behind && !patches_collected);
+        let must_wait = (is_behind && !patches_collected) || cx.write.may_be_among_awaited(siblings);
+        let work = Work::new(cx.ctx, cx.write, state, wall, must_wait);
         let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
             && let Some(issued) = cx.write.earlier_dot(attempt.find_edit(edit, &pasts, wall))?
@@ -102,6 +103,15 @@ impl Write {
             }
         }
         !self.is_seen_by(siblings)
+    }
+
+    /// Returns whether this is a retry whose earlier attempt may be in the document without its id, because another
+    /// client built on it and brought it here. A merge would then apply it twice.
+    fn may_be_among_awaited(&self, siblings: &Siblings) -> bool {
+        self.is_retry()
+            && !siblings
+                .awaited()
+                .within(&self.parent().map(|it| it.lineage.dots.clone()).unwrap_or_default())
     }
 
     /// Returns whether the key's context covers all writes that the client knows.
