@@ -44,7 +44,7 @@ impl Siblings {
     }
 
     /// Returns the writes that any version lists. A hidden one may be the only one that lists a write of the others.
-    pub(super) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
         self.iter().flat_map(|(_, version)| version.requests())
     }
 

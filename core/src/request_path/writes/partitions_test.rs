@@ -362,6 +362,17 @@ fn abandoned_delete_hides_no_successor() {
 }
 
 #[test]
+fn put_after_a_repeated_delete_is_joined() {
+    check(merge_at_write(), "ada=1 ben=1", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let delete = scene.delete(a);
+        scene.update(a, "ben=1");
+        let mut ada = Editor { document: String::new(), context: scene.attempt(a, &delete, Some(50)) };
+        scene.save(b, &mut ada, "ada=1");
+    });
+}
+
+#[test]
 fn edit_beneath_an_attempt_survives() {
     check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
         scene.split_at("id=1");

@@ -21,7 +21,7 @@ use crate::request_path::attempt::context_hash;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::ancestors::{lists_requests, replaced_by};
 use crate::request_path::writes::mutants;
-use crate::runtime::draft::{Applied, Draft};
+use crate::runtime::draft::{Applied, Draft, Issued};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
@@ -104,8 +104,14 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
         {
             applied_write.seen.join(&mark.earlier_attempts());
         }
-        applied_write.parent =
-            cx.write.target.if_ancestors(|| written_earlier(siblings, earlier.dot)).flatten();
+        applied_write.parent = cx
+            .write
+            .target
+            .if_ancestors(|| {
+                written_earlier(siblings, earlier.dot)
+                    .or_else(|| deleted_earlier(cx.write, siblings, earlier))
+            })
+            .flatten();
     }
     applied_write.seen = filled(&applied_write.seen, siblings);
 }
@@ -153,6 +159,18 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
             shown,
         }))
     })
+}
+
+/// Like [`written_earlier`], for a delete that has been replaced. Without a parent, the client's next put would begin an
+/// era, and could not be joined with the document that replaced the delete.
+fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Option<Box<Parent>> {
+    let (Change::Delete { .. }, Some(context)) = (&write.change, &write.context) else { return None };
+    let mut lineage = context.parent.as_ref()?.lineage.clone();
+    lineage.dots.join(&siblings.requests().find(|listed| listed.dot == earlier.dot)?.span());
+    Some(Box::new(Parent {
+        lineage: lineage.for_client(write.target.entry.settings.merge_at_write),
+        shown: Shown::Nothing,
+    }))
 }
 
 /// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling
