@@ -40,8 +40,12 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
             let reached = history.reach(live.chain(deletes).chain(retired));
             for ack in acknowledged {
                 let collected = history.collected.get(&end.key);
-                let was_collected = collected.is_some_and(|collected| collected.reached.contains(&ack.dot));
-                if !reached.contains(&ack.dot) && !was_collected && !history.is_excused(ack) {
+                let is_reached =
+                    |dot: &Dot| reached.contains(dot) || collected.is_some_and(|it| it.reached.contains(dot));
+                // An attempt is in no stored state if its node learns at once that another was replaced.
+                let is_duplicate = !history.dots.contains_key(&ack.dot)
+                    && history.dots.iter().any(|(dot, fact)| fact.op == Some(ack.op) && is_reached(dot));
+                if !is_reached(&ack.dot) && !is_duplicate && !history.is_excused(ack) {
                     let live: Vec<String> = siblings.iter().map(|(dot, _)| history.name(*dot)).collect();
                     let text = format!("{} was acknowledged to op {}; ", history.name(ack.dot), ack.op);
                     return violated("C1", text + &format!("only {live:?} are left, and none has seen it"));

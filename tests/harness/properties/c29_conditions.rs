@@ -68,7 +68,9 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
     for ack in earlier.filter(is_promised) {
         let stamp = history.dots.get(&ack.dot).map(|fact| fact.stamp).unwrap_or_default();
         let is_covered = context.stamp.map_or(context.seen.contains(ack.dot), |seen| stamp <= seen);
-        let is_missed = !is_covered && !history.was_collected(key, ack.dot, stamp);
+        // A GC marker removes an agreed delete even from a key that has been written since.
+        let is_agreed = history.agreed_deleted.get(&key).is_some_and(|it| it.seen.contains(ack.dot));
+        let is_missed = !is_covered && !is_agreed && !history.was_collected(key, ack.dot, stamp);
         // Another write may have replaced it, which the context need not cover if that was a delete.
         let is_dead = history.dead_at.get(&dot).is_some_and(|dead| dead.contains(&ack.dot))
             && history.came_after(ack.dot).iter().any(|later| *later != dot);

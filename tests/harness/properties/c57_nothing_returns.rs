@@ -168,6 +168,13 @@ fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Optio
 /// Returns whether a write may survive a delete that has not seen it.
 fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
     match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
+        // It was merged with an edit that is concurrent with the delete, and that keeps the whole document.
+        Some(deleted)
+            if !write.is_first_attempt_of(deleted)
+                && write.document.tally.keys().any(|edit| !delete.edits.contains(edit)) =>
+        {
+            true
+        }
         Some(deleted) => Exemption::EditResent.applies_if(write.op != deleted.op),
         None => write.edit.is_some() || Exemption::ResolutionRacedDelete.applies_if(write.op.is_none()),
     }

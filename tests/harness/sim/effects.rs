@@ -11,6 +11,7 @@ use super::network::Fate;
 use super::plugins::Plugin;
 use super::trace::hash_bytes;
 use super::world::{Due, World};
+use crate::exemptions::Exemption;
 use crate::properties::{
     self, Check, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves, c53_expiry,
     violated,
@@ -174,6 +175,15 @@ impl World {
                     self.check_notice(node, &notice)?;
                 }
                 Effect::AdminReply { ticket, reply } => self.on_admin_reply(ticket, &reply),
+                // The members could not reach the first process, and a majority has accepted the second.
+                Effect::StandDown(why)
+                    if Exemption::DuplicateProcess
+                        .applies_if(why.had_served && self.machines[node].displaced) =>
+                {
+                    self.kill(node, "KI", None);
+                    self.schedule(1_000, Due::Undo(Undo::Restart { node }));
+                    return Ok(());
+                }
                 Effect::StandDown(why) => {
                     c13_presence::on_stand_down(
                         &self.machines[node].name,
