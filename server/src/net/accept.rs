@@ -94,6 +94,11 @@ impl Caller {
         self.slot.upgrade().is_none_or(|slot| slot.claim(holder))
     }
 
+    /// Returns whether the connection counts as one for requests, rather than for watches.
+    pub(crate) fn has_carried_requests(&self) -> bool {
+        self.slot.upgrade().is_some_and(|slot| slot.has_carried_requests())
+    }
+
     /// Marks the connection as authenticated.
     pub(crate) fn mark_authenticated(&self) {
         self.authenticated.store(true, Ordering::Relaxed);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// What a connection was last used for. The first is the first to be evicted.
+/// What a connection is used for. The first is the first to be evicted.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Usage {
     #[default]
@@ -102,6 +102,10 @@ impl Slot {
         state.next_number += 1;
         let (holder, closing) = Default::default();
         Slot { slots: Arc::clone(slots), number: state.next_number, holder, closing }
+    }
+
+    pub(super) fn has_carried_requests(&self) -> bool {
+        self.holder.lock().as_ref().is_some_and(|holder| holder.usage == Usage::Request)
     }
 
     /// Takes a slot if one is free. Returns whether the connection has one.

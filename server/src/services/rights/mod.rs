@@ -10,7 +10,7 @@ use merganser_core::model::catalog::Right;
 use std::sync::Arc;
 use table::Needs;
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::{HeaderMap, Version};
 
 /// The methods that wait for changes.
 const WATCHES: [&str; 2] = ["merganser.v1.Kv/Watch", "merganser.v1.Kv/Changes"];
@@ -34,13 +34,16 @@ impl Access {
     pub(crate) fn admit(
         self: &Arc<Access>,
         method: &str,
+        version: Version,
         headers: &HeaderMap,
         caller: Option<&Caller>,
     ) -> Result<Requester, Status> {
         let (call, needs) = table::row(method).ok_or_else(|| Status::unimplemented("unknown gRPC method"))?;
         let requester = self.requester(call, headers, caller);
         authorize(&requester, needs)?;
-        let usage = if WATCHES.contains(&call) { Usage::Watch } else { Usage::Request };
+        // Over HTTP/2, writes may be in flight beside a watch, and an eviction would make them uncertain.
+        let is_shared = version == Version::HTTP_2 && caller.is_some_and(Caller::has_carried_requests);
+        let usage = if WATCHES.contains(&call) && !is_shared { Usage::Watch } else { Usage::Request };
         if caller.is_some_and(|caller| !caller.claim_slot(Holder { user: requester.name(), usage })) {
             let message = "this node has reached `limits.connections`; retry later or on another node";
             return Err(problem::overloaded(message, RETRY_AFTER_MS));

@@ -44,7 +44,8 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        match self.access.admit(request.uri().path(), request.headers(), request.extensions().get()) {
+        let method = request.uri().path();
+        match self.access.admit(method, request.version(), request.headers(), request.extensions().get()) {
             Ok(requester) => {
                 request.extensions_mut().insert(requester);
                 Either::Left(self.service.call(request))

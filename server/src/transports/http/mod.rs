@@ -154,12 +154,13 @@ impl Api {
         }
         browser::check_destination(&head)?;
         if let Some(method) = route.rpc {
-            let requester = match self.access.admit(method, &head.headers, head.extensions.get()) {
-                Err(status) if matches!(route.action, Action::Watch(_)) => {
-                    return watch::refuse(&head, status);
-                }
-                admitted => admitted?,
-            };
+            let requester =
+                match self.access.admit(method, head.version, &head.headers, head.extensions.get()) {
+                    Err(status) if matches!(route.action, Action::Watch(_)) => {
+                        return watch::refuse(&head, status);
+                    }
+                    admitted => admitted?,
+                };
             head.extensions.insert(requester);
         }
         let args = Args::parse(route.path, route.params, &head)?;
