@@ -216,18 +216,24 @@ async fn a_paused_node_is_left(driver: &mut Driver, script: &Script) -> Result<(
     Ok(())
 }
 
-/// All clients run the slow scenarios at once.
+/// All clients run each slow scenario at once. `memory_is_bounded` keeps the thread busy, which would make the
+/// keepalives of another scenario time out.
 #[tokio::test]
 async fn slow_watches_with_all_clients() {
     if merganser_long_tests::skipped() {
         return;
     }
-    let check = async |client| {
+    let check = async |client: &'static str, measures_memory: bool| {
         let mut driver = Driver::start(client).await?;
-        let failures =
-            scenarios!((&mut driver, &Script::start(false).await); a_paused_node_is_left, memory_is_bounded);
+        let failures = if measures_memory {
+            scenarios!((&mut driver, &Script::start(false).await); memory_is_bounded)
+        } else {
+            scenarios!((&mut driver, &Script::start(false).await); a_paused_node_is_left)
+        };
         (!failures.is_empty()).then(|| format!("{client}:\n{}\n", failures.join("\n")))
     };
-    let failures: String = join_all(CLIENTS.map(check)).await.into_iter().flatten().collect();
+    let paused = join_all(CLIENTS.map(|client| check(client, false))).await;
+    let measured = join_all(CLIENTS.map(|client| check(client, true))).await;
+    let failures: String = paused.into_iter().chain(measured).flatten().collect();
     assert!(failures.is_empty(), "{failures}");
 }
