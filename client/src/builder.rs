@@ -43,6 +43,7 @@ impl Builder {
     /// [`Keyspace::with_timeout`](crate::Keyspace::with_timeout) overrides it. Default: 10 s.
     pub fn timeout(mut self, timeout: Duration) -> Builder {
         self.settings.timeout = timeout;
+        self.settings.is_timeout_explicit = true;
         self
     }
 
@@ -102,8 +103,8 @@ impl Builder {
         self
     }
 
-    /// Sets the maximum number of requests in flight, at least 1. Further ones wait, and their timeout starts
-    /// afterwards. Default: 256.
+    /// Sets the maximum number of requests in flight, at least 1. Further ones wait, which counts toward a
+    /// timeout only if the program has set it. Default: 256.
     pub fn in_flight_max(mut self, requests: usize) -> Builder {
         self.settings.in_flight_max = requests;
         self

@@ -6,6 +6,7 @@
 
 use crate::{
     error::Error,
+    limiter::Ticket,
     link::Link,
     retry::{self, RetryState, Step, WriteAttempts},
     routing::{Target, Topology},
@@ -36,6 +37,8 @@ pub struct Client {
     trace: Option<Arc<str>>,
     /// See [`Client::urgent`].
     urgent_attempt: Option<Duration>,
+    /// Whether the program has set the timeout, which then includes the wait in the queue.
+    is_timeout_explicit: bool,
 }
 
 /// The timeouts of a request.
@@ -50,8 +53,10 @@ pub(crate) struct Timeouts {
 }
 
 /// What the attempts of a write need to know beyond its message.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Sending {
+    /// Taken when the write leaves the queue.
+    pub(crate) ticket: Option<Ticket>,
     /// When it was first sent, if an earlier call or a batch sent it.
     pub(crate) sent_before: Option<Instant>,
     /// Whether a put goes on without its condition after [`CONDITION_ATTEMPTS`].
@@ -112,7 +117,12 @@ pub(crate) enum RetryMode {
 
 impl Client {
     pub(crate) fn new(shared: Arc<Shared>) -> Client {
-        Client { shared, trace: None, urgent_attempt: None }
+        let is_timeout_explicit = shared.settings.is_timeout_explicit;
+        Client { shared, trace: None, urgent_attempt: None, is_timeout_explicit }
+    }
+
+    pub(crate) fn with_explicit_timeout(&self) -> Client {
+        Client { is_timeout_explicit: true, ..self.clone() }
     }
 
     /// Returns a client whose requests skip the queue, and make any number of attempts of at most this length.
@@ -177,8 +187,10 @@ impl Client {
         let (client, request) = (self.clone(), request.clone());
         let (keyspace, key) = (target.0.to_owned(), target.1.to_vec());
         // The box keeps a waiting request small.
-        let send = async move { Box::pin(client.send((&keyspace, &key), timeout, &request, sending)).await };
-        self.shared.limiter.spawn(bytes, timeout, send).await
+        let send = move |timeout| async move {
+            Box::pin(client.send((&keyspace, &key), timeout, &request, sending)).await
+        };
+        self.shared.limiter.spawn(bytes, timeout, self.is_timeout_explicit, send).await
     }
 
     async fn send(
@@ -186,8 +198,11 @@ impl Client {
         target: Target<'_>,
         timeout: Duration,
         request: &Request,
-        Sending { sent_before, may_drop_condition }: Sending,
+        Sending { sent_before, may_drop_condition, ticket }: Sending,
     ) -> Result<(Outcome, u32), Error> {
+        if ticket.is_some_and(|ticket| !ticket.take()) {
+            return Err(Error::not_sent("the call was dropped"));
+        }
         let attempts = &AtomicU32::new(0);
         let repeat = match request {
             Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
@@ -251,8 +266,9 @@ impl Client {
     ) -> Result<(Outcome, u32), Error> {
         let bytes = patch.patch.len();
         let (client, patch) = (self.clone(), patch.clone());
-        let send = async move { Box::pin(client.send_patch(timeout, &patch, sent_before)).await };
-        self.shared.limiter.spawn(bytes, timeout, send).await
+        let send =
+            move |timeout| async move { Box::pin(client.send_patch(timeout, &patch, sent_before)).await };
+        self.shared.limiter.spawn(bytes, timeout, self.is_timeout_explicit, send).await
     }
 
     async fn send_patch(

@@ -236,7 +236,7 @@ impl From<v1::WriteReply> for Written {
 /// The result of reading a key. It keeps the causal context, so that writes through it replace what was read.
 ///
 /// If a write was uncertain or its future was dropped, the next [`Entry::put`] or [`Entry::delete`] retries it first, so
-/// that both take effect in order.
+/// that both take effect in order. In an atomic keyspace, the next one fails if the earlier one took effect.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub(crate) keyspace: KeyspaceRef,

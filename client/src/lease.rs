@@ -1,11 +1,15 @@
 //! A lease that renews itself. `docs/concepts/atomic.md` explains its times.
 
 use crate::{
-    context::Context, entry::State, error::Error, keyspace::Keyspace, retry::is_retryable, revision::Revision,
+    client::Client, context::Context, entry::State, error::Error, keyspace::Keyspace, retry::is_retryable,
+    revision::Revision, uncertain::PendingWrite,
 };
 use bytes::Bytes;
 use rand::Rng as _;
-use std::{ops::RangeInclusive, time::Duration};
+use std::{
+    ops::RangeInclusive,
+    time::{Duration, SystemTime},
+};
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
@@ -19,13 +23,31 @@ const RENEWALS_PER_TERM: u32 = 4;
 const ATTEMPTS_PER_TERM: u32 = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A time on both clocks: the monotonic one stops in a system suspend, and the wall clock can be set back.
+#[derive(Clone, Copy, Debug)]
+struct Moment {
+    monotonic: Instant,
+    wall: SystemTime,
+}
+
+impl Moment {
+    fn now() -> Moment {
+        Moment { monotonic: Instant::now(), wall: SystemTime::now() }
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.monotonic.elapsed().max(self.wall.elapsed().unwrap_or_default())
+    }
+}
+
 /// A lease from [`Keyspace::acquire_lease`], which a task renews. Dropping it releases it in the background.
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     token: Revision,
     /// The task closes this channel when the lease ends.
-    held_until: watch::Receiver<Instant>,
+    renewals: watch::Receiver<Moment>,
+    term: Duration,
     /// Dropping this tells the task to release the lease.
     wanted: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -40,13 +62,13 @@ impl Lease {
 
     /// Returns whether the lease is still held. It checks the clock, so it is right just after a pause too.
     pub fn is_held(&self) -> bool {
-        self.held_until.has_changed().is_ok() && Instant::now() < *self.held_until.borrow()
+        self.renewals.has_changed().is_ok() && self.renewals.borrow().elapsed() < self.term
     }
 
     /// Waits until the lease is lost. Race it against the work that needs the lease.
     pub async fn ended(&self) {
-        let mut held_until = self.held_until.clone();
-        while held_until.changed().await.is_ok() {}
+        let mut renewals = self.renewals.clone();
+        while renewals.changed().await.is_ok() {}
     }
 
     /// Frees the lease for others. It never fails: if no node answers, the lease expires.
@@ -65,7 +87,7 @@ impl Keyspace {
         holder: impl Into<Bytes>,
         ttl: Duration,
     ) -> Result<Lease, Error> {
-        let key = LeaseKey::new(self, key.as_ref(), holder.into(), ttl).await?;
+        let mut key = LeaseKey::new(self, key.as_ref(), holder.into(), ttl)?;
         loop {
             match key.take().await {
                 Err(Error::Changed { .. } | Error::Uncertain(_)) => {}
@@ -84,62 +106,100 @@ impl Keyspace {
         holder: impl Into<Bytes>,
         ttl: Duration,
     ) -> Result<Lease, Error> {
-        LeaseKey::new(self, key.as_ref(), holder.into(), ttl).await?.take().await
+        let mut key = LeaseKey::new(self, key.as_ref(), holder.into(), ttl)?;
+        match key.take().await {
+            Err(Error::Uncertain(_)) => key.take().await,
+            result => result,
+        }
     }
 }
 
 /// The requests of one holder for one key.
 #[derive(Clone)]
 struct LeaseKey {
+    client: Client,
     keyspace: Keyspace,
     key: Bytes,
     holder: Bytes,
     /// For how long after it was first sent a put can be relied on.
     term: Duration,
+    is_known_atomic: bool,
+    /// A put that may have acquired the lease. If it were forgotten, nobody could have the lease until it expires.
+    uncertain: Option<PendingWrite>,
+}
+
+fn invalid(field: &str, reason: &str) -> Error {
+    Error::InvalidArgument { field: field.into(), reason: reason.into() }
 }
 
 impl LeaseKey {
-    async fn new(given: &Keyspace, key: &[u8], holder: Bytes, ttl: Duration) -> Result<LeaseKey, Error> {
-        let invalid =
-            |field: &str, reason: &str| Error::InvalidArgument { field: field.into(), reason: reason.into() };
+    fn new(given: &Keyspace, key: &[u8], holder: Bytes, ttl: Duration) -> Result<LeaseKey, Error> {
         if !TTLS.contains(&ttl) {
             return Err(invalid("ttl", "a lease must last from 3 seconds to a day"));
-        }
-        let described = given.client().admin().with_timeout(given.timeout()).keyspace(given.name()).await?;
-        if described.settings.unwrap_or_default().policy != "atomic" {
-            return Err(invalid("keyspace", "a lease needs an atomic keyspace"));
         }
         let term = ttl - CLOCK_SKEW;
         let client = given.client().urgent(term / ATTEMPTS_PER_TERM);
         let keyspace = client.keyspace(given.name()).with_ttl(ttl).with_timeout(given.timeout());
-        Ok(LeaseKey { keyspace, key: Bytes::copy_from_slice(key), holder, term })
+        let key = Bytes::copy_from_slice(key);
+        Ok(LeaseKey {
+            client: given.client().clone(),
+            keyspace,
+            key,
+            holder,
+            term,
+            is_known_atomic: false,
+            uncertain: None,
+        })
     }
 
-    async fn take(&self) -> Result<Lease, Error> {
-        let entry = self.keyspace.get(&self.key).await?;
-        if entry.state() == State::Found {
-            return Err(Error::Changed { context: entry.context });
+    async fn take(&mut self) -> Result<Lease, Error> {
+        if !self.is_known_atomic {
+            let admin = self.client.admin().with_timeout(self.keyspace.timeout());
+            if admin.keyspace(self.keyspace.name()).await?.settings.unwrap_or_default().policy != "atomic" {
+                return Err(invalid("keyspace", "a lease needs an atomic keyspace"));
+            }
+            self.is_known_atomic = true;
         }
-        let (sent, timeout) = (Instant::now(), self.keyspace.timeout());
+        let result = self.claim().await;
+        match &result {
+            Err(error) if !is_retryable(error) => self.uncertain = None,
+            Err(Error::Uncertain(facts)) => self.uncertain.clone_from(&facts.pending),
+            _ => {}
+        }
+        result
+    }
+
+    async fn claim(&self) -> Result<Lease, Error> {
+        let timeout = self.keyspace.timeout();
         // The other half of the term is left for the first renewal.
         let keyspace = self.keyspace.with_timeout(timeout.min(self.term / 2));
-        let granted = keyspace.put_if_absent(&self.key, self.holder.clone()).await?;
+        let (sent, granted) = if let Some(put) = &self.uncertain {
+            // The grant may be old, so it is renewed before it is relied on.
+            let own = keyspace.send_write(&put.request, Some(put.first_sent)).await?;
+            (Moment::now(), keyspace.put_if_unchanged(&self.key, self.holder.clone(), &own.context).await?)
+        } else {
+            let entry = self.keyspace.get(&self.key).await?;
+            if entry.state() == State::Found {
+                return Err(Error::Changed { context: entry.context });
+            }
+            (Moment::now(), keyspace.put_if_absent(&self.key, self.holder.clone()).await?)
+        };
         let token = granted.revision().ok_or_else(|| Error::protocol("the lease has no revision"))?;
-        let (extend, held_until) = watch::channel(sent + self.term);
+        let (extend, renewals) = watch::channel(sent);
         let (wanted, released) = oneshot::channel();
         let task = tokio::spawn(self.clone().keep(granted.context, sent, extend, released));
-        Ok(Lease { token, held_until, wanted, task, timeout })
+        Ok(Lease { token, renewals, term: self.term, wanted, task, timeout })
     }
 
     async fn keep(
         self,
         mut context: Context,
-        mut renewed: Instant,
-        held_until: watch::Sender<Instant>,
+        mut renewed: Moment,
+        renewals: watch::Sender<Moment>,
         mut released: oneshot::Receiver<()>,
     ) {
-        while timeout_at(renewed + self.term / RENEWALS_PER_TERM, &mut released).await.is_err() {
-            let sent = Instant::now();
+        while timeout_at(renewed.monotonic + self.term / RENEWALS_PER_TERM, &mut released).await.is_err() {
+            let sent = Moment::now();
             let keyspace = self.keyspace.with_timeout(self.term.saturating_sub(renewed.elapsed()));
             match keyspace.put_if_unchanged(&self.key, self.holder.clone(), &context).await {
                 Ok(written) => context = written.context,
@@ -152,9 +212,9 @@ impl LeaseKey {
                 break;
             }
             renewed = sent;
-            held_until.send_replace(sent + self.term);
+            renewals.send_replace(sent);
         }
-        drop(held_until);
+        drop(renewals);
         let _ = self.keyspace.delete_if_unchanged(&self.key, &context).await;
     }
 }

@@ -6,7 +6,14 @@
 
 use crate::{error::Error, retry::is_retryable};
 use parking_lot::Mutex;
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::JoinSet,
@@ -15,8 +22,21 @@ use tokio::{
 
 const WAITING_MAX: usize = 100_000;
 const SLOT_BYTES: usize = 32 << 10;
+/// One such part of an explicit timeout is kept for the answer. A write that is sent later would end as uncertain.
+const TIMEOUT_PARTS: u32 = 10;
 
-/// A semaphore whose waiters take their turns in order, and give up only if the queue has stalled.
+/// Decides the race between a request that leaves the queue and a caller that drops it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ticket(Arc<AtomicBool>);
+
+impl Ticket {
+    /// Returns true only for the first call among all clones.
+    pub(crate) fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::Relaxed)
+    }
+}
+
+/// A semaphore whose waiters take their turns in order.
 pub(crate) struct Limiter {
     slots: Semaphore,
     inline_slots: Semaphore,
@@ -45,18 +65,30 @@ impl Limiter {
     }
 
     /// Runs `send` as a task in its turn, unless no earlier request gets a final answer for `timeout`. Dropping the
-    /// returned future cancels it.
-    pub(crate) async fn spawn<T: Send + 'static>(
+    /// returned future cancels it. `send` gets its timeout, less the wait if that `is_explicit`.
+    pub(crate) async fn spawn<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
         self: &Arc<Self>,
         bytes: usize,
         timeout: Duration,
-        send: impl Future<Output = Result<T, Error>> + Send + 'static,
+        is_explicit: bool,
+        send: impl FnOnce(Duration) -> F + Send + 'static,
     ) -> Result<T, Error> {
-        let limiter = Arc::clone(self);
+        let (limiter, began) = (Arc::clone(self), Instant::now());
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let _slot = limiter.wait(bytes, timeout).await?;
-            let result = send.await;
+            let turn = limiter.wait(bytes, timeout);
+            let (_slot, left) = if is_explicit {
+                let wait_max = timeout - timeout / TIMEOUT_PARTS;
+                match tokio::time::timeout(wait_max.saturating_sub(began.elapsed()), turn).await {
+                    Ok(slot) if began.elapsed() < wait_max => {
+                        (slot?, timeout.saturating_sub(began.elapsed()))
+                    }
+                    _ => return Err(Error::not_sent("its time ran out in the queue")),
+                }
+            } else {
+                (turn.await?, timeout)
+            };
+            let result = send(left).await;
             if !result.as_ref().is_err_and(is_retryable) {
                 *limiter.answered_at.lock() = Instant::now();
             }
@@ -89,5 +121,19 @@ impl Limiter {
                 return Err(Error::not_sent("earlier requests got no answer"));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_explicit_timeout_includes_the_wait() {
+        let limiter = Arc::new(Limiter::new(1));
+        let send = |left| async move { Ok(left) };
+        assert!(limiter.spawn(0, Duration::ZERO, false, send).await.is_ok());
+        let late = limiter.spawn(0, Duration::ZERO, true, send).await;
+        assert!(matches!(late, Err(Error::Unavailable { sent: false, .. })));
     }
 }

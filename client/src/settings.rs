@@ -7,6 +7,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) timeout: Duration,
+    pub(crate) is_timeout_explicit: bool,
     pub(crate) attempt_timeout: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) connect: Connect,
@@ -23,6 +24,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             timeout: Duration::from_secs(10),
+            is_timeout_explicit: false,
             attempt_timeout: Duration::from_secs(3),
             connect_timeout: Duration::from_secs(2),
             connect: Connect::new(|endpoint| endpoint.connect_lazy()),

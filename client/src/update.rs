@@ -6,8 +6,9 @@ use crate::{
     entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written},
     error::Error,
     keyspace::Keyspace,
+    limiter::Ticket,
     retry::{is_retryable, uncertain_without_details},
-    uncertain::{PendingWrite, WriteRequest},
+    uncertain::{PendingWrite, Uncertain, WriteRequest},
 };
 use bytes::Bytes;
 use merganser_proto::v1::{self, pipeline_request::Request};
@@ -33,6 +34,22 @@ pub(crate) enum Round {
     Edit(Bytes),
     /// Replaces siblings, so that the next round has one value to edit.
     Resolution(Bytes),
+}
+
+/// Records an entry's write as uncertain if the caller drops its future after it has left the queue.
+struct DropGuard<'a> {
+    uncertain: &'a mut Option<(Uncertain, Option<Bytes>)>,
+    /// `None` once the write has a result.
+    write: Option<(Uncertain, Option<Bytes>)>,
+    ticket: Ticket,
+}
+
+impl Drop for DropGuard<'_> {
+    fn drop(&mut self) {
+        if self.write.is_some() && !self.ticket.take() {
+            *self.uncertain = self.write.take();
+        }
+    }
 }
 
 impl Keyspace {
@@ -65,11 +82,12 @@ impl Keyspace {
             let began = Instant::now();
             let mut entry = self.get(key).await?;
             entry.keep_metadata(if updated == Updated::Document { "application/json" } else { "" });
-            // Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
-            if updated == Updated::Document && (entry.merges_at_write || entry.context.base().is_some()) {
+            let round = decide(&entry)?;
+            // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
+            let is_mergeable = entry.merges_at_write || entry.context.base().is_some();
+            if updated == Updated::Document && is_mergeable && matches!(round, Round::Edit(_)) {
                 entry.keyspace = entry.keyspace().with_optional_conditions().to_ref();
             }
-            let round = decide(&entry)?;
             match round {
                 Round::Edit(value) => match entry.put_edit(value).await {
                     Err(Error::Changed { .. }) if number < ROUNDS_MAX => {}
@@ -156,20 +174,21 @@ impl Entry {
     }
 
     async fn write(&mut self, request: Request, value: Option<Bytes>) -> Result<Written, Error> {
-        // This is recorded in advance, because the caller may drop the future.
+        let (keyspace, request) = (self.keyspace(), WriteRequest::Plain(request));
         let mut dropped = uncertain_without_details("the call was dropped".into());
         dropped.pending = Some(PendingWrite {
             keyspace: self.keyspace.clone(),
-            request: WriteRequest::Plain(request.clone()),
+            request: request.clone(),
             first_sent: Instant::now(),
         });
-        let earlier = self.uncertain.replace((dropped, value.clone()));
-        match self.keyspace().send(request).await {
-            written @ (Ok(_) | Err(Error::Uncertain(_))) => self.record_write(written, value),
-            refused => {
-                self.uncertain = earlier;
-                refused
-            }
+        let write = Some((dropped, value.clone()));
+        let mut guard = DropGuard { uncertain: &mut self.uncertain, write, ticket: Ticket::default() };
+        let written = keyspace.send_with_ticket(&request, None, Some(guard.ticket.clone())).await;
+        guard.write = None;
+        drop(guard);
+        match written {
+            Ok(_) | Err(Error::Uncertain(_)) => self.record_write(written, value),
+            refused => refused,
         }
     }
 
@@ -178,8 +197,8 @@ impl Entry {
         let Some((uncertain, value)) = &self.uncertain else { return Ok(()) };
         let Some(pending) = &uncertain.pending else { return Ok(()) };
         let keyspace = self.keyspace();
-        // With a chosen request id, the next write is itself the retry.
-        if keyspace.has_request_id() {
+        // With a chosen request id, the next write is itself the retry. In an atomic keyspace, it is conditional.
+        if keyspace.has_request_id() || self.context.is_atomic() {
             return Ok(());
         }
         let resent = keyspace.send_write(&pending.request, Some(pending.first_sent)).await;
@@ -188,7 +207,14 @@ impl Entry {
             Err(error) if is_retryable(&error) => {
                 Err(Error::not_sent("the entry's previous write could not be confirmed"))
             }
-            Err(_) => Err(Error::Changed { context: Context::from_bytes("") }),
+            Err(error) => {
+                self.uncertain = None;
+                match error {
+                    // The caller would take this for the outcome of the new write.
+                    Error::Uncertain(_) => Err(Error::Changed { context: Context::from_bytes("") }),
+                    error => Err(error),
+                }
+            }
         }
     }
 

@@ -269,6 +269,19 @@ async fn an_entry_completes_a_dropped_write() {
 }
 
 #[tokio::test]
+async fn an_entry_forgets_a_write_dropped_in_the_queue() {
+    let [node] = nodes(["a"]).await;
+    let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");
+    let mut entry = carts.get("k").await.unwrap();
+    let mut gets: Vec<_> = (0..300).map(|_| Box::pin(carts.get("k"))).collect();
+    for get in &mut gets {
+        assert!(futures::FutureExt::now_or_never(get).is_none());
+    }
+    assert!(futures::FutureExt::now_or_never(entry.put("one")).is_none());
+    assert!(entry.retry().await.is_none());
+}
+
+#[tokio::test]
 async fn unpolled_requests_hold_up_no_other() {
     let [node] = nodes(["a"]).await;
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 
@@ -14,8 +15,8 @@ import (
 // written, so no read is needed between two writes.
 //
 // Overlapping writes take effect in the order of the calls. If one was uncertain, the next retries it first. The
-// methods with IfUnchanged instead refer to what the entry held when they were called. Do not read an entry while
-// another goroutine writes through it.
+// methods with IfUnchanged, and all writes in an atomic keyspace, instead refer to what the entry held at the call.
+// Do not read an entry while another goroutine writes through it.
 type Entry struct {
 	Key string
 	// Siblings are the versions, with their content types and expiry. A resolved conflict has one.
@@ -104,31 +105,25 @@ func (e *Entry) Base() []byte { return e.base }
 // Put replaces the entry's versions with value. A concurrent write becomes a sibling, or is merged by the
 // keyspace's policy. In an atomic keyspace, it makes every write through the entry fail with [ErrChanged].
 func (e *Entry) Put(ctx context.Context, value []byte) (*Written, error) {
-	return e.inTurn(ctx, func() (*Written, error) {
-		if err := e.settle(ctx); err != nil {
-			return nil, err
-		}
-		return e.put(ctx, value, Replacing(e.Context).WithBase(e.base))
+	return e.replace(ctx, func(ctx context.Context, basis Basis) (*Written, error) {
+		return e.put(ctx, value, basis.WithBase(e.base))
 	})
 }
 
 // PutIfUnchanged is like [Entry.Put], but fails with [ErrChanged] if the key has changed; see [IfUnchanged].
 func (e *Entry) PutIfUnchanged(ctx context.Context, value []byte) (*Written, error) {
 	basis := e.condition()
-	return e.inTurn(ctx, func() (*Written, error) { return e.put(ctx, value, basis) })
+	return e.inTurn(ctx, func(ctx context.Context) (*Written, error) { return e.put(ctx, value, basis) })
 }
 
 // Delete deletes the entry's versions. If the entry has no Context, it does nothing. Any other version stays, such as
 // the result of a merged put; Siblings in the result is then above 1.
 func (e *Entry) Delete(ctx context.Context) (*Written, error) {
-	return e.inTurn(ctx, func() (*Written, error) {
-		if err := e.settle(ctx); err != nil {
-			return nil, err
-		}
-		if len(e.Context) == 0 {
+	return e.replace(ctx, func(ctx context.Context, basis Basis) (*Written, error) {
+		if len(basis.context) == 0 {
 			return &Written{}, nil
 		}
-		return e.write(ctx, e.keyspace.newDelete(e.Key, Replacing(e.Context)), nil)
+		return e.write(ctx, e.keyspace.newDelete(e.Key, basis), nil)
 	})
 }
 
@@ -136,7 +131,9 @@ func (e *Entry) Delete(ctx context.Context) (*Written, error) {
 // has no Context, it fails with [ErrContextRequired].
 func (e *Entry) DeleteIfUnchanged(ctx context.Context) (*Written, error) {
 	basis := e.condition()
-	return e.inTurn(ctx, func() (*Written, error) { return e.write(ctx, e.keyspace.newDelete(e.Key, basis), nil) })
+	return e.inTurn(ctx, func(ctx context.Context) (*Written, error) {
+		return e.write(ctx, e.keyspace.newDelete(e.Key, basis), nil)
+	})
 }
 
 func (e *Entry) condition() Basis {
@@ -145,13 +142,44 @@ func (e *Entry) condition() Basis {
 	return IfUnchanged(e.Context).WithBase(e.base)
 }
 
-func (e *Entry) inTurn(ctx context.Context, send func() (*Written, error)) (_ *Written, err error) {
+// replace calls send in its turn, with the basis that replaces the entry's versions.
+func (e *Entry) replace(ctx context.Context, send func(context.Context, Basis) (*Written, error)) (*Written, error) {
+	e.mutex.Lock()
+	seen := e.Context
+	e.mutex.Unlock()
+	return e.inTurn(ctx, func(ctx context.Context) (*Written, error) {
+		// A condition must refer to what the caller saw.
+		if isAtomic(seen) {
+			return send(ctx, Replacing(seen))
+		}
+		if err := e.settle(ctx); err != nil {
+			return nil, err
+		}
+		return send(ctx, Replacing(e.Context))
+	})
+}
+
+// isAtomic reports whether the keyspace is atomic. For a missing key, only this flag in the context's header tells.
+func isAtomic(causalContext []byte) bool {
+	const atomicFlag = 0x80
+	header := bytes.NewReader(causalContext)
+	format, _ := header.ReadByte()
+	if format == 2 {
+		_, _ = binary.ReadUvarint(header) // the id of the signing key
+	}
+	flags, _ := header.ReadByte()
+	return (format == 1 || format == 2) && flags&atomicFlag != 0
+}
+
+func (e *Entry) inTurn(ctx context.Context, send func(context.Context) (*Written, error)) (_ *Written, err error) {
+	ctx, cancel := e.keyspace.client.withExplicitTimeout(ctx)
+	defer cancel()
 	turn, refusal := e.turns.enter(ctx, e.keyspace.client.timeout, 0)
 	if refusal != nil {
 		return nil, refusal
 	}
 	defer func() { e.turns.leave(turn, err) }()
-	return send()
+	return send(ctx)
 }
 
 // settle retries an uncertain write, because the next one can replace it only with its context.
@@ -164,9 +192,16 @@ func (e *Entry) settle(ctx context.Context) *Error {
 	switch _, err := e.uncertain.resend(ctx); {
 	case err == nil:
 		return nil
-	case isTransient(err):
+	case isTransient(err) || ctx.Err() != nil:
 		return &Error{Code: ErrUnavailable, Message: reason, cause: ctx.Err()}
 	default:
+		e.uncertain = nil
+		if failure, ok := errors.AsType[*Error](err); ok {
+			// The caller would take ErrUncertain for the outcome of the new write.
+			if last := cmp.Or(failure.last, failure); last.Code != ErrUncertain {
+				return last
+			}
+		}
 		return errorf(ErrChanged, "%s; read the key again", reason)
 	}
 }

@@ -26,6 +26,9 @@ type Lease struct {
 	holder   []byte
 	term     time.Duration // for how long after it was first sent a put can be relied on
 
+	isKnownAtomic bool
+	uncertain     *UncertainError // a put that may have acquired the lease
+
 	token    Revision
 	renewed  atomic.Pointer[time.Time]
 	ctx      context.Context
@@ -48,17 +51,14 @@ func (k *Keyspace) acquireLease(ctx context.Context, key, holder string, ttl tim
 	if ttl < minLeaseTTL || ttl > maxLeaseTTL {
 		return nil, errorf(ErrInvalidArgument, "a lease must last from 3 seconds to a day, not %v", ttl)
 	}
-	described, err := k.client.describeKeyspace(ctx, k.name)
-	if err != nil {
-		return nil, err
-	}
-	if described.GetSettings().GetPolicy() != "atomic" {
-		return nil, errorf(ErrInvalidArgument, "a lease needs an atomic keyspace")
-	}
 	l := &Lease{keyspace: k.client.Keyspace(k.name).WithTTL(ttl), key: key, holder: []byte(holder), term: ttl - leaseClockSkew}
 	l.keyspace.urgentAttempt = l.term / attemptsPerTerm
 	for {
 		err := l.take(ctx)
+		if errors.Is(err, ErrUncertain) {
+			// Even a caller that does not wait must not leave its own grant behind.
+			err = l.take(ctx)
+		}
 		if err == nil {
 			return l, nil
 		}
@@ -76,7 +76,11 @@ func (k *Keyspace) acquireLease(ctx context.Context, key, holder string, ttl tim
 func (l *Lease) Token() Revision { return l.token }
 
 // Held reports whether the lease is still held. It checks the clock, so it is right just after a pause too.
-func (l *Lease) Held() bool { return l.ctx.Err() == nil && time.Since(*l.renewed.Load()) < l.term }
+func (l *Lease) Held() bool {
+	renewed := *l.renewed.Load()
+	// The monotonic clock stops in a system suspend. Round(0) selects the wall clock.
+	return l.ctx.Err() == nil && max(time.Since(renewed), time.Since(renewed.Round(0))) < l.term
+}
 
 // Context returns a context that ends when the lease is lost or released. Pass it to the work that needs the lease.
 func (l *Lease) Context() context.Context { return l.ctx }
@@ -91,16 +95,42 @@ func (l *Lease) Release() {
 }
 
 func (l *Lease) take(ctx context.Context) error {
-	entry, err := l.keyspace.Get(ctx, l.key)
-	if err != nil {
-		return err
+	if !l.isKnownAtomic {
+		described, err := l.keyspace.client.describeKeyspace(ctx, l.keyspace.name)
+		if err != nil {
+			return err
+		}
+		if described.GetSettings().GetPolicy() != "atomic" {
+			return errorf(ErrInvalidArgument, "a lease needs an atomic keyspace")
+		}
+		l.isKnownAtomic = true
 	}
-	if entry.Found() {
+	err := l.claim(ctx)
+	if !isTransient(err) {
+		l.uncertain = nil
+	} else if uncertain, ok := errors.AsType[*UncertainError](err); ok {
+		l.uncertain = uncertain
+	}
+	return err
+}
+
+func (l *Lease) claim(ctx context.Context) error {
+	basis := IfAbsent()
+	if l.uncertain != nil {
+		// The grant may be old, so it is renewed before it is relied on.
+		own, err := l.uncertain.Retry(ctx)
+		if err != nil {
+			return err
+		}
+		basis = IfUnchanged(own.GetContext())
+	} else if entry, err := l.keyspace.Get(ctx, l.key); err != nil {
+		return err
+	} else if entry.Found() {
 		return errorf(ErrChanged, "the lease is taken")
 	}
 	sent := time.Now()
 	// The other half of the term is left for the first renewal.
-	granted, err := l.put(ctx, IfAbsent(), sent.Add(min(l.term/2, l.keyspace.client.timeout)))
+	granted, err := l.put(ctx, basis, sent.Add(min(l.term/2, l.keyspace.client.timeout)))
 	if err != nil {
 		return err
 	}

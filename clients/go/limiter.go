@@ -10,9 +10,11 @@ import (
 const (
 	maxWaiting = 100_000
 	slotBytes  = 32 << 10
+	// One such part of the time until a deadline is kept for the answer. A later write would end as uncertain.
+	timeoutParts = 10
 )
 
-// limiter is a semaphore whose waiters take their turns in order, and give up only if the queue has stalled.
+// limiter is a semaphore whose waiters take their turns in order.
 // docs/decisions/pipelining.md gives the reasons.
 type limiter struct {
 	mutex      sync.Mutex
@@ -37,7 +39,11 @@ func (l *limiter) enter(ctx context.Context, timeout time.Duration, size int) (*
 	if err != nil || t.ready == nil {
 		return t, err
 	}
-	_, hasDeadline := ctx.Deadline()
+	deadline, hasDeadline := ctx.Deadline()
+	if hasDeadline {
+		timeout = time.Until(deadline)
+		timeout -= timeout / timeoutParts
+	}
 	for left := timeout; left > 0 && ctx.Err() == nil; {
 		select {
 		case <-t.ready:
@@ -45,11 +51,12 @@ func (l *limiter) enter(ctx context.Context, timeout time.Duration, size int) (*
 		case <-ctx.Done():
 		case <-time.After(left):
 		}
-		if !hasDeadline {
-			l.mutex.Lock()
-			left = timeout - time.Since(l.answeredAt)
-			l.mutex.Unlock()
+		if hasDeadline {
+			break
 		}
+		l.mutex.Lock()
+		left = timeout - time.Since(l.answeredAt)
+		l.mutex.Unlock()
 	}
 	err = errorf(ErrUnavailable, "not sent, because earlier requests were still in flight")
 	if err.cause = ctx.Err(); err.cause == nil {

@@ -25,6 +25,7 @@ const (
 
 type settings struct {
 	timeout, attemptTimeout time.Duration
+	isTimeoutExplicit       bool
 	maxAttempts             int
 	maxInFlight             int
 	datacenter              string
@@ -40,7 +41,10 @@ type Option func(*settings) error
 
 // Timeout limits a request, including its retries, if its context has no deadline. The default is 10 s.
 func Timeout(timeout time.Duration) Option {
-	return func(s *settings) error { return setPositive(&s.timeout, timeout, "the timeout") }
+	return func(s *settings) error {
+		s.isTimeoutExplicit = true
+		return setPositive(&s.timeout, timeout, "the timeout")
+	}
 }
 
 // AttemptTimeout limits one attempt, after which the client tries the next node. The default is 3 s.
@@ -53,8 +57,8 @@ func MaxAttempts(attempts int) Option {
 	return func(s *settings) error { return setPositive(&s.maxAttempts, attempts, "the number of attempts") }
 }
 
-// MaxInFlight limits the requests in flight. Further ones wait, and their [Timeout] starts afterwards; the deadline
-// of a context includes the wait. The default is 256.
+// MaxInFlight limits the requests in flight. Further ones wait, which counts toward a [Timeout] or a context's
+// deadline, but not toward the default timeout. The default is 256.
 func MaxInFlight(requests int) Option {
 	return func(s *settings) error {
 		return setPositive(&s.maxInFlight, requests, "the number of requests in flight")

@@ -57,6 +57,8 @@ func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request
 
 // run sends a request for one key in its turn. effect is what earlier calls may have done with the same write.
 func (k *Keyspace) run(ctx context.Context, mode mode, key string, size int, effect writeEffect, send func(attempt) *Error) (err *Error) {
+	ctx, cancel := k.client.withExplicitTimeout(ctx)
+	defer cancel()
 	if k.urgentAttempt == 0 {
 		turn, refusal := k.client.limiter.enter(ctx, k.client.timeout, size)
 		if refusal != nil {
@@ -136,6 +138,14 @@ func (r *request) retry(ctx context.Context, err *Error, send func(attempt) *Err
 		r.node, r.isSlow = node, err.isPluginTimeout()
 	}
 	return nil
+}
+
+// withExplicitTimeout starts the client's timeout if the program has set it, so that it includes the wait in a queue.
+func (c *Client) withExplicitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !c.isTimeoutExplicit {
+		return ctx, func() {}
+	}
+	return withDefaultTimeout(ctx, c.timeout)
 }
 
 // withDefaultTimeout gives ctx a deadline, unless it has one.

@@ -32,6 +32,8 @@ func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
 // twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
+	ctx, cancel := u.write.keyspace.client.withExplicitTimeout(ctx)
+	defer cancel()
 	if entry := u.write.entry; entry != nil {
 		turn, refusal := entry.turns.enter(ctx, u.write.keyspace.client.timeout, 0)
 		if refusal != nil {

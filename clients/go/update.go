@@ -55,8 +55,8 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 			return nil, err
 		}
 		entry.keepMetadata(defaultContentType)
-		if !entry.mergesAtWrite && entry.base == nil {
-			// Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+		if next.isResolution || !entry.mergesAtWrite && entry.base == nil {
+			// Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
 			entry.keyspace = entry.keyspace.with(func(k *Keyspace) { k.mayDropCondition = false })
 		}
 		if next.isResolution {

@@ -177,5 +177,11 @@ pub(crate) async fn a_document_stays_writable(driver: &mut Driver, script: &Scri
         same!(third.put()?.if_unchanged_since, condition);
         same!(third.put()?.context, context);
     }
+
+    // A resolution has no base, so it keeps its condition.
+    let too_few = Answer::failure("not_enough_replicas");
+    script.answer([document(&[BASE, "{}"]), too_few.clone(), too_few, Answer::Healthy, document(&[BASE])]);
+    driver.ok(with(increment(), json!({"resolve": true}))).await?;
+    same!(script.exactly::<6>()?[3].put()?.if_unchanged_since, "read");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     driver::{Driver, Key},
-    script::{Answer, Script},
+    script::{Answer, Script, found},
 };
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -24,12 +24,26 @@ pub(crate) async fn an_entry_confirms_its_last_write(driver: &mut Driver, script
     }
     same!([&next.put()?.value, &next.put()?.context], ["3", "w3"]);
 
-    for refusal in ["forgotten", "changed"] {
+    for (refusal, code) in [("forgotten", "changed"), ("changed", "changed"), ("too_large", "too_large")] {
         driver.ok(ada().get()).await?;
         script.answer(["lost_reply", refusal].map(Answer::failure));
         same!(driver.code(ada().put("4", "entry")).await?, "uncertain");
-        same!(driver.code(ada().delete("entry")).await?, "changed");
+        same!(driver.code(ada().delete("entry")).await?, code);
         same!(script.exactly::<2>()?[1].put()?.value, "4");
+        driver.ok(ada().put("5", "entry")).await?;
+        same!(script.exactly::<3>()?[2].put()?.value, "5");
+    }
+
+    // With the context of an atomic keyspace, nothing is retried.
+    for context in [vec![1_u8, 0x80], vec![2, 0x81, 1, 0x80]] {
+        let mut missing = found(&[], "");
+        missing.context = context.into();
+        script.answer([Answer::Get(missing), Answer::failure("lost_reply")]);
+        driver.ok(ada().get()).await?;
+        same!(driver.code(ada().put("6", "entry")).await?, "uncertain");
+        driver.ok(ada().put("7", "entry")).await?;
+        let [_, first, second] = script.exactly()?;
+        same!(second.put()?.context, first.put()?.context);
     }
     Ok(())
 }

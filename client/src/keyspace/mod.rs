@@ -311,10 +311,11 @@ impl Keyspace {
         Keyspace::new(Options { write, ..self.clone_options() })
     }
 
-    /// Returns a handle with a different timeout for each request, including its retries.
+    /// Returns a handle with a different timeout for each request, including its retries and its wait in the queue.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Keyspace {
-        Keyspace::new(Options { timeout, ..self.clone_options() })
+        let client = self.client().with_explicit_timeout();
+        Keyspace::new(Options { client, timeout, ..self.clone_options() })
     }
 
     /// Returns a handle whose puts store the given content type with the value.

@@ -11,6 +11,7 @@ use crate::{
     context::Context,
     entry::{Expiry, Written},
     error::Error,
+    limiter::Ticket,
     limits::{REQUEST_BYTES_MAX, check_key, check_size},
     observed::add_dot,
     uncertain::{PendingWrite, WriteRequest},
@@ -143,6 +144,16 @@ impl Keyspace {
         write: &WriteRequest,
         sent_before: Option<Instant>,
     ) -> Result<Written, Error> {
+        self.send_with_ticket(write, sent_before, None).await
+    }
+
+    /// Like [`Keyspace::send_write`], and takes `ticket` when a put or delete leaves the queue.
+    pub(crate) async fn send_with_ticket(
+        &self,
+        write: &WriteRequest,
+        sent_before: Option<Instant>,
+        ticket: Option<Ticket>,
+    ) -> Result<Written, Error> {
         let (key, _) =
             write.key_and_id().ok_or_else(|| Error::protocol("expected a write request, found a read"))?;
         check_key(key)?;
@@ -150,7 +161,8 @@ impl Keyspace {
         let first_sent = sent_before.unwrap_or_else(Instant::now);
         let (outcome, plain) = match write {
             WriteRequest::Plain(request) => {
-                let sending = Sending { sent_before, may_drop_condition: self.options.may_drop_condition };
+                let sending =
+                    Sending { sent_before, ticket, may_drop_condition: self.options.may_drop_condition };
                 (self.client().request_counted(target, self.timeout(), request, sending).await, Some(request))
             }
             WriteRequest::Patch(patch) => {

@@ -1,9 +1,13 @@
 """Revisions, and the failed conditions of atomic keyspaces."""
 
+import time
+from unittest.mock import AsyncMock
+
 import pytest
 
 import merganser
 from merganser import Put
+from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
 UNCERTAIN = kv.Problem(uncertain={})
@@ -51,3 +55,22 @@ def test_a_batch_reports_a_conclusive_retry(db, node, done):
     [result] = done(db.keyspace("k").batch_write([Put("a", "1", context=b"read")]))
     assert isinstance(result, merganser.Changed)
     assert [batch.items[0].put.retry_of_ms_ago > 0 for batch in node.requests["BatchWrite"]] == [False, True]
+
+
+def test_a_lease_through_an_outage_and_a_suspend(db, node, done, monkeypatch):
+    lookups = [
+        merganser.Unavailable("down", sent=False),
+        keyspaces_pb2.Keyspace(settings={"policy": "atomic"}),
+    ]
+    monkeypatch.setattr("merganser._lease.describe", AsyncMock(side_effect=lookups))
+    node.replies["Put"] = [UNCERTAIN, UNCERTAIN, kv.WriteReply(context=b"own"), kv.WriteReply(revision=NEW)]
+    # Without this, a lease's put would be retried until its timeout.
+    monkeypatch.setattr(db._cluster, "after_failure", lambda *_, **__: None)
+    lease = done(db.keyspace("k").acquire_lease("a", "ada", ttl=3600))
+    first, _, retry, renewal = node.requests["Put"]
+    assert (retry.request_id, renewal.if_unchanged_since, lease.token) == (first.request_id, b"own", NEW)
+    assert lease.held
+    with monkeypatch.context() as suspended:
+        suspended.setattr("merganser._lease.time", lambda: time.time() + 3600)
+        assert not lease.held
+    done(lease.release())

@@ -31,6 +31,7 @@ export interface Limits {
   readonly timeoutMs: number;
   readonly attemptTimeoutMs: number;
   readonly attemptsMax: number;
+  readonly isTimeoutExplicit?: boolean;
   readonly inFlightMax: number;
 }
 
@@ -95,9 +96,10 @@ export class Cluster {
   }
 
   /** Returns the limits of a request that begins now. */
-  begin({ timeoutMs = this.limits.timeoutMs, signal, traceparent, isSlow, urgentAttemptMs }: CallOptions): Attempt {
+  begin({ timeoutMs, signal, traceparent, isSlow, urgentAttemptMs }: CallOptions): Attempt {
     return {
-      deadline: performance.now() + timeout("timeoutMs", timeoutMs),
+      deadline: performance.now() + timeout("timeoutMs", timeoutMs ?? this.limits.timeoutMs),
+      isExplicit: timeoutMs !== undefined || this.limits.isTimeoutExplicit,
       signal,
       traceparent,
       isSlow,

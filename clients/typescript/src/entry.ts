@@ -6,11 +6,14 @@ import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, type KeyParts, toKey, toValue } from "./input.js";
 import { decodeText, type Json, parseJson } from "./json.js";
 import { Limiter } from "./limiter.js";
+import type { Attempt } from "./link.js";
 import type { PutOptions, WriteOptions } from "./options.js";
 import * as requests from "./requests.js";
 import { type Revision, toRevision, type Written } from "./results.js";
 import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
+
+const ATOMIC_FLAG = 0x80;
 
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
 export interface SavedEntry {
@@ -28,7 +31,7 @@ export interface SavedEntry {
  * The versions of a key, together with the context of the read. A write through an entry replaces what was read.
  *
  * Overlapping writes take effect in the order of the calls. If one was uncertain, the next retries it first. The
- * methods with `IfUnchanged` instead refer to what the entry held when they were called.
+ * methods with `IfUnchanged`, and all writes in an atomic keyspace, instead refer to what the entry held at the call.
  */
 export class Entry {
   readonly key: Buffer;
@@ -151,7 +154,7 @@ export class Entry {
   async putIfUnchanged(value: Bytes, options?: PutOptions): Promise<Written> {
     const all = this.#store.options(options);
     const write = this.#put(value, { ...all, ifUnchangedSince: this.context });
-    return this.#inTurn(all, () => this.#write(write, all));
+    return this.#writeInTurn(write, all);
   }
 
   /**
@@ -167,7 +170,7 @@ export class Entry {
   async deleteIfUnchanged(options?: WriteOptions): Promise<Written> {
     const all = this.#store.options(options);
     const write = this.#delete({ ...all, ifUnchangedSince: this.context });
-    return this.#inTurn(all, () => this.#write(write, all));
+    return this.#writeInTurn(write, all);
   }
 
   /** Returns this read as plain JSON, so that a later process can write from it; see `Keyspace.restore`. */
@@ -215,16 +218,22 @@ export class Entry {
     return requests.remove(this.#store.target(this, options), options);
   }
 
-  #inTurn(options: WriteOptions, send: () => Promise<Written>): Promise<Written> {
+  #inTurn(options: WriteOptions, send: (limits: Attempt) => Promise<Written>): Promise<Written> {
     this.#turns ??= new Limiter(1);
     return this.#turns.run(this.#store.cluster.begin(options), send);
   }
 
+  #writeInTurn(write: requests.Write, options: WriteOptions): Promise<Written> {
+    return this.#inTurn(options, (limits) => this.#write(write, withTimeLeft(options, limits)));
+  }
+
   /** Builds and sends a write once the entry holds the result of the previous one. */
   #afterPrevious(options: WriteOptions, build: () => requests.Write): Promise<Written> {
-    return this.#inTurn(options, async () => {
-      if (this.#uncertain) await this.#settle(this.#uncertain, options);
-      return this.#write(build(), options);
+    // A condition must refer to what the caller saw.
+    if (isAtomic(this.context)) return this.#writeInTurn(build(), options);
+    return this.#inTurn(options, async (limits) => {
+      if (this.#uncertain) await this.#settle(this.#uncertain, withTimeLeft(options, limits));
+      return this.#write(build(), withTimeLeft(options, limits));
     });
   }
 
@@ -240,6 +249,9 @@ export class Entry {
       if (cause instanceof AbortError || cause instanceof Closed) throw cause;
       const reason = "not sent, because the entry's previous write could not be confirmed";
       if (isRetryable(cause)) throw new Unavailable(reason, false);
+      this.#uncertain = undefined;
+      if (!(cause instanceof Uncertain)) throw cause;
+      // The caller would take `Uncertain` for the outcome of the new write.
       throw new Changed(`${reason}; read the key again`, { cause });
     }
   }
@@ -265,6 +277,19 @@ export class Entry {
       throw error;
     }
   }
+}
+
+/** For a missing key, only this flag in the context's header tells that the keyspace is atomic. */
+function isAtomic(context: Buffer): boolean {
+  const format = context.at(0);
+  if (format !== 1 && format !== 2) return false;
+  // In format 2, a varint precedes the flags.
+  const before = format === 1 ? 0 : context.findIndex((byte, index) => index > 0 && byte < 0x80);
+  return ((context.at(before + 1) ?? 0) & ATOMIC_FLAG) !== 0;
+}
+
+function withTimeLeft(options: WriteOptions, { isExplicit, deadline }: Attempt): WriteOptions {
+  return isExplicit ? { ...options, timeoutMs: Math.max(1, Math.ceil(deadline - performance.now())) } : options;
 }
 
 function fromText(text: unknown, encoding: "base64" | "hex" = "base64"): Buffer {

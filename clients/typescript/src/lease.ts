@@ -19,10 +19,23 @@ const RENEWALS_PER_TERM = 4;
 const ATTEMPTS_PER_TERM = 8;
 const POLL_INTERVAL_MS = 500;
 
-/** The writes of one holder to one key. */
+/** Now, on both clocks: the monotonic one stops in a system suspend, and the wall clock can be set back. */
+class Moment {
+  readonly #monotonic = performance.now();
+  readonly #wall = Date.now();
+
+  get elapsedMs(): number {
+    return Math.max(performance.now() - this.#monotonic, Date.now() - this.#wall);
+  }
+}
+
+/** The requests of one holder for one key. */
 class LeaseKey {
   /** For how long after it was first sent a put can be relied on. */
   readonly termMs: number;
+  #isKnownAtomic = false;
+  /** A put that may have acquired the lease. If it were forgotten, nobody could have the lease until it expires. */
+  #uncertain: Uncertain | undefined;
 
   constructor(
     readonly store: Store,
@@ -32,6 +45,36 @@ class LeaseKey {
     readonly timeoutMs: number,
   ) {
     this.termMs = ttlMs - CLOCK_SKEW_MS;
+  }
+
+  async take(options: CallOptions): Promise<Lease> {
+    const { store } = this;
+    if (!this.#isKnownAtomic) {
+      const { keyspace } = await store.cluster.run({
+        kind: "read",
+        limits: store.cluster.begin(options),
+        send: (link, attempt) => link.call(KeyspacesService.get, { name: store.name }, attempt),
+      });
+      if (keyspace?.settings?.policy !== "atomic") throw new InvalidArgument("a lease needs an atomic keyspace");
+      this.#isKnownAtomic = true;
+    }
+    // The other half of the term is left for the first renewal.
+    const limits = { signal: options.signal, timeoutMs: Math.min(Math.floor(this.termMs / 2), this.timeoutMs) };
+    try {
+      let context: Buffer = EMPTY;
+      if (this.#uncertain) {
+        // The grant may be old, so it is renewed before it is relied on.
+        ({ context } = await this.#uncertain.retry(this.#urgent(limits)));
+      } else if ((await store.get(store.getRequest(this.parts, {}), store.cluster.begin(options))).exists) {
+        throw new Changed("the lease is taken");
+      }
+      const sent = new Moment();
+      return new Lease(this, await this.put(context, limits), sent);
+    } catch (error) {
+      if (!isRetryable(typed(error instanceof Uncertain ? error.cause : error))) this.#uncertain = undefined;
+      else if (error instanceof Uncertain) this.#uncertain = error;
+      throw error;
+    }
   }
 
   put(ifUnchangedSince: Buffer, options: CallOptions): Promise<Written> {
@@ -45,7 +88,11 @@ class LeaseKey {
   }
 
   #write(write: requests.Write, options: CallOptions): Promise<Written> {
-    return this.store.write(write, { ...options, urgentAttemptMs: this.termMs / ATTEMPTS_PER_TERM });
+    return this.store.write(write, this.#urgent(options));
+  }
+
+  #urgent(options: CallOptions): CallOptions {
+    return { ...options, urgentAttemptMs: this.termMs / ATTEMPTS_PER_TERM };
   }
 }
 
@@ -56,10 +103,10 @@ export class Lease {
   readonly #key: LeaseKey;
   readonly #ended = new AbortController();
   readonly #keeping: Promise<void>;
-  #renewed: number;
+  #renewed: Moment;
 
   /** @internal */
-  constructor(key: LeaseKey, granted: Written, sent: number) {
+  constructor(key: LeaseKey, granted: Written, sent: Moment) {
     if (!granted.revision) throw new ServerError("the lease has no revision");
     this.token = granted.revision;
     this.#key = key;
@@ -71,7 +118,7 @@ export class Lease {
 
   /** Whether the lease is still held. It checks the clock, so it is right just after a pause too. */
   get held(): boolean {
-    return !this.signal.aborted && performance.now() < this.#renewed + this.#key.termMs;
+    return !this.signal.aborted && this.#renewed.elapsedMs < this.#key.termMs;
   }
 
   /** Aborts when the lease is lost or released. Pass it to the work that needs the lease. */
@@ -88,9 +135,9 @@ export class Lease {
   async #keep(context: Buffer): Promise<void> {
     const key = this.#key;
     for (;;) {
-      await wait(Math.max(0, this.#renewed + key.termMs / RENEWALS_PER_TERM - performance.now()), this.signal);
-      const sent = performance.now();
-      const timeoutMs = Math.floor(this.#renewed + key.termMs - sent);
+      await wait(Math.max(0, key.termMs / RENEWALS_PER_TERM - this.#renewed.elapsedMs), this.signal);
+      const sent = new Moment();
+      const timeoutMs = Math.floor(key.termMs - this.#renewed.elapsedMs);
       if (this.signal.aborted || timeoutMs < 1) break;
       ({ context } = await key.put(context, { timeoutMs }));
       if (!this.held) break;
@@ -102,25 +149,17 @@ export class Lease {
 }
 
 export async function acquire(store: Store, parts: KeyParts, holder: Buffer, options: LeaseOptions): Promise<Lease> {
-  const { cluster, name } = store;
-  const { waitMs, signal, timeoutMs = cluster.limits.timeoutMs } = options;
+  const { waitMs, signal, timeoutMs = store.cluster.limits.timeoutMs } = options;
   const ttlMs = wholeNumber("ttlMs", options.ttlMs, TTL_MIN_MS, TTL_MAX_MS);
   const deadline = waitMs === undefined ? Infinity : performance.now() + Number(duration("waitMs", waitMs));
-  const { keyspace } = await cluster.run({
-    kind: "read",
-    limits: cluster.begin(options),
-    send: (link, attempt) => link.call(KeyspacesService.get, { name }, attempt),
-  });
-  if (keyspace?.settings?.policy !== "atomic") throw new InvalidArgument("a lease needs an atomic keyspace");
   const key = new LeaseKey(store, parts, holder, ttlMs, timeoutMs);
   for (;;) {
     try {
-      const entry = await store.get(store.getRequest(parts, {}), cluster.begin(options));
-      if (entry.exists) throw new Changed("the lease is taken");
-      const sent = performance.now();
-      // The other half of the term is left for the first renewal.
-      const granted = await key.put(EMPTY, { signal, timeoutMs: Math.min(Math.floor(key.termMs / 2), timeoutMs) });
-      return new Lease(key, granted, sent);
+      return await key.take(options).catch((error: unknown) => {
+        // Even a caller that does not wait must not leave its own grant behind.
+        if (error instanceof Uncertain) return key.take(options);
+        throw error;
+      });
     } catch (error) {
       const mayPass = error instanceof Changed || error instanceof Uncertain || isRetryable(typed(error));
       if (!mayPass || performance.now() >= deadline) throw error;

@@ -7,8 +7,10 @@ import { isRetryable } from "./retry.js";
 
 const WAITING_MAX = 100_000;
 const SLOT_BYTES = 32 << 10;
+/** The part of an explicit timeout that a request may wait. A write that is sent later would end as uncertain. */
+const WAIT_SHARE = 0.9;
 
-/** A semaphore whose waiters take their turns in order, and give up only if the queue has stalled. */
+/** A semaphore whose waiters take their turns in order. */
 export class Limiter {
   #free: number;
   readonly #waiting = new Set<() => void>();
@@ -20,15 +22,15 @@ export class Limiter {
     this.#free = slots;
   }
 
-  /** Calls `send` in its turn, with a deadline that is later by the time that it has waited. */
+  /** Calls `send` in its turn. Unless the deadline is explicit, it is later by the time that it has waited. */
   async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>, bytes = 0): Promise<T> {
     const slots = 1 + Math.floor(bytes / SLOT_BYTES);
     if (this.#free > 0) {
       this.#free -= slots;
     } else {
       const timeoutMs = Math.max(1, Math.ceil(limits.deadline - performance.now()));
-      await this.#wait(slots, timeoutMs, limits.signal);
-      limits = { ...limits, deadline: performance.now() + timeoutMs };
+      await this.#wait(slots, limits.isExplicit ? Math.ceil(timeoutMs * WAIT_SHARE) : timeoutMs, limits);
+      if (!limits.isExplicit) limits = { ...limits, deadline: performance.now() + timeoutMs };
     }
     try {
       const result = await send(limits);
@@ -43,8 +45,8 @@ export class Limiter {
     }
   }
 
-  /** Fails once no earlier request has had a final answer for `timeoutMs`. */
-  #wait(slots: number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  /** Fails after `timeoutMs`. Unless that is explicit, each final answer to an earlier request restarts it. */
+  #wait(slots: number, timeoutMs: number, { signal, isExplicit }: Attempt): Promise<void> {
     if (signal?.aborted) throw abortError(signal);
     if (this.#waiting.size >= WAITING_MAX) {
       throw new Unavailable(`not sent, because ${WAITING_MAX} requests are waiting`, false);
@@ -63,7 +65,8 @@ export class Limiter {
       };
       const check = (): void => {
         const leftMs = Math.ceil(this.#answeredAt + timeoutMs - performance.now());
-        if (leftMs > 0) timer = setTimeout(check, leftMs);
+        if (isExplicit) end(new Unavailable("not sent, because its time ran out in the queue", false));
+        else if (leftMs > 0) timer = setTimeout(check, leftMs);
         else end(new Unavailable("not sent, because earlier requests got no answer", false));
       };
       let timer = setTimeout(check, timeoutMs);

@@ -53,6 +53,8 @@ export interface Attempt {
   readonly isSlow?: boolean;
   /** @internal See `CallOptions`. */
   readonly urgentAttemptMs?: number;
+  /** @internal The program has set the timeout, so it includes the wait in a queue. */
+  readonly isExplicit?: boolean;
 }
 
 export interface LinkSettings {

@@ -28,7 +28,7 @@ export interface ConnectOptions {
   attemptTimeoutMs?: number;
   /** The most attempts for one request; 1 disables retries. Default: 10. */
   attemptsMax?: number;
-  /** The most requests in flight. Further ones wait, and their timeout starts afterwards. Default: 256. */
+  /** The most requests in flight. Further ones wait, which only an explicit `timeoutMs` counts. Default: 256. */
   inFlightMax?: number;
   /**
    * The datacenter to which all requests go, wherever the given addresses lie. The client never fails over to another

@@ -29,8 +29,8 @@ export async function update(
     const entry = await keyspace.get(key, given);
     const round = await decide(entry);
     const options = keepMetadata(entry, keyspace.options(given), defaultContentType);
-    // Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
-    options.mayDropCondition &&= entry.mergesAtWrite || entry.acceptsBase;
+    // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
+    options.mayDropCondition &&= "edit" in round && (entry.mergesAtWrite || entry.acceptsBase);
     if ("edit" in round) {
       try {
         await writeEdit(entry, round.edit, given?.ifUnchanged, options);

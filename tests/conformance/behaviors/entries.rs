@@ -39,3 +39,17 @@ pub(super) async fn overlapping_conditions(cell: &mut Cell<'_>) -> Result<()> {
     same!(cell.values().await?, json!([DONE]));
     Ok(())
 }
+
+/// In an atomic keyspace, every put has that condition. The key is missing in the first round.
+pub(super) async fn overlapping_claims(cell: &mut Cell<'_>) -> Result<()> {
+    if !EVENT_LOOPS.contains(&cell.driver.client) {
+        return Ok(());
+    }
+    cell.values().await?;
+    for values in [[DONE, OPEN], [OPEN, DONE]] {
+        let saves = cell.key.op("overlapping_puts", json!({"values": values}));
+        same!(cell.driver.ok(saves).await?["codes"], json!(["ok", "changed"]));
+        same!(cell.values().await?, json!([values[0]]));
+    }
+    Ok(())
+}

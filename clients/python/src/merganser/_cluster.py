@@ -138,9 +138,12 @@ class Cluster:
         attempt: Callable[[Node, float], Awaitable[T]],
         timeout: float,
         request: ReadRequest | None = None,
+        deadline: float | None = None,
     ) -> Awaitable[T]:
         """Sends a request that changes nothing. With `request`, it prefers the primaries of its key."""
-        return self._retry(attempt, timeout, self.settings.attempt_timeout, most_informative, request)
+        return self._retry(
+            attempt, timeout, self.settings.attempt_timeout, most_informative, request, deadline
+        )
 
     def write(
         self,
@@ -150,6 +153,8 @@ class Cluster:
         *,
         may_drop_condition: bool,
         urgent_attempt: float | None = None,
+        deadline: float | None = None,
+        on_attempt: Callable[[], None] | None = None,
     ) -> Awaitable[WriteReply]:
         """Sends a write. `first_sent` is set if an earlier call has sent it.
 
@@ -161,6 +166,8 @@ class Cluster:
 
         async def attempt(node: Node, limit: float) -> WriteReply:
             nonlocal first_sent, lacked_replicas
+            if on_attempt is not None:
+                on_attempt()
             earlier, first_sent = first_sent, first_sent or monotonic()
             try:
                 return await node.write(request, limit, earlier)
@@ -174,7 +181,9 @@ class Cluster:
                 raise
 
         limit = min(self.settings.attempt_timeout, urgent_attempt or timeout)
-        return self._retry(attempt, timeout, limit, write_outcome, request, is_urgent=bool(urgent_attempt))
+        return self._retry(
+            attempt, timeout, limit, write_outcome, request, deadline, is_urgent=bool(urgent_attempt)
+        )
 
     async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
         """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""
@@ -231,6 +240,7 @@ class Cluster:
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
         request: ReadRequest | WriteRequest | None = None,
+        explicit_deadline: float | None = None,
         *,
         is_urgent: bool = False,
     ) -> T:
@@ -238,7 +248,7 @@ class Cluster:
             return await attempt(node, await self.confirm(node, limit))
 
         async def send() -> T:
-            deadline = monotonic() + timeout
+            deadline = explicit_deadline or monotonic() + timeout
             nodes = await self.locate(deadline)
             if len(nodes) > 1 and request is not None and request.key and self.settings.follow_topology:
                 limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
@@ -249,7 +259,7 @@ class Cluster:
 
         if request is None or is_urgent:
             return await send()
-        return await self._process().limiter.run(send, timeout, request.ByteSize())
+        return await self._process().limiter.run(send, timeout, request.ByteSize(), explicit_deadline)
 
     async def _try_in_turn(
         self,

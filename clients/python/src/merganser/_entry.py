@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from time import monotonic
 
@@ -15,13 +16,16 @@ from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
 
+# A context's format, in format 2 a varint, and then flags with the highest bit set.
+_ATOMIC_HEADER = re.compile(rb"(\x01|\x02[\x80-\xff]*[\x00-\x7f])[\x80-\xff]")
+
 
 class Entry(Handle[Mode]):
     """A key's versions and their causal context. A write through it replaces exactly these versions.
 
     After a write, it holds that write and its context. Overlapping writes take effect in the order in which
     they began. If one was uncertain or cancelled, the next retries it first. A write with `if_unchanged`
-    instead refers to what the entry held when it began.
+    or in an atomic keyspace instead refers to what the entry held when it began.
     """
 
     def __init__(self, scope: Scope, key: KeyParts, reply: kv.GetReply) -> None:
@@ -123,16 +127,19 @@ class Entry(Handle[Mode]):
         In an atomic keyspace, every write through an entry has that condition.
         """
         data = value_bytes("value", value)
-        checked = self._put_request(data, True, ttl, content_type, request_id) if if_unchanged else None
+        deadline = self._scope.deadline()
+        checked = None
+        if if_unchanged or self._is_atomic():
+            checked = self._put_request(data, if_unchanged, ttl, content_type, request_id)
 
         async def send() -> kv.WriteReply:
             if checked is not None:
-                return await self._write(checked)
-            await self._settle(request_id)
-            return await self._write(self._put_request(data, False, ttl, content_type, request_id))
+                return await self._write(checked, deadline)
+            await self._settle(request_id, deadline)
+            return await self._write(self._put_request(data, False, ttl, content_type, request_id), deadline)
 
         self._writes_begun += 1
-        return await self._turns.run(send, self._scope.timeout)
+        return await self._turns.run(send, self._scope.timeout, deadline=deadline)
 
     @operation
     async def delete(
@@ -142,34 +149,35 @@ class Entry(Handle[Mode]):
 
         Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
         """
-        seen = self.context
+        seen, deadline = self.context, self._scope.deadline()
+        is_conditional = if_unchanged or self._is_atomic()
 
         async def send() -> kv.WriteReply | None:
-            if not if_unchanged:
-                await self._settle(request_id)
-            context = seen if if_unchanged else self.context
+            if not is_conditional:
+                await self._settle(request_id, deadline)
+            context = seen if is_conditional else self.context
             if not context:
                 return None
             request = self._scope.delete_request(
                 self._key, context=context, if_unchanged=if_unchanged, request_id=request_id
             )
-            return await self._write(request)
+            return await self._write(request, deadline)
 
         self._writes_begun += 1
-        return await self._turns.run(send, self._scope.timeout)
+        return await self._turns.run(send, self._scope.timeout, deadline=deadline)
 
     @operation
     async def refresh(self) -> None:
         """Reads the key again. If a write begins meanwhile, the entry follows that write instead."""
-        writes_begun = self._writes_begun
+        writes_begun, deadline = self._writes_begun, self._scope.deadline()
 
         async def read() -> None:
-            reply = await self._scope.get(self._scope.get_request(self._key))
+            reply = await self._scope.get(self._scope.get_request(self._key), deadline)
             # A waiting write must not replace versions that its caller has never seen.
             if self._writes_begun == writes_begun:
                 self._set(reply)
 
-        await self._turns.run(read, self._scope.timeout)
+        await self._turns.run(read, self._scope.timeout, deadline=deadline)
 
     def __bool__(self) -> bool:
         """The same as `found`."""
@@ -188,19 +196,27 @@ class Entry(Handle[Mode]):
         self._merge: kv.WriteMerge | None = None
         self._uncertain: PendingWrite | None = None
 
-    async def _settle(self, request_id: bytes | None) -> None:
+    def _is_atomic(self) -> bool:
+        """For a missing key, only a flag in the context's header tells that the keyspace is atomic."""
+        return _ATOMIC_HEADER.match(self.context) is not None
+
+    async def _settle(self, request_id: bytes | None, deadline: float | None) -> None:
         """Retries an uncertain write, because the next one can replace it only with its context."""
         pending = self._uncertain
         if pending is None or pending.request.request_id == request_id:
             return
         try:
-            await pending.resend()
+            await pending.resend(deadline)
         except errors.Error as error:
             if self._uncertain is None:
                 return  # The caller's own retry has succeeded meanwhile.
             reason = "not sent, because the entry's previous write could not be confirmed"
             if is_retryable(error):
                 raise errors.Unavailable(reason, sent=False) from error
+            self._uncertain = None
+            if not isinstance(error, errors.Uncertain):
+                raise
+            # The caller would take `Uncertain` for the outcome of the new write.
             raise errors.Changed(f"{reason}; read the key again", context=b"") from error
 
     def _put_request(
@@ -224,7 +240,9 @@ class Entry(Handle[Mode]):
         request.can_send_base = self._reply.merges_at_write and request.HasField("base")
         return request
 
-    async def _write(self, request: kv.PutRequest | kv.DeleteRequest) -> kv.WriteReply:
+    async def _write(
+        self, request: kv.PutRequest | kv.DeleteRequest, deadline: float | None = None
+    ) -> kv.WriteReply:
         before = self._reply
 
         def on_written(reply: kv.WriteReply) -> None:
@@ -240,12 +258,14 @@ class Entry(Handle[Mode]):
             self._set(after)
             self._merge = reply.merge if reply.HasField("merge") else None
 
-        began = monotonic()
+        attempts: list[float] = []
         try:
-            return await self._scope.write(request, on_written)
+            return await self._scope.write(
+                request, on_written, deadline, lambda: attempts.append(monotonic())
+            )
         except BaseException as error:
-            # A cancellation leaves the outcome unknown too.
+            # A cancellation leaves the outcome unknown too, unless the write was still in the queue.
             is_unknown = isinstance(error, errors.Uncertain) or not isinstance(error, errors.Error)
-            if is_unknown and self._reply is before:
-                self._uncertain = PendingWrite(self._scope, request, began, on_written)
+            if attempts and is_unknown and self._reply is before:
+                self._uncertain = PendingWrite(self._scope, request, attempts[0], on_written)
             raise

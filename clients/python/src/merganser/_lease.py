@@ -6,7 +6,7 @@ import asyncio
 import math
 import threading
 from contextlib import suppress
-from time import monotonic
+from time import monotonic, time
 from typing import Any
 
 from merganser import errors
@@ -32,6 +32,16 @@ _POLL_INTERVAL = 0.5
 _tasks: set[asyncio.Task[None]] = set()
 
 
+class _Moment:
+    """Now, on both clocks: the monotonic one stops in a system suspend, and the other can be set back."""
+
+    def __init__(self) -> None:
+        self._monotonic, self._wall = monotonic(), time()
+
+    def elapsed(self) -> float:
+        return max(monotonic() - self._monotonic, time() - self._wall)
+
+
 class _LeaseKey:
     """The requests of one holder for one key."""
 
@@ -41,28 +51,60 @@ class _LeaseKey:
         """For how many seconds after it was first sent a put can be relied on."""
         self._key = key
         self._holder = holder
+        self._is_known_atomic = False
+        self._uncertain: tuple[kv.PutRequest, float] | None = None
 
-    async def is_taken(self) -> bool:
-        return (await self.scope.get(self.scope.get_request(self._key))).state == kv.STATE_FOUND
+    async def take(self) -> Lease[Any]:
+        scope = self.scope
+        if not self._is_known_atomic:
+            if (await describe(scope.cluster, scope.name, scope.timeout)).settings.policy != "atomic":
+                raise invalid("keyspace", "a lease needs an atomic keyspace")
+            self._is_known_atomic = True
+        # The other half of the term is left for the first renewal.
+        timeout, context = min(self.term / 2, scope.timeout), b""
+        try:
+            if self._uncertain is not None:
+                # This put may have acquired the lease, but perhaps long ago, so it is renewed at once.
+                request, first_sent = self._uncertain
+                context = (await self._write(request, timeout, first_sent)).context
+            elif (await scope.get(scope.get_request(self._key))).state == kv.STATE_FOUND:
+                raise errors.Changed("the lease is taken", context=b"")
+            sent = _Moment()
+            return Lease(self, await self.put(context, timeout), sent)
+        except errors.Error as error:
+            if not is_retryable(error):
+                self._uncertain = None
+            raise
 
     async def put(self, context: bytes, timeout: float) -> kv.WriteReply:
         request = self.scope.put_request(self._key, self._holder, context=context, if_unchanged=True)
-        return await self._write(request, timeout)
+        first_sent = monotonic()
+        try:
+            return await self._write(request, timeout)
+        except errors.Uncertain:
+            self._uncertain = request, first_sent
+            raise
 
     async def delete(self, context: bytes) -> None:
         request = self.scope.delete_request(self._key, context=context, if_unchanged=True)
         await self._write(request, min(self.term, self.scope.timeout))
 
-    async def _write(self, request: kv.PutRequest | kv.DeleteRequest, timeout: float) -> kv.WriteReply:
+    async def _write(
+        self, request: kv.PutRequest | kv.DeleteRequest, timeout: float, first_sent: float | None = None
+    ) -> kv.WriteReply:
         return await self.scope.cluster.write(
-            request, timeout, None, may_drop_condition=False, urgent_attempt=self.term / _ATTEMPTS_PER_TERM
+            request,
+            timeout,
+            first_sent,
+            may_drop_condition=False,
+            urgent_attempt=self.term / _ATTEMPTS_PER_TERM,
         )
 
 
 class Lease(Handle[Mode]):
     """A lease from `Keyspace.acquire_lease`, which a thread or task renews. `with` releases it."""
 
-    def __init__(self, key: _LeaseKey, granted: kv.WriteReply, sent: float) -> None:
+    def __init__(self, key: _LeaseKey, granted: kv.WriteReply, sent: _Moment) -> None:
         self._blocking = blocking = key.scope.cluster.blocking
         self._key = key
         self._token = granted.revision
@@ -85,7 +127,7 @@ class Lease(Handle[Mode]):
     @property
     def held(self) -> bool:
         """Whether the lease is still held. It checks the clock, so it is right just after a pause too."""
-        return not self._ended.is_set and monotonic() < self._renewed + self._key.term
+        return not self._ended.is_set and self._renewed.elapsed() < self._key.term
 
     @operation
     async def wait_ended(self, timeout: Duration | None = None) -> bool:
@@ -120,9 +162,9 @@ class Lease(Handle[Mode]):
         key = self._key
         try:
             with suppress(errors.Error):
-                while not await self._ended.wait(self._renewed + key.term / _RENEWALS_PER_TERM - monotonic()):
-                    sent = monotonic()
-                    context = (await key.put(context, self._renewed + key.term - sent)).context
+                while not await self._ended.wait(key.term / _RENEWALS_PER_TERM - self._renewed.elapsed()):
+                    sent = _Moment()
+                    context = (await key.put(context, key.term - self._renewed.elapsed())).context
                     if self.held:
                         self._renewed = sent
                     else:
@@ -140,16 +182,13 @@ async def acquire(
     if not _TTL_MIN <= seconds <= _TTL_MAX:
         raise invalid("ttl", "a lease must last from 3 seconds to a day")
     deadline = math.inf if wait is None else monotonic() + milliseconds("wait", wait) / 1000
-    if (await describe(scope.cluster, scope.name, scope.timeout)).settings.policy != "atomic":
-        raise invalid("keyspace", "a lease needs an atomic keyspace")
     key = _LeaseKey(scope, parts, holder, seconds)
     while True:
         try:
-            if await key.is_taken():
-                raise errors.Changed("the lease is taken", context=b"")
-            sent = monotonic()
-            # The other half of the term is left for the first renewal.
-            return Lease(key, await key.put(b"", min(key.term / 2, scope.timeout)), sent)
+            with suppress(errors.Uncertain):
+                return await key.take()
+            # Even a caller that does not wait must not leave its own grant behind.
+            return await key.take()
         except errors.Error as error:
             may_pass = isinstance(error, errors.Changed | errors.Uncertain) or is_retryable(error)
             if not may_pass or monotonic() >= deadline:

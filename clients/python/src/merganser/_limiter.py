@@ -17,10 +17,12 @@ T = TypeVar("T")
 
 _WAITING_MAX = 100_000
 _SLOT_BYTES = 32 << 10
+# This part of an explicit timeout is kept for the answer. A write that is sent later would end as uncertain.
+_ANSWER_SHARE = 0.1
 
 
 class Limiter:
-    """A semaphore whose waiters take their turns in order, and give up only if the queue has stalled."""
+    """A semaphore whose waiters take their turns in order."""
 
     def __init__(self, slots: int, *, blocking: bool) -> None:
         self._blocking = blocking
@@ -29,15 +31,25 @@ class Limiter:
         self._waiting: OrderedDict[Flag, int] = OrderedDict()
         self._answered_at = 0.0
 
-    async def run(self, send: Callable[[], Awaitable[T]], timeout: float, size: int = 0) -> T:
-        """Calls `send` in its turn, unless no earlier request gets a final answer for `timeout` seconds."""
+    async def run(
+        self, send: Callable[[], Awaitable[T]], timeout: float, size: int = 0, deadline: float | None = None
+    ) -> T:
+        """Calls `send` in its turn, unless no earlier request gets a final answer for `timeout` seconds.
+
+        With a `deadline`, it instead gives up shortly before that.
+        """
         slots = 1 + size // _SLOT_BYTES
         turn = self._enter(slots)
         try:
             if not self._blocking:
-                # Starting the other tasks of a burst can take seconds, which no timeout should count.
+                # Starting the other tasks of a burst can take seconds, which the default timeout omits.
                 await asyncio.sleep(0)
-            if turn is not None:
+            if deadline is not None:
+                latest = deadline - timeout * _ANSWER_SHARE
+                has_turn = turn is None or await turn.wait(latest - monotonic())
+                if not has_turn or monotonic() >= latest:
+                    raise errors.Unavailable("not sent, because its time ran out in the queue", sent=False)
+            elif turn is not None:
                 await self._wait(turn, timeout)
             result = await send()
             self._answered_at = monotonic()

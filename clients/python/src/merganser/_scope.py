@@ -81,13 +81,14 @@ class PendingWrite:
             # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
 
-    async def resend(self) -> kv.WriteReply:
+    async def resend(self, deadline: float | None = None) -> kv.WriteReply:
         """Like `retry`, but an error describes only the new attempts."""
         reply = await self.scope.cluster.write(
             self.request,
             self.scope.timeout,
             self.first_sent,
             may_drop_condition=self.scope.may_drop_condition,
+            deadline=deadline or self.scope.deadline(),
         )
         self.scope.record_write(self.request, reply)
         if self.on_written is not None:
@@ -119,6 +120,11 @@ class Scope:
         self._ttl_ms = None if ttl is None else milliseconds("ttl", ttl)
         self._content_type = options.get("content_type")
         self.may_drop_condition = False
+
+    def deadline(self) -> float | None:
+        """Returns when a call that begins now must end. The default timeout starts only after the queue."""
+        is_explicit = "timeout" in self.options or self.cluster.settings.is_timeout_explicit
+        return monotonic() + self.timeout if is_explicit else None
 
     def with_optional_conditions(self) -> Scope:
         """Returns a copy whose puts go on without their conditions when R primaries cannot check them."""
@@ -267,7 +273,7 @@ class Scope:
             may_be_retry=request_id is not None,
         )
 
-    async def get(self, request: kv.GetRequest) -> kv.GetReply:
+    async def get(self, request: kv.GetRequest, deadline: float | None = None) -> kv.GetReply:
         # The replies whose merge ran out of time. Their siblings are the result if no retry does better.
         unmerged: list[kv.GetReply] = []
 
@@ -280,7 +286,7 @@ class Scope:
             return reply
 
         try:
-            reply = await self.cluster.read(attempt, self.timeout, request)
+            reply = await self.cluster.read(attempt, self.timeout, request, deadline or self.deadline())
         except errors.Error as error:
             if not unmerged:
                 self.record_failure(request, error)
@@ -292,7 +298,7 @@ class Scope:
 
     async def read(self, method: Method[Reply], request: ReadRequest) -> Reply:
         return await self.cluster.read(
-            lambda node, limit: node.read(method, request, limit), self.timeout, request
+            lambda node, limit: node.read(method, request, limit), self.timeout, request, self.deadline()
         )
 
     async def query(self, key: KeyParts, path: Data, *, after: bytes = b"") -> bytes | None:
@@ -322,13 +328,22 @@ class Scope:
         return _OUTCOMES.get((await self.read(_GET_OUTCOME, request)).effect, "unknown")
 
     async def write(
-        self, request: WriteRequest, on_written: Callable[[kv.WriteReply], None] | None = None
+        self,
+        request: WriteRequest,
+        on_written: Callable[[kv.WriteReply], None] | None = None,
+        deadline: float | None = None,
+        on_attempt: Callable[[], None] | None = None,
     ) -> kv.WriteReply:
         """Sends a write, and calls `on_written` once it or a later `Client.retry` has succeeded."""
         began = monotonic()
         try:
             reply = await self.cluster.write(
-                request, self.timeout, None, may_drop_condition=self.may_drop_condition
+                request,
+                self.timeout,
+                None,
+                may_drop_condition=self.may_drop_condition,
+                deadline=deadline or self.deadline(),
+                on_attempt=on_attempt,
             )
         except errors.Error as error:
             self.record_failure(request, error)

@@ -69,7 +69,7 @@ class ConnectOptions(TypedDict, total=False):
     attempts_max: int
     """For one request; 1 disables retries. Default: 10."""
     in_flight_max: int
-    """The most requests in flight. Further ones wait, and their timeout starts afterwards. Default: 256."""
+    """The most requests in flight. Others wait, which only an explicit timeout counts. Default: 256."""
     local_datacenter: str | None
     """The datacenter to which all requests go, wherever the given addresses lie. The client never fails over
     to another one. Default: that of the first node that responds."""
@@ -105,6 +105,7 @@ class Settings:
         if token is not None:
             self.headers += (("authorization", f"Bearer {_token(token)}"),)
         self.timeout = timeout_seconds("timeout", options.get("timeout", 10))
+        self.is_timeout_explicit = "timeout" in options
         self.attempt_timeout = timeout_seconds("attempt_timeout", options.get("attempt_timeout", 3))
         self.attempts_max = options.get("attempts_max", 10)
         if not isinstance(self.attempts_max, int) or self.attempts_max < 1:

@@ -73,9 +73,7 @@ async def update(
     for number in range(1, _ROUNDS_MAX + 1):
         began = monotonic()
         reply = await scope.get(scope.get_request(key))
-        # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
-        is_optional = may_drop_condition and (reply.merges_at_write or reply.accepts_base)
-        entry: Entry[Any] = Entry(scope.with_optional_conditions() if is_optional else scope, key, reply)
+        entry: Entry[Any] = Entry(scope, key, reply)
         if resolve is not None and entry.found and len(entry.siblings) > 1:
             request = put_request(entry, await resolve(entry), True)
             try:
@@ -85,6 +83,9 @@ async def update(
                 # The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
                 pass
         else:
+            # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+            if may_drop_condition and (reply.merges_at_write or reply.accepts_base):
+                entry = Entry(scope.with_optional_conditions(), key, reply)
             request = put_request(entry, await change(entry), if_unchanged)
             try:
                 await entry._write(request)
