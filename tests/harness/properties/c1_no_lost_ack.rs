@@ -138,9 +138,11 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
     let Some(states) = history.reset_states.get(&write.key) else { return false };
     let Some(first) = states.iter().find(|state| state.seen().contains(ack.dot)) else { return false };
     if first.removed.contains(ack.dot) {
-        // The write and a delete may have been stored in one batch.
-        return deletes(history, write.key)
-            .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
+        // The write may have been stored in one batch with a delete, or with a peer's higher epoch, which drops its mark.
+        let has_met_reset = first.epoch > 0 && first.attempts().iter().all(|attempt| attempt.dot != ack.dot);
+        return has_met_reset
+            || deletes(history, write.key)
+                .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
     }
     let was_received = |delete: &Op| {
         delete.acknowledged
