@@ -106,9 +106,11 @@ impl Write {
     }
 
     /// Returns whether this is a retry whose earlier attempt may be in the document without its id, because another
-    /// client built on it and brought it here. A merge would then apply it twice.
+    /// client built on it and brought it here. A merge would then apply it twice. A patch cannot wait as a sibling,
+    /// and must not be refused.
     fn may_be_among_awaited(&self, siblings: &Siblings) -> bool {
         self.is_retry()
+            && !self.is_patch()
             && !siblings
                 .awaited()
                 .within(&self.parent().map(|it| it.lineage.dots.clone()).unwrap_or_default())
