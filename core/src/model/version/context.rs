@@ -44,7 +44,7 @@ const SAW_DELETED: u8 = 16;
 /// This flag and the next are set only in keyspaces that merge at write, since protocol 8.
 const MERGES_AT_WRITE: u8 = 32;
 const REQUIRES: u8 = 64;
-/// The keyspace is atomic, since protocol 8.
+/// The keyspace is atomic, since protocol 8. The client libraries read this flag, so it must keep its place.
 const ATOMIC: u8 = 128;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.

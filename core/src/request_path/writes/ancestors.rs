@@ -80,10 +80,10 @@ impl Write {
         lineage.dots.join(&DotSet::single(issued.dot, previous));
         let request = mark.map(|mark| StoredRequest { dot: issued.dot, previous, mark });
         let defers_era = self.target.entry.settings.merge_at_write
-            && !(lineage.is_long() && self.is_sole_writer(ctx, membership, siblings, issued))
+            && !(lineage.is_long() && self.is_sole_writer(ctx, cluster_view, siblings, issued))
             && !mutant!(ctx, EraDuringPartition);
         let requests = lists_requests(cluster_view)
-            .then(|| Requests { defers_era, ..self.requests(ctx, membership, siblings, &read, request) });
+            .then(|| Requests { defers_era, ..self.requests(ctx, cluster_view, siblings, &read, request) });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
@@ -191,12 +191,12 @@ impl Write {
     fn requests(
         &self,
         ctx: &StepContext,
-        membership: &Membership,
+        cluster_view: &ClusterView,
         siblings: &Siblings,
         read: &Lineage,
         own: Option<StoredRequest>,
     ) -> Requests {
-        let (seen, settled_at) = (self.seen(), self.settled_at(ctx, membership));
+        let (seen, settled_at) = (self.seen(), self.settled_at(ctx, cluster_view.membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
         let mut lists = vec![Vec::from_iter(own)];
         for (_, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
@@ -209,7 +209,7 @@ impl Write {
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
         let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
         Requests {
-            unreceived: self.unreceived(ctx, membership, siblings, read),
+            unreceived: self.unreceived(ctx, cluster_view, siblings, read),
             ..Requests::join(&lists, limit)
         }
     }
@@ -218,12 +218,12 @@ impl Write {
     fn unreceived(
         &self,
         ctx: &StepContext,
-        membership: &Membership,
+        cluster_view: &ClusterView,
         siblings: &Siblings,
         read: &Lineage,
     ) -> DotSet {
         // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
-        let is_healed = self.is_connected(ctx, membership);
+        let is_healed = self.is_connected(ctx, cluster_view);
         let mut unreceived = read.dots.clone();
         // A version that was merged is not awaited either, even if this node's disk has since failed to store it.
         for state in [siblings].into_iter().chain(self.inputs.as_deref()) {
@@ -233,12 +233,13 @@ impl Write {
         unreceived
     }
 
-    /// Returns whether all primaries have been connected for long enough to have exchanged their writes.
-    fn is_connected(&self, ctx: &StepContext, membership: &Membership) -> bool {
+    /// Returns whether all nodes that may hold the key are reachable, and its primaries have been for long enough to
+    /// have exchanged their writes.
+    fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
+        let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
         let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
-        others.all(|node| {
-            membership.is_reachable(*node) && membership.heard_for_ms(*node) >= REPLICATION_MS_MAX
-        })
+        scope.iter().all(|node| cluster_view.is_reachable(*node))
+            && others.all(|node| cluster_view.membership.heard_for_ms(*node) >= REPLICATION_MS_MAX)
     }
 
     /// Returns whether this node is a document's only recent coordinator, so that no other write is likely to be
@@ -246,7 +247,7 @@ impl Write {
     fn is_sole_writer(
         &self,
         ctx: &StepContext,
-        membership: &Membership,
+        cluster_view: &ClusterView,
         siblings: &Siblings,
         issued: Issued,
     ) -> bool {
@@ -258,7 +259,7 @@ impl Write {
         !self.is_retry()
             && siblings.len() == 1
             && siblings.iter().all(is_own)
-            && self.is_connected(ctx, membership)
+            && self.is_connected(ctx, cluster_view)
     }
 
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not
