@@ -80,7 +80,7 @@ pub enum Exemption {
     AttemptNotReplaced,
     /// P4: a lattice delete has a context from before a retirement of actors.
     DeleteBeforeCheckpoint,
-    /// P4: a lattice write was sent twice, before the cluster was finalized for request marks.
+    /// P4: a write was sent twice, before the cluster was finalized for protocol 9.
     RetryBeforeFinalization,
     /// P4: a lattice key forgot a first attempt, because its actor stored too many later writes.
     MarkEvicted,

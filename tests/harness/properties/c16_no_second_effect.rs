@@ -64,6 +64,7 @@ fn check_not_abandoned(history: &History, seen: &DotSet, dot: Dot) -> Check {
         if issued_us < history.issued_us(retry.dot)
             && is_replaced(retry.dot)
             && !Exemption::AttemptNotReplaced.applies_if(!is_marked)
+            && !Exemption::RetryBeforeFinalization.applies_if(history.ops[op].is_before_finalization)
             && !history.is_excused(retry)
         {
             return violated(

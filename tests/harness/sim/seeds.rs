@@ -119,7 +119,9 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
     }
     if bug == Bug::Core(Mutant::RetryKeepsFirstAttempt) {
-        options.marks_retries = 1;
+        // A client must carry the context of its retry to the node that has only the first attempt.
+        options.tune_for_isolations(&mut SeededRng::new(options.seed).fork(9));
+        (options.keyspaces, options.ancestors, options.keys, options.clients) = (1, 0, 1, 3);
     }
     let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGcMarker];
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
