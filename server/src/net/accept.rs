@@ -416,7 +416,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
             Ok(false) => {}
             Ok(true) => this.probation = None,
             Err(why) => {
-                this.slot.closing.cancel();
+                // A caller that speaks TLS learns from a plain answer that this node does not.
+                if !matches!(why, Refused::SpeaksTls) {
+                    this.slot.closing.cancel();
+                }
                 return Poll::Ready(Err(probation.gate.refuse(&this.caller, &why)));
             }
         }
