@@ -15,9 +15,11 @@ use crate::{
     context::Context,
     entry::{Entry, Expiry, Written},
     error::Error,
+    health::Wait,
     keyspace::Keyspace,
     limits::check_key,
     link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, traced, until_of},
+    missing,
     retry::{self, WriteAttempts},
     uncertain::{PendingWrite, WriteRequest},
 };
@@ -263,6 +265,12 @@ impl Keyspace {
                 Err(error) if retry::is_retryable(&error) || is_reply_too_large(&error) => {
                     again.push((index, request, error));
                 }
+                Ok(outcome) if missing::is_doubtful(&outcome) => {
+                    let key = key_of(Some(&request));
+                    let checked =
+                        Box::pin(self.client().ask_primary((self.name(), &key), &request, deadline)).await;
+                    outcomes[index] = Some(Ok(checked.unwrap_or(outcome)));
+                }
                 outcome => outcomes[index] = Some(outcome),
             }
         }
@@ -285,7 +293,9 @@ impl Keyspace {
         let limit = self.timeout().min(self.client().shared.settings.attempt_timeout);
         let attempt = |link: Arc<Link>, limit| {
             let part = items.iter().map(|(_, request)| with_timeout(request.clone(), limit)).collect();
-            send_part(link, part, limit, self.client().traceparent())
+            // A batch may need long to be stored, so it stays at its node.
+            let wait = Wait { is_long_poll: false, may_leave: false };
+            link.monitor(Some(wait), move |link| send_part(link, part, limit, self.client().traceparent()))
         };
         let outcomes = match self.client().attempt(&node, limit, &attempt).await {
             Ok(outcomes) if outcomes.len() == items.len() => outcomes,
@@ -333,7 +343,7 @@ async fn send_part(
 ) -> Result<Vec<Result<Outcome, Error>>, Error> {
     let deadline = Instant::now() + limit;
     if part.iter_mut().any(|request| until_of(request).is_some()) {
-        let node_deadline = link.write_deadline(deadline).await?;
+        let node_deadline = link.write_deadline(deadline, false).await?;
         part.iter_mut().filter_map(until_of).for_each(|until| *until = Some(node_deadline));
     }
     let (mut gets, mut writes) = (Vec::new(), Vec::new());

@@ -47,9 +47,11 @@ impl Builder {
         self
     }
 
-    /// Sets the timeout for one attempt, after which the client tries the next node. Default: 3 s.
+    /// Sets the timeout for one attempt, after which the client tries the next node. By default it is 3 s,
+    /// and an attempt ends sooner if its node hangs.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Builder {
         self.settings.attempt_timeout = timeout;
+        self.settings.is_attempt_timeout_explicit = true;
         self
     }
 

@@ -1,13 +1,15 @@
 //! The [`Client`] and its request loop.
 //!
 //! The loop makes attempts until a request succeeds, fails permanently or reaches its deadline. It only
-//! carries out the decisions of `routing`, `retry` and `hedge`. The requests themselves are built in
+//! carries out the decisions of `routing`, `retry`, `hedge` and `health`. The requests themselves are built in
 //! `keyspace`, `batch` and `scan`.
 
 use crate::{
     error::Error,
+    health::Wait,
     limiter::Ticket,
     link::Link,
+    missing,
     retry::{self, RetryState, Step, WriteAttempts},
     routing::{Target, Topology},
     shared::Shared,
@@ -253,7 +255,10 @@ impl Client {
                 outcome
             }
         });
-        let outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
+        let mut outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
+        if missing::is_doubtful(&outcome) {
+            outcome = Box::pin(self.ask_primary(target, request, began + timeout)).await.unwrap_or(outcome);
+        }
         Ok((outcome, attempts.load(Ordering::Relaxed)))
     }
 
@@ -338,6 +343,10 @@ impl Client {
         let mut unreached = None;
         // The next attempt may take all the remaining time.
         let mut is_slow = false;
+        // The duration of an administrative call says nothing about its node.
+        let usual_attempt = self.shared.settings.attempt_timeout;
+        let is_monitored =
+            candidates.len() > 1 && repeat != RetryMode::IfNoEffect && times.attempt <= usual_attempt;
         loop {
             let alone = in_flight.is_empty();
             let (candidate, began, outcome) = tokio::select! {
@@ -350,10 +359,17 @@ impl Client {
                     attempts += 1;
                     // A hedged attempt is dropped whenever the first one wins, which says nothing about its node.
                     let link = if alone { self.shared.link(&candidates[candidate]).ok() } else { None };
+                    // A write that turns out to be slow is repeated, so it must have time for two attempts.
+                    let may_leave = limit <= times.attempt
+                        && attempts < policy.attempts_max
+                        && (repeat == RetryMode::Read || remaining / 2 >= usual_attempt)
+                        && self.shared.may_leave(&candidates[candidate], candidates);
+                    let wait = is_monitored.then_some(Wait { is_long_poll: false, may_leave });
                     let attempt = &attempt;
+                    let attempt = move |link: Arc<Link>, limit| link.monitor(wait, move |link| attempt(link, limit));
                     in_flight.push(Box::pin(async move {
                         let unanswered = Unanswered { link, began };
-                        let outcome = self.attempt(&candidates[candidate], limit, attempt).await;
+                        let outcome = self.attempt(&candidates[candidate], limit, &attempt).await;
                         unanswered.dismiss();
                         (candidate, began, outcome)
                     }));

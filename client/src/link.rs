@@ -7,6 +7,7 @@
 use crate::{
     error::Error,
     grpc_only::GrpcOnly,
+    health::{self, Health},
     node_time::NodeTime,
     pipeline::Pipeline,
     settings::Settings,
@@ -80,6 +81,7 @@ pub(crate) struct Link {
     /// `None` if pipelining is switched off.
     pipeline: Option<Pipeline>,
     failed: Mutex<Option<Instant>>,
+    pub(crate) health: Health,
     /// Whether a node has ever responded at this address.
     answered: AtomicBool,
     connect_timeout: Duration,
@@ -143,6 +145,7 @@ impl Link {
             connect: connect.clone(),
             pipeline,
             failed: Mutex::new(None),
+            health: Health::default(),
             answered: AtomicBool::new(false),
             connect_timeout,
             time: tokio::sync::Mutex::default(),
@@ -223,10 +226,13 @@ impl Link {
         };
         let mut was_late = false;
         while let Some(until) = until_of(&mut request) {
-            *until = Some(self.write_deadline(deadline).await?);
+            *until = Some(self.write_deadline(deadline, !was_late).await?);
             match (self.send(request.clone(), traceparent).await, &mut request) {
-                // The node has restarted since it reported its clock, or that report was badly delayed.
-                (Err(Error::Late), _) if !was_late && self.forget_time().await => was_late = true,
+                // The node has restarted since it reported its clock, or needs longer to store the write.
+                (Err(Error::Late), _) if !was_late => {
+                    was_late = true;
+                    self.forget_time().await;
+                }
                 (Err(Error::BaseNeeded), Request::Put(put)) if base.is_some() => put.base = base.take(),
                 (outcome, _) => return outcome,
             }
@@ -245,25 +251,39 @@ impl Link {
         let mut base = patch.base.take();
         let mut was_late = false;
         loop {
-            patch.until = Some(self.write_deadline(deadline).await?);
+            patch.until = Some(self.write_deadline(deadline, !was_late).await?);
             let reply = self.kv().patch(traced(patch.clone(), traceparent)).await;
             match reply.map_err(|status| self.error(&status)) {
-                Err(Error::Late) if !was_late && self.forget_time().await => was_late = true,
+                Err(Error::Late) if !was_late => {
+                    was_late = true;
+                    self.forget_time().await;
+                }
                 Err(Error::BaseNeeded) if base.is_some() => patch.base = base.take(),
                 reply => return Ok(reply?.into_inner()),
             }
         }
     }
 
-    /// Like [`Link::node_deadline`], but fails before the attempt times out, which would make an unsent write uncertain.
-    pub(crate) async fn write_deadline(&self, deadline: Instant) -> Result<v1::Moment, Error> {
-        let converted = tokio::time::timeout_at(deadline, self.node_deadline(deadline)).await;
-        converted.unwrap_or_else(|_| Err(self.not_sent(&Status::unavailable("no response in time"))))
+    /// Converts `deadline` to the node's clock, erring on the early side. If the write `may_fail_over`, it also gets
+    /// an earlier deadline for being stored.
+    pub(crate) async fn write_deadline(
+        &self,
+        deadline: Instant,
+        may_fail_over: bool,
+    ) -> Result<v1::Moment, Error> {
+        // This fails before the attempt times out, which would make an unsent write uncertain.
+        let time = tokio::time::timeout_at(deadline, self.time()).await;
+        let time =
+            time.unwrap_or_else(|_| Err(self.not_sent(&Status::unavailable("no response in time"))))?;
+        let mut until = time.uptime_at(deadline);
+        if let Some(store_by) = health::store_by(may_fail_over && time.heeds_store_by && !time.is_stale()) {
+            until.store_by_ms = time.uptime_at(store_by).running_ms;
+        }
+        Ok(until)
     }
 
-    /// Converts `deadline` to the node's clock, erring on the early side. Fetches the node's clock if
-    /// necessary.
-    pub(crate) async fn node_deadline(&self, deadline: Instant) -> Result<v1::Moment, Error> {
+    /// Returns the node's clock, and fetches it if necessary.
+    pub(crate) async fn time(&self) -> Result<NodeTime, Error> {
         let mut time = self.time.lock().await;
         let known = match *time {
             Some(known) if !known.is_stale() => known,
@@ -273,12 +293,12 @@ impl Link {
                 (Err(error), _) => return Err(error),
             },
         };
-        Ok(known.uptime_at(deadline))
+        Ok(known)
     }
 
-    /// Discards the cached clock so that it is fetched again. Returns whether one was cached.
-    pub(crate) async fn forget_time(&self) -> bool {
-        self.time.lock().await.take().is_some()
+    /// Discards the cached clock so that it is fetched again.
+    async fn forget_time(&self) {
+        *self.time.lock().await = None;
     }
 
     async fn fetch_time(&self) -> Result<NodeTime, Error> {
@@ -292,8 +312,9 @@ impl Link {
             tokio::time::timeout(self.connect_timeout, asked).await.unwrap_or_else(silent)
         };
         let reply = reply.map_err(|status| self.not_sent(&status))?;
-        let uptime = reply.into_inner().moment;
-        uptime.map(NodeTime::new).ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
+        let v1::NowReply { moment, heeds_store_by, .. } = reply.into_inner();
+        let moment = moment.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))?;
+        Ok(NodeTime::new(moment, heeds_store_by))
     }
 
     /// Like [`Link::error`], for the `Now` call that precedes a write. Every node can serve that call, so a

@@ -22,12 +22,13 @@ pub(crate) struct NodeTime {
     reading: v1::Moment,
     /// When the reading arrived, on the client's clock.
     at: Instant,
+    pub(crate) heeds_store_by: bool,
 }
 
 impl NodeTime {
     /// Records a reading that has just arrived.
-    pub(crate) fn new(on_progress: v1::Moment) -> NodeTime {
-        NodeTime { reading: on_progress, at: Instant::now() }
+    pub(crate) fn new(reading: v1::Moment, heeds_store_by: bool) -> NodeTime {
+        NodeTime { reading, at: Instant::now(), heeds_store_by }
     }
 
     /// Converts a local instant to the node's clock, erring on the early side.

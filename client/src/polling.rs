@@ -1,11 +1,12 @@
 //! Long polls, for watches and the change feed.
 //!
 //! A [`Poller`] finds a node with a poll that returns at once, and which is retried like any read. It then makes
-//! long polls at that node until one fails. HTTP/2 keepalives fail the poll of a node that has stopped responding.
+//! long polls at that node until one fails. A poll also fails if `health` finds that its node hangs.
 
 use crate::{
     client::{RetryMode, Timeouts, server_timeout, timeout_ms},
     error::Error,
+    health::Wait,
     keyspace::Keyspace,
     link::Link,
     retry,
@@ -66,7 +67,11 @@ impl Poller {
         let attempt = client.shared.settings.attempt_timeout;
         if let Source::Node(node) = &self.source {
             let limit = Duration::from_millis(WAIT_MS.into()).saturating_add(attempt);
-            let poll = |link, _| ask(link, server_timeout(attempt), WAIT_MS);
+            let candidates = client.shared.candidates(None);
+            let wait = (candidates.len() > 1)
+                .then(|| Wait { is_long_poll: true, may_leave: client.shared.may_leave(node, &candidates) });
+            let poll =
+                |link: Arc<Link>, _| link.monitor(wait, |link| ask(link, server_timeout(attempt), WAIT_MS));
             if let Ok((_, reply)) = client.attempt(node, limit, &poll).await {
                 return Ok(reply);
             }

@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::{task::AbortHandle, time::Instant};
+use tokio::task::AbortHandle;
 
 /// The delay between probes of members that have not responded.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,10 +38,20 @@ impl Shared {
         topology.candidates(None, self.seeds.read().all(), |address| self.reach(address))
     }
 
+    pub(crate) fn is_hung(&self, address: &str) -> bool {
+        self.links.lock().get(address).is_some_and(Link::is_hung)
+    }
+
+    /// Returns whether an attempt at `address` should end early if that node hangs.
+    pub(crate) fn may_leave(&self, address: &str, candidates: &[Arc<str>]) -> bool {
+        !self.settings.is_attempt_timeout_explicit
+            && candidates.iter().any(|other| **other != *address && !self.is_hung(other))
+    }
+
     fn reach(&self, address: &str) -> Reach {
         let link = self.links.lock().get(address).cloned();
         match link {
-            Some(link) if link.failing() => Reach::Failing,
+            Some(link) if link.is_hung() || link.failing() => Reach::Failing,
             Some(link) if link.has_answered() => Reach::Responsive,
             _ if self.is_probing() => Reach::Failing,
             _ => Reach::Untried,
@@ -127,7 +137,7 @@ async fn probe_members(shared: Weak<Shared>, mut warned: bool) {
             return;
         }
         join_all(unheard.iter().map(|link| async move {
-            let result = tokio::time::timeout(limit, link.node_deadline(Instant::now())).await;
+            let result = tokio::time::timeout(limit, link.time()).await;
             link.record_result(!matches!(result, Ok(Ok(_))));
         }))
         .await;

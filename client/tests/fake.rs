@@ -124,7 +124,7 @@ impl Node {
     /// Simulates a restart by changing the boot id.
     pub(crate) fn restart(&self) {
         let boot_id = self.now().session + 1;
-        *self.inner.now.lock() = v1::Moment { session: boot_id, running_ms: 0 };
+        *self.inner.now.lock() = v1::Moment { session: boot_id, ..Default::default() };
     }
 
     pub(crate) fn now(&self) -> v1::Moment {
@@ -271,7 +271,7 @@ impl kv_server::Kv for Node {
 
     async fn now(&self, _: Request<v1::NowRequest>) -> Result<Response<v1::NowReply>, Status> {
         self.inner.now_calls.fetch_add(1, Ordering::Relaxed);
-        Ok(Response::new(v1::NowReply { moment: Some(*self.inner.now.lock()) }))
+        Ok(Response::new(v1::NowReply { moment: Some(*self.inner.now.lock()), ..Default::default() }))
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetReply>, Status> {

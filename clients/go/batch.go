@@ -46,7 +46,7 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 	})
 	results := make([]Result[*Entry], len(keys))
 	for i, g := range gets {
-		results[i].Value, results[i].Err = g.finish(items[i].err)
+		results[i].Value, results[i].Err = g.finish(ctx, items[i].err)
 	}
 	return results
 }
@@ -104,7 +104,8 @@ func (b *Batch) Send(ctx context.Context) []Result[*Written] {
 		items[i] = &batchItem{index: i, key: w.key, size: proto.Size(w.message), send: w.send, err: w.invalid}
 	}
 	b.keyspace.client.runBatch(ctx, writing, items, func(a attempt, part []*batchItem) *Error {
-		until, err := a.until()
+		// A batch may need long to be stored, so it stays at its node.
+		until, err := a.until(false)
 		if err != nil {
 			return err
 		}

@@ -113,6 +113,7 @@ func (c *Client) addLink(address string) *Error {
 	if err != nil {
 		return wrap(ErrInvalidArgument, err)
 	}
+	link.health.kv, link.health.headers = link.kv, c.headers
 	link.pipeline = newPipeline(link.kv, &c.settings)
 	c.links = append(c.links, link)
 	return nil

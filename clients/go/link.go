@@ -25,6 +25,7 @@ type link struct {
 	kv         pb.KvClient
 	polls      *pollConns
 	pipeline   *pipeline // nil if requests are not pipelined
+	health     health
 	failedAt   atomic.Pointer[time.Time]
 	location   atomic.Int32 // locationUnknown, locationLocal or locationRemote
 	confirming atomic.Bool  // whether the node is being asked for its datacenter in the background
@@ -34,8 +35,9 @@ type link struct {
 
 // clockReading is a reading of a node's monotonic clock, and the local time at which it arrived.
 type clockReading struct {
-	moment  *pb.Moment
-	arrived time.Time
+	moment       *pb.Moment
+	arrived      time.Time
+	heedsStoreBy bool
 }
 
 func newLink(address string, dial func() (*grpc.ClientConn, error)) (*link, error) {
@@ -49,7 +51,7 @@ func newLink(address string, dial func() (*grpc.ClientConn, error)) (*link, erro
 
 func (l *link) isFailing() bool {
 	at := l.failedAt.Load()
-	return at != nil && time.Since(*at) < failingFor
+	return l.health.isHung() || at != nil && time.Since(*at) < failingFor
 }
 
 // record notes the result of an attempt.
@@ -64,7 +66,8 @@ func (l *link) record(err *Error) {
 
 // until returns the attempt's deadline on the node's clock, erring on the early side. The node refuses a
 // write that arrives later, so an attempt that was abandoned cannot be applied after its retry.
-func (a attempt) until() (*pb.Moment, *Error) {
+// If the write may fail over, it also gets an earlier deadline for being stored.
+func (a attempt) until(mayFailOver bool) (*pb.Moment, *Error) {
 	reading := a.node.clock.Load()
 	if !reading.isFresh() {
 		var err *Error
@@ -72,8 +75,15 @@ func (a attempt) until() (*pb.Moment, *Error) {
 			return nil, err
 		}
 	}
-	ahead := uint64(max(a.replyBy.Sub(reading.arrived).Milliseconds(), 0))
-	return &pb.Moment{Session: reading.moment.GetSession(), RunningMs: reading.moment.GetRunningMs() + ahead}, nil
+	until := &pb.Moment{Session: reading.moment.GetSession(), RunningMs: reading.uptimeAt(a.replyBy)}
+	if storeBy, ok := a.monitor.storeBy(mayFailOver && reading.heedsStoreBy); ok {
+		until.StoreByMs = reading.uptimeAt(storeBy)
+	}
+	return until, nil
+}
+
+func (r *clockReading) uptimeAt(at time.Time) uint64 {
+	return r.moment.GetRunningMs() + uint64(max(at.Sub(r.arrived).Milliseconds(), 0))
 }
 
 func (r *clockReading) isFresh() bool { return r != nil && time.Since(r.arrived) < clockFreshFor }
@@ -104,7 +114,7 @@ func (a attempt) readClock() (*clockReading, *Error) {
 		}
 		return nil, err
 	}
-	reading := &clockReading{reply.GetMoment(), time.Now()}
+	reading := &clockReading{reply.GetMoment(), time.Now(), reply.GetHeedsStoreBy()}
 	a.node.clock.Store(reading)
 	return reading, nil
 }

@@ -24,16 +24,17 @@ const (
 )
 
 type settings struct {
-	timeout, attemptTimeout time.Duration
-	isTimeoutExplicit       bool
-	maxAttempts             int
-	maxInFlight             int
-	datacenter              string
-	headers                 []string
-	dial                    []grpc.DialOption
-	hasDialOptions          bool
-	pipelined               *bool
-	ignoresTopology         bool
+	timeout, attemptTimeout  time.Duration
+	isTimeoutExplicit        bool
+	isAttemptTimeoutExplicit bool
+	maxAttempts              int
+	maxInFlight              int
+	datacenter               string
+	headers                  []string
+	dial                     []grpc.DialOption
+	hasDialOptions           bool
+	pipelined                *bool
+	ignoresTopology          bool
 }
 
 // Option configures [Connect].
@@ -47,9 +48,13 @@ func Timeout(timeout time.Duration) Option {
 	}
 }
 
-// AttemptTimeout limits one attempt, after which the client tries the next node. The default is 3 s.
+// AttemptTimeout limits one attempt, after which the client tries the next node. By default it is 3 s, and an
+// attempt ends sooner if its node hangs.
 func AttemptTimeout(timeout time.Duration) Option {
-	return func(s *settings) error { return setPositive(&s.attemptTimeout, timeout, "the attempt timeout") }
+	return func(s *settings) error {
+		s.isAttemptTimeoutExplicit = true
+		return setPositive(&s.attemptTimeout, timeout, "the attempt timeout")
+	}
 }
 
 // MaxAttempts limits the attempts of a request; 1 disables retries. The default is 10.

@@ -13,8 +13,7 @@ import (
 const pollWait = time.Minute
 
 // poller sends the polls of one watch or feed. It finds a node with a poll that returns at once, and which is
-// retried like any read. It then makes long polls at that node until one fails. HTTP/2 keepalives fail the poll of
-// a node that has stopped responding.
+// retried like any read. It then makes long polls at that node until one fails. A poll also fails if its node hangs.
 type poller struct {
 	keyspace *Keyspace
 	place    string // the key that selects the first node to try
@@ -36,7 +35,7 @@ func (p *poller) poll(ctx context.Context, send func(a attempt, kv pb.KvClient, 
 	}
 	if p.node != nil {
 		limit := wait + c.attemptTimeout
-		long := &request{client: c, deadline: time.Now().Add(limit), attemptTimeout: limit, nodes: []*link{p.node}}
+		long := &request{client: c, deadline: time.Now().Add(limit), attemptTimeout: limit, nodes: []*link{p.node}, isLongPoll: true}
 		// The deadline of ctx only cancels the poll. If the node knew it, it would end ever shorter polls before it.
 		pollCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()

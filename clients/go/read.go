@@ -27,7 +27,9 @@ func (k *Keyspace) get(ctx context.Context, key string, want pb.Want) (*Entry, e
 		return nil, err
 	}
 	g := k.newGet(key, want)
-	return g.finish(k.run(ctx, reading, key, 0, writeEffect{}, g.send))
+	ctx, cancel := k.client.withExplicitTimeout(ctx)
+	defer cancel()
+	return g.finish(ctx, k.run(ctx, reading, key, 0, writeEffect{}, g.send))
 }
 
 // get is one get, alone or in a batch.
@@ -103,7 +105,14 @@ func (g *get) stream(a attempt) *Error {
 }
 
 // finish returns the result of a get whose attempts ended with err.
-func (g *get) finish(err *Error) (*Entry, error) {
+func (g *get) finish(ctx context.Context, err *Error) (*Entry, error) {
+	if err == nil {
+		g.reply = checkMissing(ctx, g.keyspace, g.key, g.reply, func(a attempt) (*pb.GetReply, *Error) {
+			g.message.Read = onePrimary
+			err := g.send(a)
+			return g.reply, err
+		})
+	}
 	if err != nil && g.unmerged != nil && !errors.Is(err, context.Canceled) {
 		g.reply, err = g.unmerged, nil
 	}
@@ -124,6 +133,8 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 		return nil, err
 	}
 	message := &pb.QueryRequest{Keyspace: k.name, Key: []byte(key), Path: path, Read: k.quorum(k.read), AtLeast: k.session.known(key)}
+	ctx, cancel := k.client.withExplicitTimeout(ctx)
+	defer cancel()
 	var reply *pb.QueryReply
 	err := k.run(ctx, reading, key, 0, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
@@ -131,6 +142,10 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 		return err
 	})
 	if err == nil {
+		reply = checkMissing(ctx, k, key, reply, func(a attempt) (*pb.QueryReply, *Error) {
+			message.Read, message.TimeoutMs = onePrimary, a.timeoutMs()
+			return unary(a, a.node.kv.Query, message)
+		})
 		err = k.session.recordRead(key, reply.GetContext(), message.GetAtLeast(), reply.GetHeedsAtLeast())
 	}
 	if err == nil && reply.GetState() != pb.State_STATE_FOUND {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -32,6 +33,7 @@ type request struct {
 	attempts       int
 	effect         writeEffect
 	isUrgent       bool // only the deadline limits the number of attempts
+	isLongPoll     bool
 	isSlow         bool // the next attempt may take all the remaining time
 }
 
@@ -45,6 +47,8 @@ type attempt struct {
 	metadata metadata.MD
 	// isUncertain tells whether an earlier attempt of this write may have been applied.
 	isUncertain bool
+	// monitor is nil if the node is not probed.
+	monitor *monitor
 }
 
 func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request {
@@ -91,10 +95,20 @@ func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 	defer cancel()
 	attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, r.client.headers...)
 	headers, _ := metadata.FromOutgoingContext(ctx)
-	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond)), headers, r.effect.unknown != nil}
+	a := attempt{attemptCtx, node, now.Add(limit - min(limit/10, 250*time.Millisecond)), headers, r.effect.unknown != nil, nil}
+	isMonitored := len(r.client.links) > 1 && r.mode != changing
+	if isMonitored {
+		a.monitor = node.health.monitor(attemptCtx, cancel, r.isLongPoll, r.mayLeave(now))
+	}
 	err := r.client.confirm(a)
 	if err == nil {
 		err = send(a)
+	}
+	if a.monitor.stop() && err != nil && err.Code == ErrUnavailable {
+		err.Message = "the node or its disk has stopped responding"
+	}
+	if err == nil && isMonitored && !r.isLongPoll {
+		node.health.recordReply(now)
 	}
 	if err != nil {
 		err.Node = node.address
@@ -104,6 +118,22 @@ func (r *request) try(ctx context.Context, send func(attempt) *Error) *Error {
 		node.record(err)
 	}
 	return err
+}
+
+// mayLeave reports whether the current attempt should end early if its node hangs.
+func (r *request) mayLeave(now time.Time) bool {
+	c := r.client
+	// The first node that answers decides the datacenter, so Connect waits for a slow one.
+	if !c.located || c.isAttemptTimeoutExplicit || r.isSlow || r.attempts >= c.maxAttempts {
+		return false
+	}
+	// A write that turns out to be slow is repeated, so it must have time for two attempts.
+	if r.mode == writing && r.deadline.Sub(now) < 2*c.attemptTimeout {
+		return false
+	}
+	return slices.ContainsFunc(c.links, func(other *link) bool {
+		return other != r.nodes[r.node] && other.location.Load() != locationRemote && !other.health.isHung()
+	})
 }
 
 // retry continues a request whose latest attempt ended with err.

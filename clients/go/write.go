@@ -176,17 +176,17 @@ func (w *write) baseOnDemand() *[]byte {
 }
 
 func (w *write) sendInTime(a attempt) *Error {
-	err := w.sendOnce(a)
+	err := w.sendOnce(a, true)
 	if err != nil && err.Code == ErrLate {
-		// The node has restarted since it reported its clock, or that report was badly delayed.
+		// The node has restarted since it reported its clock, or needs longer to store the write.
 		a.node.clock.Store(nil)
-		return w.sendOnce(a)
+		return w.sendOnce(a, false)
 	}
 	return err
 }
 
-func (w *write) sendOnce(a attempt) *Error {
-	until, err := a.until()
+func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
+	until, err := a.until(mayFailOver)
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ async fn a_write_counts_until_the_moment_that_it_names_in_this_boot_of_its_node(
     let (first, second) = (now().await, now().await);
     assert_eq!(first.session, second.session);
     assert!(first.running_ms <= second.running_ms);
-    let other_boot = Moment { session: first.session ^ 1, running_ms: u64::MAX };
+    let other_boot = Moment { session: first.session ^ 1, running_ms: u64::MAX, store_by_ms: 0 };
     let over = Moment { running_ms: 0, ..first };
     while now().await.running_ms == 0 {}
     for until in [over, other_boot] {

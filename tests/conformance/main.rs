@@ -35,12 +35,15 @@ mod data;
 mod datacenters;
 mod driver;
 mod examples;
+mod failover;
 mod faults;
 mod feed;
+mod hangs;
 mod merges;
 mod operations;
 mod partitions;
 mod pipelines;
+mod proxies;
 mod queues;
 mod retries;
 mod routes;
@@ -94,6 +97,10 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         retries::an_unsent_write_is_not_uncertain,
         retries::a_change_is_repeated_only_without_effect,
         retries::a_forgotten_write_ends_at_once,
+        failover::a_hung_node_is_left_after_store_by,
+        failover::a_slow_write_gets_the_whole_attempt,
+        failover::explicit_limits_hold,
+        failover::a_primary_confirms_a_missing_key,
         operations::marks_follow_an_unknown_effect,
         operations::a_chosen_id_may_be_a_retry,
         operations::earlier_dots_are_named,

@@ -33,16 +33,20 @@ impl Route<'_> {
 
     /// Returns a key that has exactly one primary on the small side, which is fewer than R.
     fn key(&self, keyspace: &str) -> Result<Key> {
+        self.key_with(keyspace, 1)
+    }
+
+    fn key_with(&self, keyspace: &str, on_small_side: usize) -> Result<Key> {
         let topology = self.observer.topology();
         for number in 0..1_000 {
             let key = format!("{} {number}", self.driver.client);
             let mut primaries = topology.primaries(keyspace, key.as_bytes());
             primaries.retain(|member| self.nodes[..2].contains(&member.address.to_string()));
-            if primaries.len() == 1 {
+            if primaries.len() == on_small_side {
                 return Ok(Key::new(keyspace, key));
             }
         }
-        anyhow::bail!("no key of {keyspace} has one primary on the small side")
+        anyhow::bail!("no key of {keyspace} has {on_small_side} primaries on the small side")
     }
 
     /// A client's second connection reaches another node than its first, and that has another clock.
@@ -55,6 +59,7 @@ impl Route<'_> {
             same!(self.driver.ok(increments).await?["errors"], json!({}));
             let document = self.key(Policy::MergeAtRead.keyspace())?.with(json!({"write": "all"}));
             self.driver.ok(document.put("{}", "blind")).await?;
+            self.driver.ok(self.key_with("sets", 0)?.apply(r#"{"add":"jam"}"#)).await?;
         }
         Ok(())
     }
@@ -95,6 +100,19 @@ impl Route<'_> {
                 self.driver.ok(edit).await?;
             }
         }
+        Ok(())
+    }
+
+    /// The small side has only fallback replicas of this key, but a client that knows both sides finds it.
+    async fn read_across(&self, cluster: &LocalCluster) -> Result<()> {
+        let (mut driver, members) =
+            (self.driver.another()?, self.key_with("sets", 0)?.op("set_members", json!({})));
+        let connect =
+            |nodes: &[String]| with(connect(cluster), json!({"addresses": nodes, "follow_topology": false}));
+        driver.ok(connect(&self.nodes[..1])).await?;
+        same!(eventually(async || driver.ok(members.clone()).await).await?["members"], json!([]));
+        driver.ok(connect(&self.nodes[..3])).await?;
+        same!(driver.ok(members).await?["members"], json!(["jam"]));
         Ok(())
     }
 
@@ -154,6 +172,8 @@ async fn run(cluster: &mut LocalCluster) -> Result<()> {
         .await?;
     cluster.console(CUT).await?;
     try_join_all(routes.iter_mut().map(async |it| it.during().await.context(it.driver.client))).await?;
+    let libraries = routes.iter().filter(|it| it.is_library());
+    try_join_all(libraries.map(async |it| it.read_across(cluster).await.context(it.driver.client))).await?;
     cluster.console("heal").await?;
     await_health(cluster).await?;
     try_join_all(routes.iter_mut().map(async |it| it.after().await.context(it.driver.client))).await?;

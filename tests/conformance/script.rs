@@ -43,6 +43,13 @@ pub(crate) enum Streams {
     Buffered,
 }
 
+/// How a node that hangs answers `Now`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Hang {
+    Paused,
+    StalledDisk,
+}
+
 /// The answer to one request, or to one item of a batch.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
@@ -53,6 +60,8 @@ pub(crate) enum Answer {
     /// A status without details, which ends a pipeline.
     Status(Code),
     Silence,
+    /// Silence, after which the node hangs until the next answers are set.
+    Hang(Hang),
     /// A healthy answer that waits for a notification.
     After(Arc<Notify>),
     Get(v1::GetReply),
@@ -126,6 +135,9 @@ pub(crate) struct State {
     pub(crate) restarts: u64,
     pub(crate) now_calls: usize,
     pub(crate) now_fails: bool,
+    /// When each node first answered `Now` since the answers were set.
+    pub(crate) clock_read_at: [Option<Instant>; 3],
+    hangs: [Option<Hang>; 3],
     pub(crate) topology_calls: usize,
     /// The node that answers no request on data.
     pub(crate) silent: Option<usize>,
@@ -200,6 +212,7 @@ impl Script {
     pub(crate) fn answer(&self, answers: impl IntoIterator<Item = Answer>) {
         let mut state = self.state();
         (state.answers, state.seen) = (answers.into_iter().collect(), Vec::new());
+        (state.clock_read_at, state.hangs) = Default::default();
     }
 
     pub(crate) fn seen(&self) -> Vec<Seen> {
@@ -278,7 +291,12 @@ impl Node {
             return Answer::Silence;
         }
         state.seen.push(seen);
-        state.answers.pop_front().unwrap_or(Answer::Healthy)
+        let answer = state.answers.pop_front().unwrap_or(Answer::Healthy);
+        if let Answer::Hang(hang) = answer {
+            state.hangs[self.index] = Some(hang);
+            return Answer::Silence;
+        }
+        answer
     }
 
     async fn call<T>(&self, request: Request<T>, asked: fn(T) -> Option<Asked>) -> Result<Answer, Status> {
@@ -361,13 +379,23 @@ impl kv_server::Kv for Node {
     type PipelineStream = Replies<v1::PipelineReply>;
 
     async fn now(&self, _: Request<v1::NowRequest>) -> Reply<v1::NowReply> {
+        let hang = self.state.lock().unwrap().hangs[self.index];
+        if hang == Some(Hang::Paused) {
+            return std::future::pending().await;
+        }
         let mut state = self.state.lock().unwrap();
         state.now_calls += 1;
+        state.clock_read_at[self.index].get_or_insert_with(Instant::now);
         if state.now_fails {
             return Err(Status::unavailable("scripted"));
         }
-        let moment = v1::Moment { session: state.boot_id(self.index), running_ms: RUNNING_MS };
-        Ok(Response::new(v1::NowReply { moment: Some(moment) }))
+        let moment =
+            v1::Moment { session: state.boot_id(self.index), running_ms: RUNNING_MS, store_by_ms: 0 };
+        Ok(Response::new(v1::NowReply {
+            moment: Some(moment),
+            heeds_store_by: true,
+            disk_stalled: hang.is_some(),
+        }))
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Reply<v1::GetReply> {

@@ -269,11 +269,14 @@ pub(crate) async fn a_session_drops_invalid_contexts(driver: &mut Driver, script
 pub(crate) async fn requests_share_lookups(driver: &mut Driver, script: &Script) -> Result<()> {
     // A client may ask each node, and a thread may just miss the end of another's lookup.
     const LOOKUPS_MAX: usize = 6;
+    let began = Instant::now();
     script.connect(driver, json!({})).await?;
     let increments = Key::new("hits", "home").op("increments", json!({"count": 50, "concurrency": 50}));
     same!(driver.ok(increments).await?["acknowledged"], 50);
     let state = script.state();
-    ensure!(state.now_calls <= LOOKUPS_MAX, "{} calls of Now", state.now_calls);
+    // While a reply is due, a client also probes its node five times a second.
+    let probes = began.elapsed().as_millis() as usize / 200;
+    ensure!(state.now_calls <= LOOKUPS_MAX + probes, "{} calls of Now", state.now_calls);
     ensure!(state.topology_calls <= LOOKUPS_MAX, "{} calls of Topology", state.topology_calls);
     Ok(())
 }

@@ -37,7 +37,7 @@ export type BatchWriteWithId = BatchWrite & Pick<PutOptions, "requestId">;
 interface Batch<Request, Reply, Value> {
   sizeOf(request: Request): number;
   send(link: Link, part: Request[], attempt: Attempt): Promise<{ reply?: Reply; problem?: wire.Problem }[]>;
-  accept(request: Request, reply: Reply): Value;
+  accept(request: Request, reply: Reply, limits: Attempt): Value | Promise<Value>;
   retry(request: Request, failed: FailedAttempt, limits: Attempt, sentAt: number): Promise<Value>;
 }
 
@@ -50,7 +50,7 @@ export function batchGet(store: Store, keys: readonly Key[], options: GetOptions
       const items = part.map((get) => ({ ...get, timeoutMs }));
       return (await link.call(wire.KvService.batchGet, { items }, attempt)).items;
     },
-    accept: (get, reply) => store.entry(get, reply),
+    accept: async (get, reply, limits) => store.entry(get, await store.checkMissing(get, reply, limits)),
     retry: (get, failed, limits) => store.get(get, limits, isReplyTooLarge(failed.error) ? undefined : failed),
   });
 }
@@ -121,7 +121,9 @@ async function run<Request, Reply, Value>(
     const sentAt = performance.now();
     const attempt = cluster.attempt(limits);
     const messages = part.map(({ request }) => request);
-    const sent = await settled(cluster.ifLocal(link, attempt, () => batch.send(link, messages, attempt)));
+    const send = () => cluster.ifLocal(link, attempt, () => batch.send(link, messages, attempt));
+    // A batch may need long to be stored, so it stays at its node.
+    const sent = await settled(cluster.monitor(link, attempt, { mayLeave: false }, send));
     const at = performance.now();
     if (!sent.ok) cluster.report(link, sent.error, limits, at - sentAt);
     const failures: { index: number; request: Request; failed: FailedAttempt }[] = [];
@@ -130,7 +132,8 @@ async function run<Request, Reply, Value>(
         if (!sent.ok) throw sent.error;
         const { reply, problem } = sent.value.length === part.length ? sent.value[position] : {};
         if (!reply) throw problem ? fromProblem(problem) : new ServerError("the reply lacks an outcome for each item");
-        results[index] = settle(() => batch.accept(request, reply));
+        const accept = async () => batch.accept(request, reply, limits);
+        results[index] = await settled(accept());
       } catch (error) {
         if (error instanceof Late) link.forgetClock();
         failures.push({ index, request, failed: { link, error: typed(error), at } });

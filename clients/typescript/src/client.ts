@@ -59,6 +59,7 @@ export async function connect(addresses: string | readonly string[], options: Co
     timeoutMs: timeout("timeoutMs", options.timeoutMs ?? 10_000),
     isTimeoutExplicit: options.timeoutMs !== undefined,
     attemptTimeoutMs: timeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 3000),
+    isAttemptTimeoutExplicit: options.attemptTimeoutMs !== undefined,
     attemptsMax: wholeNumber("attemptsMax", options.attemptsMax ?? 10, 1, UINT32_MAX),
     inFlightMax: wholeNumber("inFlightMax", options.inFlightMax ?? 256, 1, UINT32_MAX),
   };

@@ -14,9 +14,11 @@ import {
 } from "./errors.js";
 import { typed } from "./failures.js";
 import type { TopologyReply } from "./generated/merganser/v1/cluster.js";
+import type { Wait } from "./health.js";
 import { timeout, toRequestId } from "./input.js";
 import { Limiter } from "./limiter.js";
 import type { Attempt, Link } from "./link.js";
+import type { ReadReply } from "./missing.js";
 import { Observed } from "./observed.js";
 import type { CallOptions } from "./options.js";
 import { isPluginTimeout, mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
@@ -32,6 +34,7 @@ export interface Limits {
   readonly attemptTimeoutMs: number;
   readonly attemptsMax: number;
   readonly isTimeoutExplicit?: boolean;
+  readonly isAttemptTimeoutExplicit?: boolean;
   readonly inFlightMax: number;
 }
 
@@ -109,7 +112,7 @@ export class Cluster {
 
   /** The node to try first, once `locate` has succeeded. */
   get preferred(): Link {
-    return this.#nodes.usable[0];
+    return hungLast(this.#nodes.usable)[0];
   }
 
   /** Waits until a node is known to be in the client's datacenter. */
@@ -164,6 +167,44 @@ export class Cluster {
     this.#router?.demote(link);
   }
 
+  /** Makes an attempt, and probes its node meanwhile if there are others to choose from. */
+  monitor<T>(link: Link, attempt: Attempt, how: Wait, send: (attempt: Attempt) => Promise<T>): Promise<T> {
+    const { usable, hasLocal } = this.#nodes;
+    if (usable.length < 2) return send(attempt);
+    // The first node that answers decides the datacenter, so a new client waits for a slow one.
+    const mayLeave =
+      how.mayLeave &&
+      hasLocal &&
+      !this.limits.isAttemptTimeoutExplicit &&
+      usable.some((other) => other !== link && !other.health.isHung());
+    return link.health.monitor({ ...how, mayLeave }, (monitor) => send({ ...attempt, monitor }));
+  }
+
+  /** Makes a read of one primary at each node until it succeeds. It leaves half of the time for a write that may follow. */
+  async askPrimary<Reply extends ReadReply>(
+    target: Placed,
+    limits: Attempt,
+    send: (link: Link, attempt: Attempt) => Promise<Reply>,
+  ): Promise<Reply | undefined> {
+    // The default timeout does not include the wait in the queue.
+    const leftMs = limits.isExplicit ? limits.deadline - performance.now() : this.limits.timeoutMs;
+    const half = { ...limits, deadline: performance.now() + leftMs / 2 };
+    for (const link of this.#order(target).slice(0, this.limits.attemptsMax - 1)) {
+      if (link.health.isHung()) continue;
+      const sendIfLocal = (attempt: Attempt) => this.ifLocal(link, attempt, () => send(link, attempt));
+      const reply = await this.monitor(link, this.attempt(half), { mayLeave: true }, sendIfLocal).catch(
+        () => undefined,
+      );
+      // One primary is less than the quorum that the caller asked for.
+      if (reply?.acks) return { ...reply, acks: { ...reply.acks, sloppy: true } };
+    }
+    return undefined;
+  }
+
+  #order(target: Placed | undefined): readonly Link[] {
+    return hungLast(target && this.#router ? this.#router.order(target) : this.#nodes.usable);
+  }
+
   /** Sends a request that is repeated only if it certainly had no effect. */
   change<Reply>(options: CallOptions, send: (link: Link, attempt: Attempt) => Promise<Reply>): Promise<Reply> {
     const timeoutMs = options.timeoutMs ?? Math.max(this.limits.timeoutMs, CHANGE_TIMEOUT_MS);
@@ -206,7 +247,7 @@ export class Cluster {
 
   async #tryInTurn<T>(request: Request<T>): Promise<T> {
     const { kind, limits, failed, earlier, target } = request;
-    const usable = target && this.#router ? this.#router.order(target) : this.#nodes.usable;
+    const usable = this.#order(target);
     const links = failed && !usable.includes(failed.link) ? [failed.link, ...usable] : usable;
     const writes = new WriteAttempts();
     if (earlier) writes.record(earlier);
@@ -223,7 +264,11 @@ export class Cluster {
       let failure = attempts === 1 ? failed : undefined;
       if (!failure) {
         try {
-          const reply = await request.send(link, isSlow ? limits : this.attempt(limits), attempts > 1);
+          // A write that turns out to be slow is repeated, so it must have time for two attempts.
+          const hasTime = kind === "read" || limits.deadline - began >= 2 * this.limits.attemptTimeoutMs;
+          const mayLeave = hasTime && attempts < this.limits.attemptsMax;
+          const send = (attempt: Attempt) => request.send(link, attempt, attempts > 1);
+          const reply = await (isSlow ? send(limits) : this.monitor(link, this.attempt(limits), { mayLeave }, send));
           if (tooFew && tooFew.link !== link) this.#demote(tooFew.link);
           return reply;
         } catch (error) {
@@ -265,4 +310,9 @@ export class Cluster {
     if (signal?.aborted) return abortError(signal);
     return this.#isClosed ? new Closed("the client is closed") : undefined;
   }
+}
+
+function hungLast(links: readonly Link[]): readonly Link[] {
+  const hung = links.filter((link) => link.health.isHung());
+  return hung.length === 0 ? links : [...links.filter((link) => !hung.includes(link)), ...hung];
 }

@@ -9,6 +9,7 @@ import { InvalidArgument, Late, ServerError, TooLarge, Unavailable } from "./err
 import { fromStatus, isReplyTooLarge } from "./failures.js";
 import { ClusterService, type TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { type GetFrame, type GetReply, type GetRequest, KvService, type Moment } from "./generated/merganser/v1/kv.js";
+import { Health, type Monitor } from "./health.js";
 import { Pipeline, PIPELINED } from "./pipeline.js";
 
 /** How long a reading of the node's clock is used. Clocks drift apart by a few milliseconds in this time. */
@@ -55,6 +56,8 @@ export interface Attempt {
   readonly urgentAttemptMs?: number;
   /** @internal The program has set the timeout, so it includes the wait in a queue. */
   readonly isExplicit?: boolean;
+  /** @internal Ends the attempt early if its node hangs. */
+  readonly monitor?: Monitor;
 }
 
 export interface LinkSettings {
@@ -68,6 +71,7 @@ export interface LinkSettings {
 interface Clock {
   readonly moment: Moment;
   readonly at: number;
+  readonly heedsStoreBy: boolean;
 }
 
 /** Returns the timeout to send to a node: a little less than the client's, so that its typed error arrives in time. */
@@ -78,6 +82,7 @@ export function nodeTimeoutMs({ deadline }: Attempt): number {
 
 export class Link {
   readonly address: string;
+  readonly health: Health;
   readonly #settings: LinkSettings;
   readonly #connect: () => Client;
   readonly #client: Client;
@@ -98,6 +103,7 @@ export class Link {
     const options = { ...CHANNEL_OPTIONS, ...names, "grpc.default_authority": address };
     this.address = address;
     this.#settings = settings;
+    this.health = new Health(address, (deadline) => this.call(KvService.now, {}, { deadline }));
     this.#connect = () => new Client(`dns:${address}`, channelCredentials(settings.tls, host), options);
     this.#client = this.#connect();
     this.#headers.set("merganser-failover", "1");
@@ -221,14 +227,16 @@ export class Link {
    */
   async write<Reply>(attempt: Attempt, send: (until: Moment, timeoutMs: number) => Promise<Reply>): Promise<Reply> {
     for (let isRenewed = false; ; isRenewed = true) {
-      const { moment, at } = this.#freshClock() ?? (await this.readClock(attempt));
+      const { moment, at, heedsStoreBy } = this.#freshClock() ?? (await this.readClock(attempt));
       const timeoutMs = nodeTimeoutMs(attempt);
       const runningMs = moment.runningMs + BigInt(Math.floor(performance.now() - at) + timeoutMs);
+      const storeBy = attempt.monitor?.storeBy(heedsStoreBy && !isRenewed);
+      const storeByMs = storeBy === undefined ? 0n : moment.runningMs + BigInt(Math.floor(storeBy - at));
       try {
-        return await send({ session: moment.session, runningMs }, timeoutMs);
+        return await send({ session: moment.session, runningMs, storeByMs }, timeoutMs);
       } catch (error) {
         if (!(error instanceof Late)) throw error;
-        // The node has restarted since it reported its clock, or that report was badly delayed.
+        // The node has restarted since it reported its clock, or needs longer to store the write.
         this.forgetClock();
         if (isRenewed) throw error;
       }
@@ -249,9 +257,9 @@ export class Link {
   }
 
   /** Asks the node for its clock. A failure says that the request which waits for it was not sent. */
-  async readClock({ deadline, signal }: Attempt): Promise<Clock> {
+  async readClock(attempt: Attempt): Promise<Clock> {
     const reading = (this.#reading ??= this.#askClock().finally(() => (this.#reading = undefined)));
-    const clock = await Promise.race([reading, wait(deadline - performance.now(), signal, reading)]);
+    const clock = await within(attempt, reading);
     if (!clock) throw new Unavailable(`${this.address}: no response in time`, false);
     return clock;
   }
@@ -259,9 +267,9 @@ export class Link {
   async #askClock(): Promise<Clock> {
     try {
       const deadline = performance.now() + this.#settings.attemptTimeoutMs;
-      const { moment } = await this.call(KvService.now, {}, { deadline });
+      const { moment, heedsStoreBy } = await this.call(KvService.now, {}, { deadline });
       if (!moment) throw new ServerError(`${this.address}: the reply to \`Now\` has no time`);
-      return (this.#clock = { moment, at: performance.now() });
+      return (this.#clock = { moment, heedsStoreBy, at: performance.now() });
     } catch (error) {
       this.forgetClock();
       throw notSent(error);
@@ -269,9 +277,9 @@ export class Link {
   }
 
   /** Asks the node for its topology. A failure says that the request which waits for it was not sent. */
-  async topology({ deadline, signal }: Attempt): Promise<TopologyReply> {
+  async topology(attempt: Attempt): Promise<TopologyReply> {
     const asking = (this.#topology ??= this.#askTopology().finally(() => (this.#topology = undefined)));
-    const reply = await Promise.race([asking, wait(deadline - performance.now(), signal, asking)]);
+    const reply = await within(attempt, asking);
     if (!reply) throw new Unavailable(`${this.address}: no response in time`, false);
     return reply;
   }
@@ -299,7 +307,7 @@ export class Link {
 
   #start<Reply>(
     { path }: { path: string },
-    { deadline, signal, traceparent }: Attempt,
+    { deadline, signal, traceparent, monitor }: Attempt,
     begin: (
       headers: Metadata,
       options: { deadline: number },
@@ -317,9 +325,11 @@ export class Link {
         if (error) reject(this.#explain(fromStatus(this.address, error)));
         else resolve(reply as Reply);
       });
-      const stopListening = onAbort(signal, () => {
+      const cancel = (): void => {
         call.cancel();
-      });
+      };
+      const stopListening = onAbort(signal, cancel);
+      if (monitor) monitor.cancel = cancel;
     });
   }
 
@@ -343,6 +353,18 @@ export class Link {
       : "if the node uses TLS, set the `tls` option";
     return new Unavailable(`${error.message.trim()}; ${advice}`, error.sent);
   }
+}
+
+/** Returns the result of a call that several attempts share, or nothing if this attempt ends first. */
+function within<T>({ deadline, signal, monitor }: Attempt, call: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => {
+      resolve(undefined);
+    };
+    call.then(resolve, reject);
+    void wait(deadline - performance.now(), signal, call).then(giveUp);
+    if (monitor) monitor.cancel = giveUp;
+  });
 }
 
 /** Converts the failure of a call that precedes a request. */

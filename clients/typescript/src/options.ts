@@ -24,7 +24,7 @@ export interface ConnectOptions {
   tokenFile?: string;
   /** The default time for a request, including its retries. Default: 10,000. */
   timeoutMs?: number;
-  /** The time for one attempt, after which the client tries the next node. Default: 3,000. */
+  /** The time for one attempt, after which the client tries the next node. Default: 3,000, or less if it hangs. */
   attemptTimeoutMs?: number;
   /** The most attempts for one request; 1 disables retries. Default: 10. */
   attemptsMax?: number;
@@ -223,6 +223,11 @@ export interface FeedOptions extends CallOptions {
    * throws `InvalidArgument`, because a caller that ignored the reset would keep deleted keys forever.
    */
   allowReset?: boolean;
+  /**
+   * Starts without a listing, both at first and after a reset, which also works while a node is down. Every change
+   * after `reset` is delivered, and no `listingDone` follows.
+   */
+  fromNow?: boolean;
   /** Follows one of up to 64 disjoint parts, counted from 0. A cursor also works for any part of its segment. */
   segment?: { index: number; count: number };
   /** The most keys between two checkpoints, from 1 to 4,096. Default: 250. */

@@ -1,6 +1,5 @@
 // Long polls, for watches and the change feed. A `Poller` finds a node with a poll that returns at once, and which is
-// retried like any read. It then makes long polls at that node until one fails. HTTP/2 keepalives fail the poll of a
-// node that has stopped responding.
+// retried like any read. It then makes long polls at that node until one fails. A poll also fails if its node hangs.
 
 import { abortError, wait } from "./abort.js";
 import { typed } from "./failures.js";
@@ -41,7 +40,9 @@ export class Poller {
     if (node) {
       const attempt = cluster.attempt({ deadline: Infinity, signal, traceparent });
       try {
-        return await send(node, attempt, WAIT_MS);
+        return await cluster.monitor(node, attempt, { isLongPoll: true, mayLeave: true }, (monitored) =>
+          send(node, monitored, WAIT_MS),
+        );
       } catch (error) {
         // The reply to a long poll is not due while nothing changes.
         cluster.report(node, typed(error), attempt, 0);

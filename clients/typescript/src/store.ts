@@ -7,6 +7,7 @@ import { fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
+import { isDoubtful, ONE_PRIMARY } from "./missing.js";
 import { latest } from "./observed.js";
 import type {
   ApplyOptions,
@@ -119,11 +120,19 @@ export class Store {
       throw fromProblem(wire.Problem.create({ unresolved: { cause: wire.Unresolved_Cause.CAUSE_TIMED_OUT } }));
     };
     try {
-      return await this.cluster.run({ kind: "read", limits, failed, target: request, send });
+      const reply = await this.cluster.run({ kind: "read", limits, failed, target: request, send });
+      return await this.checkMissing(request, reply, limits);
     } catch (error) {
       if (!unmerged || limits.signal?.aborted) throw error;
       return unmerged;
     }
+  }
+
+  /** Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing. */
+  async checkMissing(request: wire.GetRequest, reply: wire.GetReply, limits: Attempt): Promise<wire.GetReply> {
+    if (!isDoubtful(reply)) return reply;
+    const strict = { ...request, read: ONE_PRIMARY };
+    return (await this.cluster.askPrimary(request, limits, (link, attempt) => link.get(strict, attempt))) ?? reply;
   }
 
   /** Makes an entry of the reply to a get, and records it in the session. */
@@ -153,7 +162,13 @@ export class Store {
       atLeast: this.#atLeast(parts, options),
       timeoutMs: 0,
     };
-    const reply = await this.#inSession(request, this.read(wire.KvService.query, request, options));
+    const limits = this.cluster.begin(options);
+    let reply = await this.#inSession(request, this.read(wire.KvService.query, request, options));
+    if (isDoubtful(reply)) {
+      const send = (link: Link, attempt: Attempt) =>
+        link.call(wire.KvService.query, { ...request, read: ONE_PRIMARY, timeoutMs: nodeTimeoutMs(attempt) }, attempt);
+      reply = (await this.cluster.askPrimary(request, limits, send)) ?? reply;
+    }
     this.#recordRead(request, reply);
     const { state, result, context, acks, resolution } = reply;
     const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;

@@ -68,7 +68,7 @@ export class Stream {
   }
 
   /** Resolves with the reply, or with nothing if the request was not sent and needs a unary call. */
-  send(id: bigint, message: Buffer, { deadline, signal }: Attempt): Promise<PipelineReply | undefined> {
+  send(id: bigint, message: Buffer, { deadline, signal, monitor }: Attempt): Promise<PipelineReply | undefined> {
     return new Promise((resolve, reject) => {
       const abandon = (): void => {
         const isSent = !pending.unsent;
@@ -78,6 +78,7 @@ export class Stream {
       };
       const timer = setTimeout(abandon, Math.ceil(deadline - performance.now()));
       const stopListening = onAbort(signal, abandon);
+      if (monitor) monitor.cancel = abandon;
       const pending: Pending = {
         unsent: message,
         finish: (result) => {

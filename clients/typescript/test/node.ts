@@ -22,7 +22,7 @@ export type Script = { [Name in keyof Methods]?: (request: RequestOf<Name>) => o
 
 /** Starts a node and connects to it. A method that returns a `problem` fails with it. */
 export async function scripted(t: TestContext, script: Script, options?: ConnectOptions): Promise<Client> {
-  const now = () => ({ moment: { session: 1n, runningMs: 1000n } });
+  const now = () => ({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n } });
   const server = new grpc.Server();
   for (const [name, answer] of Object.entries({ now, ...script })) {
     const method = METHODS[name as keyof Methods] as grpc.MethodDefinition<unknown, unknown>;

@@ -83,6 +83,8 @@ impl Node {
                     })
                 }
                 Action::WriteBackPostponed => self.request_conflict_sweep(now, effects),
+                Action::Probe { node, within_ms } => self
+                    .enter_membership(now, effects, |component, ctx| component.probe(ctx, node, within_ms)),
                 Action::PollPage(page) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                         component.poll_page(ctx, cluster_view, page)

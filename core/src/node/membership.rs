@@ -124,6 +124,11 @@ impl Node {
         self.membership.set_time(running_ms, wall)
     }
 
+    /// Sets the members whose disks finish nothing. They coordinate requests only if no other primary can.
+    pub fn set_stalled_disks(&mut self, nodes: BTreeSet<NodeId>) {
+        self.membership.stalled_disks = nodes;
+    }
+
     /// Returns this node's uptime.
     pub fn uptime(&self) -> Uptime {
         self.membership.uptime()

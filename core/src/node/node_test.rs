@@ -109,6 +109,7 @@ fn one_request_id_for_two_keys_means_two_writes() {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,

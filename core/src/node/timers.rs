@@ -46,7 +46,7 @@ impl Node {
                 }),
                 Timer::Hints => self.enter_hints(now, effects, Hints::woken),
                 Timer::Forward(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
-                    component.forward_timed_out(ctx, cluster_view, op)
+                    component.forward_due(ctx, cluster_view, op)
                 }),
                 Timer::Gossip => self.gossip_period(now, effects),
                 Timer::WriteBack => self.write_backs_due(now, effects),

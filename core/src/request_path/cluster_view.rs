@@ -138,6 +138,16 @@ impl<'a> ClusterView<'a> {
         self.is_reachable(node) && self.membership.state_of(node) == MemberState::Up
     }
 
+    /// Returns whether a node is up, and does not hang.
+    pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
+        self.is_up(node) && !self.membership.is_hung(node)
+    }
+
+    /// Returns whether a node hangs, while one of these primaries could take over from it.
+    pub(crate) fn should_leave(&self, node: NodeId, primaries: &[NodeId]) -> bool {
+        self.membership.is_hung(node) && primaries.iter().any(|primary| self.is_responsive(*primary))
+    }
+
     /// Returns whether a key's absence here proves that this node never acknowledged it. That is not so while
     /// the disk is being rebuilt (R17). A read that `is_local` asks only about its datacenter's quorums.
     pub(crate) fn has_complete_data(&self, is_local: bool) -> bool {

@@ -13,7 +13,6 @@ use merganser_core::DatacenterView;
 use merganser_core::base::id::{NodeId, PluginHash, Ticket};
 use merganser_core::base::maintenance::{DrainView, Order};
 use merganser_core::base::ring::PlanVersion;
-use merganser_core::base::uptime::Uptime;
 use merganser_core::cluster::membership::MemberView;
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkSent, Survey};
@@ -30,6 +29,7 @@ use merganser_core::services::tombstone_gc::CollectionView;
 use merganser_core::services::transfer::TransferView;
 use merganser_proto::internal::v1::StorageReport;
 use merganser_proto::v1::Metric;
+use merganser_proto::v1::NowReply;
 use merganser_storage::SyncTimes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,8 +49,8 @@ pub(crate) enum Input {
     Rearm { keyspace: String, reply: oneshot::Sender<Rearmed> },
     /// An admin request that was admitted at time `since`.
     Admin { request: AdminRequest, reply: oneshot::Sender<AdminReply>, since: Instant },
-    /// Requests the node's uptime.
-    Now(oneshot::Sender<Uptime>),
+    /// Requests the node's uptime and health.
+    Now(oneshot::Sender<NowReply>),
     /// Requests a snapshot of the node's state.
     Snapshot(oneshot::Sender<Snapshot>),
     /// A link to an authenticated peer is up.
@@ -227,8 +227,8 @@ impl DriverHandle {
         outcome.await.ok()
     }
 
-    /// Returns the node's uptime, or `None` if it has stopped.
-    pub(crate) async fn now(&self) -> Option<Uptime> {
+    /// Returns the node's uptime and health, or `None` if it has stopped.
+    pub(crate) async fn now(&self) -> Option<NowReply> {
         let (reply, uptime) = oneshot::channel();
         self.send(Input::Now(reply));
         uptime.await.ok()

@@ -173,7 +173,7 @@ mod tests {
         let clock = clock();
         tokio::time::advance(Duration::from_secs(5)).await;
         for (given, expected) in [(None, 2_000), (Some(6_000), 6_000), (Some(50_003_000), 2_000)] {
-            let until = given.map(|running_ms| v1::Moment { session: BOOT_ID, running_ms });
+            let until = given.map(|running_ms| v1::Moment { session: BOOT_ID, running_ms, store_by_ms: 0 });
             assert_eq!(fitted(&clock, v1::PutRequest { until, ..Default::default() }, "").1, expected);
         }
         let mut backlog = Backlog::default();

@@ -166,6 +166,7 @@ fn scratch_put(keyspace: String, rng: &mut SeededRng) -> Request {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation,
     }
 }

@@ -205,6 +205,7 @@ impl World {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation,
         }
     }
@@ -330,6 +331,9 @@ impl World {
                 let running_ms = (until_us - process.begun_us) / 1000;
                 let is_stub = self.is_stub(client);
                 request.until = (!is_stub).then_some(Uptime { boot_id: target_boot_id, running_ms });
+                if self.faults_enabled && !self.healthy && !is_stub && request.operation.is_write() {
+                    self.vary_deadlines(&mut request, ticket, until_us);
+                }
                 // Only `until` protects against a delay in the network (api.md, "Writes without `until`").
                 let late = self.faults_enabled
                     && !is_stub
@@ -402,5 +406,22 @@ impl World {
         }
         let think = self.client_rng.below(self.options.think_us_max);
         self.schedule(think, Due::Client { client });
+    }
+}
+
+impl World {
+    /// Puts some deadlines on another node's clock, as behind a load balancer, and gives some writes only half of
+    /// their time to be stored.
+    fn vary_deadlines(&self, request: &mut Request, ticket: u64, until_us: u64) {
+        if ticket.is_multiple_of(4)
+            && let Some(other) = &self.machines[(ticket / 4) as usize % self.machines.len()].process
+        {
+            request.until =
+                Some(Uptime { running_ms: (until_us - other.begun_us) / 1000, ..other.node.uptime() });
+        }
+        if ticket.is_multiple_of(3) {
+            request.store_by_ms =
+                request.until.map(|until| until.running_ms - (until_us - self.now_us) / 2000);
+        }
     }
 }

@@ -14,6 +14,7 @@ from merganser import errors
 from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
+from merganser._missing import check_missing
 from merganser._node import BatchableRequest, Node, note_unknown_effect, timeout_ms
 from merganser._retry import attempt_limit, may_have_had_effect, most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
@@ -97,6 +98,9 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
         key = item.request.key, item.request.sort_key
         try:
             if item.reply is not None:
+                item.reply = await check_missing(
+                    scope.cluster, item.request, item.reply, Node.get, item.first_sent + scope.timeout
+                )
                 scope.record_read(key, item.request.at_least, item.reply)
                 return Entry(scope, key, item.reply)
             failure = most_informative(item.failures)
@@ -174,7 +178,9 @@ async def _send_all(
     async def send_if_local(node: Node, part: list[_Item[Request]], limit: float) -> Outcomes:
         began = monotonic()
         try:
-            return await send(node, part, await cluster.confirm(node, limit))
+            attempt = send(node, part, await cluster.confirm(node, limit))
+            # A batch may need long to be stored, so it stays at its node.
+            return await cluster.monitor(node, nodes, attempt, may_leave=False)
         except CancelledError:
             cluster.note_abandoned(node, began)
             raise

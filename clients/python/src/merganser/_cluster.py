@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 import os
 import sys
 import threading
@@ -78,7 +79,6 @@ class Cluster:
         self._state: _Process | None = None
         self._ids = _RequestIds()
         self._closed = False
-        self._any_failing_until = 0.0
 
     def request_id(self) -> bytes:
         """Returns a new id. Replicated types store ids with one prefix and consecutive numbers compactly."""
@@ -129,9 +129,26 @@ class Cluster:
 
     def failing_last(self, nodes: list[Node], now: float) -> list[Node]:
         """Returns the order in which to try `nodes`."""
-        if now >= self._any_failing_until:
-            return nodes
-        return sorted(nodes, key=lambda node: max(node.failing_until, now))
+        return sorted(nodes, key=lambda node: (node.health.is_hung(), max(node.failing_until, now)))
+
+    def monitor(
+        self,
+        node: Node,
+        nodes: list[Node],
+        attempt: Awaitable[T],
+        *,
+        may_leave: bool,
+        is_long_poll: bool = False,
+    ) -> Awaitable[T]:
+        """Runs an attempt at one of `nodes`, and probes that meanwhile if there are others to choose from."""
+        if len(nodes) == 1:
+            return attempt
+        may_leave = (
+            may_leave
+            and not self.settings.is_attempt_timeout_explicit
+            and any(other is not node and not other.health.is_hung() for other in nodes)
+        )
+        return node.health.monitor(attempt, may_leave=may_leave, is_long_poll=is_long_poll)
 
     def read(
         self,
@@ -182,7 +199,15 @@ class Cluster:
 
         limit = min(self.settings.attempt_timeout, urgent_attempt or timeout)
         return self._retry(
-            attempt, timeout, limit, write_outcome, request, deadline, is_urgent=bool(urgent_attempt)
+            attempt,
+            timeout,
+            limit,
+            write_outcome,
+            request,
+            deadline,
+            is_urgent=bool(urgent_attempt),
+            # A write that turns out to be slow is repeated, so it must have time for two attempts.
+            failover_needs=2 * self.settings.attempt_timeout,
         )
 
     async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
@@ -197,7 +222,7 @@ class Cluster:
                 self.note_failure(node, error)
                 raise errors.UncertainChange(f"the change may have been applied: {error}") from error
 
-        return await self._retry(once, timeout, timeout, most_informative)
+        return await self._retry(once, timeout, timeout, most_informative, failover_needs=math.inf)
 
     def after_failure(
         self,
@@ -232,6 +257,7 @@ class Cluster:
             self._state = None
         for node in list(process.nodes.all.values()):
             await node.transport.close()
+            await node.health.close()
 
     async def _retry(
         self,
@@ -243,6 +269,7 @@ class Cluster:
         explicit_deadline: float | None = None,
         *,
         is_urgent: bool = False,
+        failover_needs: float = 0,
     ) -> T:
         async def if_local(node: Node, limit: float) -> T:
             return await attempt(node, await self.confirm(node, limit))
@@ -254,7 +281,13 @@ class Cluster:
                 limit = min((deadline - monotonic()) * _RING_SHARE, attempt_timeout)
                 nodes = await self._process().router.order(nodes, request.keyspace, request.key, limit)
             return await self._try_in_turn(
-                nodes, if_local, deadline, attempt_timeout, outcome, is_urgent=is_urgent
+                nodes,
+                if_local,
+                deadline,
+                attempt_timeout,
+                outcome,
+                is_urgent=is_urgent,
+                failover_needs=failover_needs,
             )
 
         if request is None or is_urgent:
@@ -270,13 +303,20 @@ class Cluster:
         outcome: Callable[[list[errors.Error]], errors.Error],
         *,
         is_urgent: bool = False,
+        failover_needs: float = math.inf,
     ) -> T:
+        """An attempt leaves a hung node early only if `failover_needs` seconds remain."""
         now = monotonic()
         nodes, index = self.failing_last(nodes, now), 0
         failures: list[errors.Error] = []
         while True:
+            node, limit = nodes[index], attempt_limit(failures, deadline - now, attempt_timeout)
+            may_leave = deadline - now >= failover_needs and len(failures) + 1 < self.settings.attempts_max
             try:
-                return await attempt(nodes[index], attempt_limit(failures, deadline - now, attempt_timeout))
+                # The duration of an administrative change or of a slow plugin says nothing about the node.
+                if limit > self.settings.attempt_timeout:
+                    return await attempt(node, limit)
+                return await self.monitor(node, nodes, attempt(node, limit), may_leave=may_leave)
             except errors.Error as error:
                 failures.append(error)
             except asyncio.CancelledError:
@@ -293,12 +333,12 @@ class Cluster:
     def note_failure(self, node: Node, error: errors.Error) -> None:
         # A node that reaches too few replicas may be on the small side of a network partition.
         if isinstance(error, errors.Unavailable | errors.NotServing | errors.NotEnoughReplicas):
-            node.failing_until = self._any_failing_until = monotonic() + _FAILING_FOR
+            node.failing_until = monotonic() + _FAILING_FOR
 
     def note_abandoned(self, node: Node, began: float) -> None:
         """Otherwise a caller whose `wait_for` is shorter than an attempt would never leave a paused node."""
         if monotonic() - began >= _SILENT_AFTER:
-            node.failing_until = self._any_failing_until = monotonic() + _FAILING_FOR
+            node.failing_until = monotonic() + _FAILING_FOR
 
     def _process(self) -> _Process:
         process = self._state

@@ -10,9 +10,11 @@ from typing import TypeAlias
 
 from merganser import errors
 from merganser._decode import protocol_error, too_large
+from merganser._health import Health
 from merganser._lookup import Lookup
 from merganser._pipeline import Fields
 from merganser._transport import NOW, Method, Reply, Transport
+from merganser._wait import store_by
 from merganser.v1 import kv_pb2 as kv
 from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
 
@@ -40,11 +42,12 @@ class Node:
 
     def __init__(self, transport: Transport, *, blocking: bool) -> None:
         self.transport = transport
+        self.health = Health(transport, blocking=blocking)
         self.failing_until = 0.0
         """Until this time, other nodes are tried first."""
-        # The node's boot id and uptime, and when that reading arrived.
-        self._clock: tuple[int, int, float] | None = None
-        self._clock_lookup = Lookup[tuple[int, int, float]](transport.address, blocking=blocking)
+        # The node's clock, and when that reading arrived.
+        self._clock: tuple[kv.NowReply, float] | None = None
+        self._clock_lookup = Lookup[tuple[kv.NowReply, float]](transport.address, blocking=blocking)
         self._topology_lookup = Lookup[TopologyReply](transport.address, blocking=blocking)
 
     async def read(self, method: Method[Reply], request: ReadRequest, limit: float) -> Reply:
@@ -75,15 +78,20 @@ class Node:
         method = _WRITES[type(request)]
         try:
             return await self.transport.call(
-                method, request, await self.stamp([request], deadline, first_sent)
+                method, request, await self.stamp([request], deadline, first_sent, may_fail_over=True)
             )
         except errors.Late:
-            # The node has restarted since it reported its clock, or that report was delayed.
+            # The node has restarted since it reported its clock, or needs longer to store the write.
             self.forget_clock()
         return await self.transport.call(method, request, await self.stamp([request], deadline, first_sent))
 
     async def stamp(
-        self, requests: Sequence[WriteRequest], deadline: float, first_sent: float | None
+        self,
+        requests: Sequence[WriteRequest],
+        deadline: float,
+        first_sent: float | None,
+        *,
+        may_fail_over: bool = False,
     ) -> float:
         """Sets the times in writes that are about to be sent, and returns the seconds until `deadline`.
 
@@ -91,18 +99,21 @@ class Node:
         client has already retried elsewhere. `first_sent` is set for a retry.
         """
         clock, now = self._clock, monotonic()
-        if clock is None or now - clock[2] > _CLOCK_FRESH_FOR:
+        if clock is None or now - clock[1] > _CLOCK_FRESH_FOR:
             clock = await self._clock_lookup.get(self._read_clock, deadline - now)
             now = monotonic()
         if now >= deadline:
             raise errors.Unavailable(f"{self.transport.address}: no time is left for the write", sent=False)
-        boot, running_ms, read_at = clock
+        reading, read_at = clock
+        boot, running_ms = reading.moment.session, reading.moment.running_ms
+        stored_by = store_by(can_be_limited=may_fail_over and reading.heeds_store_by)
         wait_ms = timeout_ms(deadline - now)
         for request in requests:
             request.timeout_ms = wait_ms
             until = request.until
             until.session = boot
             until.running_ms = running_ms + int((now - read_at) * 1000) + wait_ms
+            until.store_by_ms = 0 if stored_by is None else running_ms + int((stored_by - read_at) * 1000)
             is_markable = not isinstance(request, kv.ApplyRequest) or request.retry_of_ms_ago
             if first_sent is not None and is_markable:
                 request.retry_of_ms_ago = max(int((now - first_sent) * 1000), 1)
@@ -125,7 +136,7 @@ class Node:
     def forget_clock(self) -> None:
         self._clock = None
 
-    async def _read_clock(self, limit: float) -> tuple[int, int, float]:
+    async def _read_clock(self, limit: float) -> tuple[kv.NowReply, float]:
         try:
             reply = await self.transport.call(NOW, kv.NowRequest(), limit)
             if not reply.HasField("moment"):
@@ -133,7 +144,7 @@ class Node:
         except (errors.Unavailable, errors.ServerError) as error:
             # Whatever became of this call, the write was not sent.
             raise errors.Unavailable(str(error), sent=False) from None
-        clock = self._clock = reply.moment.session, reply.moment.running_ms, monotonic()
+        clock = self._clock = reply, monotonic()
         return clock
 
 

@@ -20,6 +20,7 @@ from merganser._http2 import Connection
 from merganser._retry import jitter
 from merganser._settings import Settings
 from merganser._stream import Request, Result, Stream
+from merganser._wait import may_leave, on_leave
 from merganser.v1.kv_pb2 import PipelineRequest
 
 Reply = TypeVar("Reply", bound=Message)
@@ -88,9 +89,9 @@ class Pipeline:
             if result is None:
                 reply = await unary(now + limit - monotonic())
                 size = reply.ByteSize() if is_read else 0
-            elif not is_read and result[0].problem.HasField("late"):
+            elif not is_read and result[0].problem.HasField("late") and not may_leave():
                 # The write's deadline is on the clock of the node that unary calls reach. A balancer may have
-                # given the stream's connection to another one. If so, the same deadline succeeds there.
+                # given the stream's connection to another one, which before release 0.1.4 cannot convert it.
                 reply = await unary(now + limit - monotonic())
                 self._other_node_until = monotonic() + _OTHER_NODE_FOR
                 return reply
@@ -137,11 +138,11 @@ class Pipeline:
 
         pending = Request(request_id, message, deadline, deliver)
         self._submit(pending)
+        on_leave(pending.abandon)
         try:
             return await result
         except asyncio.CancelledError:
-            if pending.stream is not None:
-                pending.stream.abandon(pending)
+            pending.abandon()
             raise
 
     def _send_and_block(self, request_id: int, message: bytes, deadline: float) -> Result:
@@ -149,7 +150,9 @@ class Pipeline:
         if loop is None:
             return None
         results: queue.SimpleQueue[Result] = queue.SimpleQueue()
-        loop.call_soon_threadsafe(self._submit, Request(request_id, message, deadline, results.put))
+        pending = Request(request_id, message, deadline, results.put)
+        loop.call_soon_threadsafe(self._submit, pending)
+        on_leave(lambda: loop.call_soon_threadsafe(pending.abandon))
         # The event loop enforces the deadline. This one matters only if its thread has been stopped.
         with suppress(queue.Empty):
             return results.get(timeout=max(deadline - monotonic(), 0) + 1)

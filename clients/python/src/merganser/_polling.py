@@ -1,8 +1,7 @@
 """Long polls, for watches and the change feed.
 
 A `Poller` finds a node with a poll that returns at once, and which is retried like any read. It then makes
-long polls at that node until one fails. HTTP/2 keepalives fail the poll of a node that has stopped
-responding.
+long polls at that node until one fails. A poll also fails if its node hangs.
 """
 
 from __future__ import annotations
@@ -46,7 +45,10 @@ class Poller(Generic[Reply]):
         # A forked child has its own nodes.
         if node is not None and node in cluster.nodes().local:
             try:
-                return await self._poll_node(node, cluster.settings.attempt_timeout, _WAIT)
+                poll = self._poll_node(node, cluster.settings.attempt_timeout, _WAIT)
+                return await cluster.monitor(
+                    node, cluster.nodes().usable, poll, may_leave=True, is_long_poll=True
+                )
             except errors.Error as error:
                 if self.closed:
                     raise

@@ -29,7 +29,11 @@ class Router:
         self._requests += 1
         if self._requests >= _REFRESH_REQUESTS and (now := monotonic()) >= self._refresh_at:
             self._requests, self._refresh_at = 0, now + _REFRESH_SECONDS
-            healthy = [node for node in usable if node in self._nodes.local and node.failing_until <= now]
+            healthy = [
+                node
+                for node in usable
+                if node in self._nodes.local and node.failing_until <= now and not node.health.is_hung()
+            ]
             if healthy:
                 await self._refresh(healthy[0], limit)
         ring = self._ring
@@ -40,7 +44,7 @@ class Router:
 
     async def _refresh(self, node: Node, limit: float) -> None:
         with suppress(errors.Error):
-            topology = await node.topology(limit)
+            topology = await node.health.monitor(node.topology(limit), may_leave=True)
             # If the node has another address here than it advertises, the others may be unreachable.
             is_direct = any(member.client_address == node.transport.address for member in topology.nodes)
             self._ring = Ring(topology, self._ring) if is_direct else None

@@ -12,6 +12,7 @@ from merganser import errors
 from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import invalid, protocol_error
+from merganser._missing import check_missing
 from merganser._node import Node, ReadRequest, WriteRequest
 from merganser._observed import latest
 from merganser._pipeline import Fields
@@ -285,13 +286,15 @@ class Scope:
                 raise errors.Unresolved(resolution.reason, cause=kv.Unresolved.CAUSE_TIMED_OUT)
             return reply
 
+        deadline = deadline or self.deadline()
         try:
-            reply = await self.cluster.read(attempt, self.timeout, request, deadline or self.deadline())
+            reply = await self.cluster.read(attempt, self.timeout, request, deadline)
         except errors.Error as error:
             if not unmerged:
                 self.record_failure(request, error)
                 raise
             reply = unmerged[-1]
+        reply = await check_missing(self.cluster, request, reply, Node.get, deadline)
         if self.session is not None or request.at_least:
             self.record_read((request.key, request.sort_key), request.at_least, reply)
         return reply
@@ -311,11 +314,15 @@ class Scope:
             read=self.read_quorum,
             at_least=at_least,
         )
+        deadline = self.deadline()
         try:
             reply = await self.read(_QUERY, request)
         except errors.Error as error:
             self.record_failure(request, error)
             raise
+        reply = await check_missing(
+            self.cluster, request, reply, lambda node, query, limit: node.read(_QUERY, query, limit), deadline
+        )
         self.record_read(key, at_least, reply)
         return reply.result if reply.state == kv.STATE_FOUND else None
 

@@ -65,7 +65,7 @@ class ConnectOptions(TypedDict, total=False):
     timeout: Duration
     """For a whole request, including its retries. Default: 10 s."""
     attempt_timeout: Duration
-    """For one attempt, after which the next node is tried. Default: 3 s."""
+    """For one attempt, after which the next node is tried. Default: 3 s, or less if the node hangs."""
     attempts_max: int
     """For one request; 1 disables retries. Default: 10."""
     in_flight_max: int
@@ -106,6 +106,7 @@ class Settings:
             self.headers += (("authorization", f"Bearer {_token(token)}"),)
         self.timeout = timeout_seconds("timeout", options.get("timeout", 10))
         self.is_timeout_explicit = "timeout" in options
+        self.is_attempt_timeout_explicit = "attempt_timeout" in options
         self.attempt_timeout = timeout_seconds("attempt_timeout", options.get("attempt_timeout", 3))
         self.attempts_max = options.get("attempts_max", 10)
         if not isinstance(self.attempts_max, int) or self.attempts_max < 1:

@@ -41,6 +41,10 @@ class Request:
     timer: asyncio.TimerHandle | None = None
     is_sent: bool = False
 
+    def abandon(self) -> None:
+        if self.stream is not None:
+            self.stream.abandon(self)
+
 
 class Stream:
     """Sends requests only once the node has answered a probe, so a refused stream leaves none uncertain.

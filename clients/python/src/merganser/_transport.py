@@ -8,7 +8,8 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar, cast
 
 import grpc
@@ -18,6 +19,7 @@ from merganser import errors
 from merganser._decode import FailedCall, from_call
 from merganser._pipeline import Fields, Pipeline
 from merganser._settings import Settings
+from merganser._wait import has_left, may_leave, on_leave
 from merganser.v1 import kv_pb2 as kv
 
 Reply = TypeVar("Reply", bound=Message)
@@ -49,6 +51,14 @@ class Method(Generic[Reply]):
 NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
 
 
+@dataclass(frozen=True)
+class _Channel:
+    """A channel, and the stub and headers of each method that was called on it."""
+
+    grpc: Any
+    stubs: dict[Method[Any], tuple[Any, Any]] = field(default_factory=dict)
+
+
 class Transport:
     """The connection to one node, which the first call establishes. Failed calls raise typed errors."""
 
@@ -57,8 +67,9 @@ class Transport:
         self._blocking = blocking
         self._closed = False
         self._settings = settings
-        self._stubs: dict[Method[Any], tuple[Any, Any]] = {}
-        self._channel = self._open_channel()
+        self._channel = _Channel(self._open_channel())
+        # Only closing its channel cancels a blocking call, so the calls that may fail over have their own.
+        self._cancellable: _Channel | None = None
         # Further channels for watches, each with its polls in flight. On the first channel, those would use
         # up the concurrent calls that a node allows.
         self._polls: dict[Any, set[Any]] = {}
@@ -81,17 +92,25 @@ class Transport:
     async def _call(
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
     ) -> Reply:
-        stub, headers = self._stubs.get(method) or self._add_stub(method)
+        channel = self._cancellable_channel() if self._blocking and may_leave() else self._channel
+        stub, headers = channel.stubs.get(method) or self._add_stub(channel, method)
         if timeout <= 0:
             # gRPC would report this like a reply that did not arrive in time.
             raise errors.Unavailable(f"{self.address}: no time is left for the request", sent=False)
         try:
             call = stub(request, timeout=timeout, metadata=headers)
+            if not self._blocking:
+                on_leave(call.cancel)
             reply: Reply = call if self._blocking else await call
         except grpc.RpcError as error:
-            raise self._failure(error, self._channel) from None
+            raise self._failure(error, channel.grpc) from None
+        except asyncio.CancelledError:
+            self._check_not_left()
+            raise
         except ValueError:
             self._check_open()  # Another thread may have closed the channel just now.
+            if channel is not self._channel and channel is not self._cancellable:
+                raise errors.Unavailable(f"{self.address}: the connection was closed", sent=False) from None
             raise
         return reply
 
@@ -105,12 +124,13 @@ class Transport:
         first_only: bool = False,
     ) -> None:
         """Makes a call that has many replies, and passes each to `receive`."""
-        stub, headers = self._stubs.get(method) or self._add_stub(method)
+        stub, headers = self._channel.stubs.get(method) or self._add_stub(self._channel, method)
         try:
             call = stub(request, timeout=timeout, metadata=headers)
         except ValueError:
             self._check_open()
             raise
+        on_leave(call.cancel)
         try:
             if self._blocking:
                 for reply in call:
@@ -124,7 +144,10 @@ class Transport:
                     if first_only:
                         break
         except grpc.RpcError as error:
-            raise self._failure(error, self._channel) from None
+            raise self._failure(error, self._channel.grpc) from None
+        except asyncio.CancelledError:
+            self._check_not_left()
+            raise
         finally:
             call.cancel()
 
@@ -145,6 +168,7 @@ class Transport:
             self._polls.setdefault(channel, set()).add(call)
         try:
             on_sent(call.cancel)
+            on_leave(call.cancel)
             if not self._blocking:
                 # Awaiting the call itself would not tell its cancellation from that of this task.
                 ended = asyncio.Event()
@@ -155,6 +179,7 @@ class Transport:
             reply: Reply = call.result() if self._blocking else await call
         except grpc.FutureCancelledError:
             self._check_open()
+            self._check_not_left()
             raise errors.Refused("the poll was cancelled") from None
         except grpc.RpcError as error:
             raise self._failure(error, channel) from None
@@ -173,17 +198,18 @@ class Transport:
             for polls in self._polls.values():
                 for call in polls:
                     call.cancel()
-        self._stubs.clear()
+        self._channel.stubs.clear()
         if self._pipeline is not None:
             await self._pipeline.close()
         if self._blocking:
-            for channel in (self._channel, *self._polls):
+            self._cancel_blocking_calls()
+            for channel in (self._channel.grpc, *self._polls):
                 channel.close()
         else:
             for channel in self._polls:
                 await channel.close()
             # Cancelling the calls would raise `CancelledError` in tasks that nobody has cancelled.
-            await self._channel.close(_CLOSE_GRACE)
+            await self._channel.grpc.close(_CLOSE_GRACE)
 
     def _failure(self, error: grpc.RpcError, channel: Any) -> errors.Error:
         """Converts a failed call. If it had no connection, starts a background call that waits for one.
@@ -194,13 +220,32 @@ class Transport:
         """
         failure = from_call(self.address, cast("FailedCall", error))
         if self._blocking and isinstance(failure, errors.Unavailable) and not failure.sent:
-            with self._polls_lock:
+            # The channel of cancellable calls may have been closed by now.
+            with self._polls_lock, suppress(ValueError):
                 if not self._closed and (self._reconnecting is None or self._reconnecting.done()):
                     stub, headers = self._stub(channel, NOW)
                     self._reconnecting = stub.future(
                         kv.NowRequest(), timeout=_RECONNECT_SECONDS, metadata=headers, wait_for_ready=True
                     )
         return failure
+
+    def _cancellable_channel(self) -> _Channel:
+        on_leave(self._cancel_blocking_calls)
+        with self._polls_lock:
+            self._check_open()
+            if self._cancellable is None:
+                self._cancellable = _Channel(self._open_channel())
+            return self._cancellable
+
+    def _cancel_blocking_calls(self) -> None:
+        with self._polls_lock:
+            channel, self._cancellable = self._cancellable, None
+        if channel is not None:
+            channel.grpc.close()
+
+    def _check_not_left(self) -> None:
+        if has_left():
+            raise errors.Unavailable(f"{self.address}: the call was abandoned", sent=True) from None
 
     def _check_open(self) -> None:
         if self._closed:
@@ -218,9 +263,9 @@ class Transport:
             return api.insecure_channel(target, list(options.items()))
         return api.secure_channel(target, settings.credentials, list(options.items()))
 
-    def _add_stub(self, method: Method[Any]) -> tuple[Any, Any]:
+    def _add_stub(self, channel: _Channel, method: Method[Any]) -> tuple[Any, Any]:
         self._check_open()
-        added = self._stubs[method] = self._stub(self._channel, method)
+        added = channel.stubs[method] = self._stub(channel.grpc, method)
         return added
 
     def _stub(self, channel: Any, method: Method[Any]) -> tuple[Any, Any]:

@@ -9,14 +9,16 @@
 //! retransmits it after a partition. By then its sender has given up and retried on another node. Executing
 //! it late would be a second effect, which would supersede everything written since. Each attempt therefore
 //! carries a deadline on the receiving node's clock, so no two clocks need to agree. The sender's estimate of
-//! that clock lags by at least the message delay, so the deadline errs on the early side. A deadline from
-//! another boot has passed.
+//! that clock lags by at least the message delay, so the deadline errs on the early side. Behind a load
+//! balancer, another member may receive the request, and converts the deadline (see `other_boots`).
 //!
 //! The server supplies the uptime from a clock that is never set and that keeps running while the process is
 //! paused.
 
+mod other_boots;
 mod pauses;
 
+pub(crate) use other_boots::OtherBoots;
 pub use pauses::{HEARTBEAT_MS, Pauses};
 
 use crate::base::wire::{Malformed, Reader, Writer};

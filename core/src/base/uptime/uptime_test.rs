@@ -3,7 +3,8 @@
 use super::*;
 use crate::base::id::{ClientTicket, RequestId};
 use crate::model::catalog::Policy;
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness, Want};
+use crate::model::target::Target;
 use crate::protocol::event::{Effect, Effects, Event};
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, named};
@@ -42,6 +43,7 @@ fn put(level: Level, until: Option<Uptime>) -> Request {
         until,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,
@@ -155,5 +157,99 @@ fn a_forwarded_write_says_until_when_in_the_time_of_the_node_that_it_goes_to() {
         let outcome = end(&mut cluster, from, std::mem::take(&mut effects));
         assert_eq!(is_late(outcome), late_ms > 0);
         assert_eq!(is_empty(&cluster), late_ms > 0);
+    }
+}
+
+#[test]
+fn another_members_deadlines_hold() {
+    // How far `until` and `store_by_ms` are ahead, and whether the write is late.
+    let rows = [(-1, None, true), (900, Some(-1), true), (900, Some(50), false), (50, None, false)];
+    // Each node has another uptime.
+    for other in [0, 2] {
+        let mut cluster = Cluster::new(3);
+        cluster.keyspace("k", Policy::Lww);
+        cluster.run_for(1_000);
+        let now = cluster.nodes[other].uptime();
+        let ahead = |ms: i64| now.running_ms.saturating_add_signed(ms);
+        for (until_ms, store_by_ms, late) in rows {
+            let request = put(Level::All, Some(Uptime { running_ms: ahead(until_ms), ..now }));
+            let outcome = cluster.call(1, Request { store_by_ms: store_by_ms.map(ahead), ..request });
+            assert_eq!(
+                (is_late(Some(outcome)), is_empty(&cluster)),
+                (late, late),
+                "{until_ms} {store_by_ms:?}"
+            );
+        }
+    }
+}
+
+/// Returns a cluster of four, the key's first primary, and the node that is no primary.
+fn with_forwarder(policy: Policy) -> (Cluster, usize, usize) {
+    let mut cluster = Cluster::new(4);
+    cluster.keyspace("k", policy);
+    cluster.run_for(1_000);
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    let primaries = cluster_view.primaries(&target);
+    let first = cluster.index(primaries[0]);
+    let forwarder = (0..4).find(|node| !primaries.contains(&cluster.id(*node))).unwrap();
+    (cluster, first, forwarder)
+}
+
+fn put_stored_within(cluster: &Cluster, node: usize, ms: u64) -> Request {
+    let now = cluster.nodes[node].uptime();
+    let until = Uptime { running_ms: now.running_ms + 1_000, ..now };
+    Request { store_by_ms: Some(now.running_ms + ms), ..put(Level::Quorum, Some(until)) }
+}
+
+#[test]
+fn no_dot_is_issued_after_store_by() {
+    for policy in policies().into_iter().skip(1).chain([Policy::Atomic]) {
+        let (mut cluster, first, _) = with_forwarder(policy);
+        let request = put_stored_within(&cluster, first, 550);
+        let effects = begin(&mut cluster, first, request);
+        cluster.now = cluster.now.after(551);
+        assert!(is_late(end(&mut cluster, first, effects)));
+        assert!(cluster.get(first, Level::Quorum).siblings.is_empty());
+    }
+}
+
+#[test]
+fn a_forwarder_leaves_a_silent_node_after_store_by() {
+    for policy in policies().into_iter().chain([Policy::Atomic]) {
+        let (mut cluster, first, forwarder) = with_forwarder(policy);
+        cluster.holds = |_, message| matches!(message, Message::Forward { .. });
+        cluster.stopped.insert(first);
+        let ticket = cluster.send(forwarder, put_stored_within(&cluster, forwarder, 650));
+        cluster.run_for(650);
+        assert_eq!(cluster.outcomes.get(&ticket), None);
+        cluster.run_for(100);
+        assert!(matches!(cluster.outcomes[&ticket], Outcome::Failed(Problem::Uncertain { .. })));
+
+        cluster.stopped.clear();
+        cluster.release();
+        assert!(is_empty(&cluster));
+    }
+}
+
+#[test]
+fn a_forwarded_read_moves_on() {
+    let (mut cluster, first, forwarder) = with_forwarder(Policy::Siblings);
+    cluster.stopped.insert(first);
+    let operation = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    let ticket = cluster.send(forwarder, Request { operation, ..put(Level::Quorum, None) });
+    cluster.run_for(650);
+    assert!(matches!(cluster.outcomes[&ticket], Outcome::Got(_)));
+}
+
+#[test]
+fn a_stalled_disk_delays_no_write() {
+    for via in 0..4 {
+        let (mut cluster, first, _) = with_forwarder(Policy::Atomic);
+        let stalled = cluster.id(first);
+        cluster.hung_disks.insert(first);
+        cluster.nodes.iter_mut().for_each(|node| node.set_stalled_disks([stalled].into()));
+        let ticket = cluster.send(via, put(Level::Quorum, None));
+        assert!(matches!(cluster.outcomes[&ticket], Outcome::Wrote(_)));
     }
 }

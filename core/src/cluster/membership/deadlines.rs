@@ -7,7 +7,7 @@ use super::Membership;
 use crate::base::id::{Millis, NodeId};
 use crate::base::mutant::mutant;
 use crate::base::uptime::Uptime;
-use crate::model::request::Problem;
+use crate::model::request::{Problem, Request};
 
 impl Membership {
     /// Sets the uptime, which never decreases, and the wall clock, which may. The server calls this before
@@ -32,15 +32,33 @@ impl Membership {
         until_ms < self.running_ms && !mutant!(self, LateRequestIsDone)
     }
 
-    /// Returns how much of `timeout_ms` remains before the deadline `until`, or an error if it has passed.
-    pub(crate) fn timeout_left(&self, until: Option<Uptime>, timeout_ms: u64) -> Result<u64, Problem> {
-        let Some(until) = until.filter(|_| !mutant!(self, LateRequestIsDone)) else {
+    /// Converts a request's deadlines to this node's uptime. Returns how much of `timeout_ms` remains, or an error if
+    /// a deadline has passed, or is on an unknown clock.
+    pub(crate) fn adopt_deadlines(&self, request: &mut Request, timeout_ms: u64) -> Result<u64, Problem> {
+        let store_by_ms = request.store_by_ms.take();
+        let Some(until) = request.until.filter(|_| !mutant!(self, LateRequestIsDone)) else {
             return Ok(timeout_ms);
         };
-        if until.boot_id != self.boot_id() || until.running_ms < self.running_ms {
-            return Err(Problem::Late);
+        let until_ms = self.own_deadline(until)?;
+        request.until = Some(Uptime { boot_id: self.boot_id(), running_ms: until_ms });
+        if let Some(running_ms) = store_by_ms {
+            request.store_by_ms = Some(self.own_deadline(Uptime { running_ms, ..until })?);
         }
-        Ok(timeout_ms.min(until.running_ms - self.running_ms))
+        Ok(timeout_ms.min(until_ms - self.running_ms))
+    }
+
+    fn own_deadline(&self, deadline: Uptime) -> Result<u64, Problem> {
+        let own_ms = if deadline.boot_id == self.boot_id() {
+            Some(deadline.running_ms)
+        } else {
+            self.other_boots.convert(deadline)
+        };
+        own_ms.filter(|own_ms| *own_ms >= self.running_ms).ok_or(Problem::Late)
+    }
+
+    /// Returns the uptime by which an admitted write must get its dot, or be proposed.
+    pub(crate) fn store_by_ms(&self, request: &Request, now: Millis, deadline: Millis) -> u64 {
+        self.running_ms_at(now, deadline).min(request.store_by_ms.unwrap_or(u64::MAX))
     }
 
     /// Converts the event time `at` to this node's uptime, given that the event time is currently `now`.

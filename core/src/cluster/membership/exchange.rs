@@ -84,6 +84,9 @@ impl Membership {
             return;
         }
         self.counters.rounds += 1;
+        if let Some(peer) = self.peers.get_mut(&to) {
+            peer.unanswered_since_ms.get_or_insert(self.running_ms);
+        }
         let gossip = Gossip::Digest {
             joining: !self.is_intact(),
             running_ms: self.running_ms,
@@ -133,7 +136,12 @@ impl Membership {
                 news,
                 want,
             } => {
-                self.on_peer_time(from, running_ms, stamped_ms, &beats);
+                if let Some(answer) = self.on_peer_time(from, running_ms, stamped_ms, &beats)
+                    && let Some(asked) = asked
+                    && asked.boot_id == self.boot_id()
+                {
+                    self.other_boots.record(asked.running_ms, answer);
+                }
                 self.on_peer_clock(ctx, from, wall, asked);
                 self.join_state.rivals.clear_report(from);
                 self.learn_all(ctx, from, news);

@@ -18,6 +18,7 @@ pub(crate) mod detector;
 mod drain;
 mod entries;
 mod exchange;
+mod hangs;
 mod identity;
 mod join;
 mod last_copies;
@@ -35,13 +36,14 @@ pub use crate::model::boot_info::{BootInfo, Entry};
 pub use crate::model::presence::{MemberState, RejoinReason, Rival, StandDown};
 pub use crate::protocol::message::gossip::{Beat, Gossip};
 pub use clocks::ClockOffset;
+pub use hangs::HUNG_AFTER_MS;
 pub(crate) use identity::RunningIdentity;
 pub use view::MemberView;
 
 use crate::base::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::Datacenter;
-use crate::base::uptime::UptimeEstimate;
+use crate::base::uptime::{OtherBoots, UptimeEstimate};
 use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{CatalogDigest, Protocol};
 use crate::model::config::Config;
@@ -96,6 +98,7 @@ pub(crate) struct Membership {
     links: BTreeSet<NodeId>,
     /// This process's uptime on a monotonic clock. See [`Uptime`](crate::moment::Uptime).
     running_ms: u64,
+    other_boots: OtherBoots,
     /// The wall clock, if the server reports it separately from the time of events.
     wall: Option<Millis>,
     time: LocalTime,
@@ -143,6 +146,8 @@ pub(crate) struct Membership {
     actions: Vec<Action>,
     /// The members whose disks refuse values, possibly including this node.
     pub(crate) full_disks: BTreeSet<NodeId>,
+    /// The members whose disks finish nothing, possibly including this node.
+    pub(crate) stalled_disks: BTreeSet<NodeId>,
     pub(crate) drain: drain::Drain,
     pub(crate) counters: MemberCounts,
 }
@@ -170,6 +175,8 @@ struct Peer {
     stamped_ms: u64,
     /// When a message from the member itself last arrived.
     last_message: Option<Millis>,
+    /// This node's uptime when it sent the first digest since that message.
+    unanswered_since_ms: Option<u64>,
     /// When messages resumed after the last long silence.
     heard_since: Millis,
     /// The latest heartbeat of the boot in `entry`.
@@ -283,12 +290,14 @@ impl Membership {
             identity: RunningIdentity::new(identity),
             links: BTreeSet::new(),
             running_ms: 0,
+            other_boots: OtherBoots::default(),
             wall: None,
             clock: Clock::default(),
             mutant: config.active_mutant(),
             tasks: Tasks::default(),
             actions: Vec::new(),
             full_disks: BTreeSet::new(),
+            stalled_disks: BTreeSet::new(),
             drain: drain::Drain::default(),
         };
         membership.index_dead_actors();

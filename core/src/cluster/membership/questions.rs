@@ -42,6 +42,7 @@ impl Membership {
                 peer.heard_since = now;
             }
             peer.last_message = Some(now);
+            peer.unanswered_since_ms = None;
         }
     }
 

@@ -17,6 +17,7 @@ fn get(level: Level, timeout_ms: u64) -> Request {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
     }
 }

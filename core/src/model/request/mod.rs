@@ -120,9 +120,10 @@ pub struct Request {
     pub sloppiness: Sloppiness,
     /// The timeout. `None` uses the node's default.
     pub timeout_ms: Option<u64>,
-    /// The deadline, in the uptime of the receiving node, after which the sender no longer waits. `None`
-    /// means no deadline.
+    /// The deadline, in the uptime of any member, after which the sender no longer waits. `None` means no deadline.
     pub until: Option<Uptime>,
+    /// An earlier deadline on the clock of `until`, for the write's dot or proposal alone.
+    pub store_by_ms: Option<u64>,
     /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
     pub retry_of_ms_ago: Option<u64>,
     /// Whether the write may have been sent before, at an unknown time.
@@ -144,6 +145,7 @@ impl Request {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation,
         }
     }

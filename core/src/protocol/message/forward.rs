@@ -27,6 +27,8 @@ const EACH_QUORUM: u64 = LOCAL_ONE + 2;
 const SIBLINGS_MAX: usize = 1 << 18;
 /// A flag in the byte of a request's sloppiness. It needs protocol 8.
 const MAY_BE_RETRY: u8 = 0x80;
+/// A flag in the same byte, which says that `store_by_ms` follows the deadline. It needs protocol 9.
+const HAS_STORE_BY: u8 = 0x40;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -47,9 +49,14 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
         Sloppiness::Strict => 1,
         Sloppiness::Sloppy => 2,
     };
-    b.put_u8(if request.may_be_retry { sloppiness | MAY_BE_RETRY } else { sloppiness });
+    let may_be_retry = if request.may_be_retry { MAY_BE_RETRY } else { 0 };
+    let has_store_by = if request.store_by_ms.is_some() { HAS_STORE_BY } else { 0 };
+    b.put_u8(sloppiness | may_be_retry | has_store_by);
     b.varint(request.timeout_ms.map_or(0, |timeout| timeout.saturating_add(1)));
     Uptime::put(request.until, b);
+    if let Some(store_by_ms) = request.store_by_ms {
+        b.varint(store_by_ms);
+    }
     b.varint(request.retry_of_ms_ago.map_or(0, |ago| ago.saturating_add(1)));
     match &request.operation {
         Operation::Get { want, at_least } => {
@@ -136,8 +143,13 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.varint(u64::from(scan.segment.index));
             b.varint(u64::from(scan.segment.count));
         }
-        Operation::Watch(Watch { sort, cursor, wait_ms, query }) => {
-            b.put_u8(if query.is_some() { 16 } else { 12 });
+        Operation::Watch(Watch { sort, cursor, wait_ms, query, may_use_reserve }) => {
+            b.put_u8(match (may_use_reserve, query) {
+                (false, None) => 12,
+                (false, Some(_)) => 16,
+                (true, None) => 19,
+                (true, Some(_)) => 20,
+            });
             [&sort.from, &sort.to, cursor].into_iter().for_each(|field| b.bytes(field));
             b.varint(u64::from(*wait_ms));
             if let Some(path) = query {
@@ -179,7 +191,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     };
     let flags = r.u8("sloppiness")?;
     let may_be_retry = flags & MAY_BE_RETRY != 0;
-    let sloppiness = match flags & !MAY_BE_RETRY {
+    let sloppiness = match flags & !(MAY_BE_RETRY | HAS_STORE_BY) {
         0 => Sloppiness::Keyspace,
         1 => Sloppiness::Strict,
         2 => Sloppiness::Sloppy,
@@ -187,6 +199,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     };
     let timeout_ms = r.varint("timeout")?.checked_sub(1);
     let until = Uptime::read(r)?;
+    let store_by_ms = if flags & HAS_STORE_BY == 0 { None } else { Some(r.varint("store by")?) };
     let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
     let operation = match r.u8("operation")? {
         1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
@@ -228,11 +241,12 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         }),
         9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
         10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
-        kind @ (12 | 16) => Operation::Watch(Watch {
+        kind @ (12 | 16 | 19 | 20) => Operation::Watch(Watch {
             sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
             cursor: r.bytes("cursor")?,
             wait_ms: r.varint_u32("wait")?,
-            query: if kind == 16 { Some(r.bytes("query")?) } else { None },
+            query: if matches!(kind, 16 | 20) { Some(r.bytes("query")?) } else { None },
+            may_use_reserve: matches!(kind, 19 | 20),
         }),
         17 => Operation::FeedRead {
             query: read_optional(r)?,
@@ -249,6 +263,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         sloppiness,
         timeout_ms,
         until,
+        store_by_ms,
         retry_of_ms_ago,
         may_be_retry,
         operation,

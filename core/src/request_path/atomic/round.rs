@@ -243,9 +243,12 @@ impl Proposer {
             else {
                 continue;
             };
+            if write.verdict(ctx, &state, wall) != Verdict::Applies {
+                continue;
+            }
             if running_ms >= write.until_ms {
                 self.fail(ctx, *op, Problem::Late);
-            } else if write.verdict(ctx, &state, wall) == Verdict::Applies {
+            } else {
                 write.apply(ctx, &mut state, ballot, wall);
                 round.writer = Some(*op);
                 break;

@@ -89,7 +89,12 @@ impl Tally {
         replicas.rotate_left(own_index.unwrap_or(0));
         let is_full = |node| cluster_view.membership.full_disks.contains(&node);
         replicas.sort_by_key(|(node, _)| {
-            (*node != config.node, !cluster_view.is_up(*node), cluster_view.is_remote(*node), is_full(*node))
+            (
+                *node != config.node,
+                !cluster_view.is_responsive(*node),
+                cluster_view.is_remote(*node),
+                is_full(*node),
+            )
         });
         Tally { phase, majority, replicas, states: vec![own] }
     }
@@ -224,9 +229,11 @@ impl Tally {
 
     /// Returns whether a reachable replica was asked and has not answered.
     pub(super) fn awaits_votes(&self, cluster_view: &ClusterView) -> bool {
-        self.replicas
-            .iter()
-            .any(|(node, status)| *status == Status::Asked && cluster_view.is_reachable(*node))
+        self.replicas.iter().any(|(node, status)| {
+            *status == Status::Asked
+                && cluster_view.is_reachable(*node)
+                && !cluster_view.membership.is_hung(*node)
+        })
     }
 
     /// Returns whether the replicas that have not refused could still be a majority.

@@ -155,7 +155,7 @@ impl Write {
             ttl_ms,
             condition,
             mark: attempt.mark(),
-            until_ms: membership.running_ms_at(ctx.now, admitted.deadline),
+            until_ms: membership.store_by_ms(request, ctx.now, admitted.deadline),
             may_be_retry: attempt.may_be_retry,
             first_attempt: attempt.first_sent_at(Millis(sent_ms)),
             first_ballot: None,

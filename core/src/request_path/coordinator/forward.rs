@@ -1,14 +1,16 @@
 //! Forwards a request to the node that coordinates it (see `ranking`).
 //!
 //! A forwarded request is the client's original request, with the same id. It is forwarded a second time only
-//! by a node that has a newer plan (riak_kv#1046). Retrying is left to the client.
+//! by a node that has a newer plan (riak_kv#1046). Retrying a write is left to the client. If the coordinator begins to
+//! hang, a read goes to another one, and a write ends as uncertain once it can no longer be stored.
 
-use super::Coordinator;
 use super::ranking::{Peer, Routing, SlowNodes};
+use super::{Action, Coordinator};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::record::Durability;
 use crate::base::ring::PlanVersion;
+use crate::model::catalog::Protocol;
 use crate::model::request::{Acks, Outcome, Problem, Request};
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
@@ -20,6 +22,8 @@ use crate::runtime::step::{StepContext, Timer};
 /// A forwarded read leaves one part in this many of its time for the way back, but at most `RETURN_MS_MAX`.
 const RETURN_ONE_IN: u64 = 10;
 const RETURN_MS_MAX: u64 = 200;
+/// How often a request checks whether its coordinator hangs.
+const CHECK_PERIOD_MS: u64 = 100;
 
 /// A request that another node coordinates.
 pub(super) struct Forwarding {
@@ -35,6 +39,18 @@ pub(super) struct Forwarding {
     durability: Durability,
     /// The request, if this node can coordinate it should the other one be unable to.
     fallback: Option<Box<Request>>,
+    coordinator: NodeId,
+    if_hung: IfHung,
+    /// When its timer fires.
+    due: Millis,
+}
+
+/// What becomes of a forwarded request whose coordinator hangs.
+enum IfHung {
+    Wait,
+    Reroute(Box<Request>),
+    /// It fails after this uptime. Any earlier, it could still get a dot after its client's retry.
+    FailAfter(u64),
 }
 
 /// Returns whether a write had no effect, for a reason that another primary may not have.
@@ -76,6 +92,7 @@ impl Coordinator {
     pub(super) fn forward(
         &mut self,
         ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         admitted: &Admitted,
         mut request: Request,
         class: Class,
@@ -86,7 +103,24 @@ impl Coordinator {
         let fallback = peer.is_optional.then(|| Box::new(request.clone()));
         ctx.counters.forwards += 1;
         let op = ctx.op();
+        let membership = cluster_view.membership;
+        let if_hung = match request.store_by_ms {
+            // There was no better choice.
+            _ if membership.is_hung(peer.node) => IfHung::Wait,
+            _ if !is_write => IfHung::Reroute(Box::new(request.clone())),
+            Some(store_by_ms) => IfHung::FailAfter(store_by_ms),
+            None => IfHung::Wait,
+        };
         request.until = peer.until.filter(|_| is_write);
+        if let (Some(store_by_ms), Some(until)) = (request.store_by_ms.take(), &mut request.until) {
+            let earlier_by_ms = membership.running_ms_at(ctx.now, deadline).saturating_sub(store_by_ms);
+            let at_peer_ms = until.running_ms.saturating_sub(earlier_by_ms);
+            if cluster_view.speaks(peer.node, Protocol::V9) {
+                request.store_by_ms = Some(at_peer_ms);
+            } else {
+                until.running_ms = at_peer_ms;
+            }
+        }
         if !is_write {
             // The coordinator must time out before this node does. Only it knows how many replicas replied, and
             // it still has the siblings to offer if the plugin is too slow.
@@ -105,10 +139,18 @@ impl Coordinator {
             needed,
             durability,
             fallback,
+            coordinator: peer.node,
+            if_hung,
+            due: deadline,
         };
-        self.forwarding.insert(op, forwarding);
-        ctx.set_timer(deadline, Timer::Forward(op));
+        self.await_reply(ctx, op, forwarding);
         ctx.send(peer.node, Message::Forward { plan: ctx.plan, op, request });
+    }
+
+    fn await_reply(&mut self, ctx: &mut StepContext, op: OpId, mut forwarding: Forwarding) {
+        forwarding.due = forwarding.deadline.min(ctx.now.after(CHECK_PERIOD_MS));
+        ctx.set_timer(forwarding.due, Timer::Forward(op));
+        self.forwarding.insert(op, forwarding);
     }
 
     /// Handles a request forwarded by a peer. Duplicates of the message are ignored.
@@ -148,7 +190,7 @@ impl Coordinator {
             !matches!(forwarding.origin, Origin::Peer { is_behind: false, .. }),
             "nothing is forwarded twice under one plan"
         );
-        ctx.clear_timer(forwarding.deadline, Timer::Forward(op));
+        ctx.clear_timer(forwarding.due, Timer::Forward(op));
         // A condition that does not hold is an answer, however long it took.
         let has_failed =
             matches!(&outcome, Outcome::Failed(problem) if !matches!(problem, Problem::Changed { .. }));
@@ -170,8 +212,30 @@ impl Coordinator {
         self.answer(ctx, cluster_view, forwarding.origin, outcome);
     }
 
-    pub(crate) fn forward_timed_out(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+    /// Handles the timer of a forwarded request.
+    pub(crate) fn forward_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(forwarding) = self.forwarding.remove(&op) else { return };
+        if ctx.now < forwarding.deadline {
+            let is_hung = cluster_view.membership.is_hung(forwarding.coordinator);
+            match forwarding.if_hung {
+                IfHung::Reroute(request) if is_hung => {
+                    return self.coordinate(
+                        ctx,
+                        cluster_view,
+                        forwarding.origin,
+                        *request,
+                        forwarding.deadline,
+                    );
+                }
+                IfHung::FailAfter(store_by_ms) if is_hung && cluster_view.membership.is_late(store_by_ms) => {
+                }
+                _ => {
+                    self.actions
+                        .push(Action::Probe { node: forwarding.coordinator, within_ms: CHECK_PERIOD_MS });
+                    return self.await_reply(ctx, op, forwarding);
+                }
+            }
+        }
         forwarding.note_failure(ctx.now, &mut self.slow_nodes);
         let problem = forwarding.unanswered(ctx);
         self.refuse(ctx, cluster_view, forwarding.origin, problem);

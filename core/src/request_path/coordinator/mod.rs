@@ -66,6 +66,8 @@ pub(crate) enum Action {
     Write { admitted: Admitted, request: Request, flow: FlowKind },
     /// Read or write an atomic key. A get that `has_other_proposer` comes back if it needs a round.
     Propose { admitted: Admitted, request: Request, has_other_proposer: bool },
+    /// Find out whether a member hangs, unless it was heard from within this time.
+    Probe { node: NodeId, within_ms: u64 },
     /// Find the keys of a page, for [`Coordinator::page_found`].
     Scan(OpId, ScanRequest),
     /// Call [`Coordinator::coordinate`] for an internal request, after the earlier ones have started.
@@ -104,9 +106,9 @@ impl Coordinator {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         origin: Origin,
-        request: Request,
+        mut request: Request,
     ) {
-        match check_admission(ctx, cluster_view, &request) {
+        match check_admission(ctx, cluster_view, &mut request) {
             // A long poll mostly waits, so it must not make other work yield. It has limits of its own.
             Ok((cost, deadline)) if request.operation.is_long_poll() => {
                 ctx.load().release(cost);
@@ -236,7 +238,7 @@ impl Coordinator {
             {
                 // Earlier releases cannot decode this flag.
                 request.may_be_retry &= cluster_view.speaks(peer.node, Protocol::V8);
-                self.forward(ctx, &admitted, request, class, peer);
+                self.forward(ctx, cluster_view, &admitted, request, class, peer);
                 Ok(())
             }
             peer => self.admit(ctx, cluster_view, admitted, request, class, peer.is_some()),
@@ -352,15 +354,13 @@ impl Coordinator {
 fn check_admission(
     ctx: &mut StepContext,
     cluster_view: &ClusterView,
-    request: &Request,
+    request: &mut Request,
 ) -> Result<(u32, Millis), Problem> {
     check::check(request)?;
     let (now, config) = (ctx.now, ctx.config);
     let timeout = request.timeout_ms.unwrap_or(config.timeout_ms).clamp(1, config.timeout_ms_max);
-    let timeout = cluster_view
-        .membership
-        .timeout_left(request.until, timeout)
-        .inspect_err(|_| ctx.counters.late += 1)?;
+    let timeout =
+        cluster_view.membership.adopt_deadlines(request, timeout).inspect_err(|_| ctx.counters.late += 1)?;
     let cost = load::cost(&request.operation);
     ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
     Ok((cost, now.after(timeout)))

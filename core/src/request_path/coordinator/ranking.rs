@@ -2,7 +2,7 @@
 
 use crate::base::id::{Millis, NodeId};
 use crate::base::uptime::Uptime;
-use crate::cluster::membership::MemberState;
+use crate::cluster::membership::{HUNG_AFTER_MS, MemberState};
 use crate::model::quorum::Requirement;
 use crate::model::request::{Problem, Request};
 use crate::request_path::admitted::Admitted;
@@ -63,6 +63,7 @@ struct Drawbacks {
     /// It may be dead, or paused for longer than the client's timeout.
     is_suspected: bool,
     is_far: bool,
+    is_hung: bool,
     is_slow: bool,
     /// It refuses puts, which the others may still have a quorum for.
     is_full: bool,
@@ -85,10 +86,11 @@ pub(super) fn best_coordinator(
         admitted.origin,
         Origin::Client { .. } | Origin::Scan { .. } | Origin::Watch { .. } | Origin::Feed { .. }
     );
-    // The first primary may look healthy and yet finish nothing, for example because its disk hangs.
-    let has_timed_out = request.retry_of_ms_ago.is_some_and(|ago_ms| ago_ms >= ctx.config.timeout_ms);
+    let has_timed_out = has_left_first_primary(ctx, cluster_view, admitted, request);
     let prefers_first = class.coordinators != Coordinators::Any && routing != Routing::AnyPrimary;
-    if is_able && !(prefers_first && is_for_client && !has_timed_out) {
+    let may_pass_on =
+        (prefers_first && !has_timed_out) || (membership.is_hung(own) && routing != Routing::AnyPrimary);
+    if is_able && !(is_for_client && may_pass_on) {
         return Ok(None);
     }
     let nobody = Problem::NotEnoughReplicas { needed: admitted.required.needed, reachable: 0, rebuilding: 0 };
@@ -126,7 +128,25 @@ pub(super) fn best_coordinator(
     Err(nobody)
 }
 
-/// Returns a key's primaries, the best coordinator first. This node sees no drawback in itself.
+/// Returns whether a retry's client has probably given up on the key's first primary.
+fn has_left_first_primary(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    admitted: &Admitted,
+    request: &Request,
+) -> bool {
+    let (Some(ago_ms), Some(first)) = (request.retry_of_ms_ago, admitted.required.primaries.first()) else {
+        return false;
+    };
+    // A client that fails over early may notice a silent node before this one does.
+    let is_silent = request.store_by_ms.is_some()
+        && ago_ms >= HUNG_AFTER_MS
+        && cluster_view.membership.is_quiet(*first, ctx.now);
+    // A node may also look healthy and yet finish nothing, for example because its plugins hang.
+    is_silent || ago_ms >= ctx.config.timeout_ms
+}
+
+/// Returns a key's primaries, the best coordinator first. This node's only drawback can be a stalled disk.
 pub(super) fn ranked_primaries(
     cluster_view: &ClusterView,
     avoided: &[NodeId],
@@ -136,10 +156,12 @@ pub(super) fn ranked_primaries(
 ) -> Vec<NodeId> {
     let mut ranked = admitted.required.primaries.to_vec();
     ranked.sort_by_key(|node| {
+        let is_hung = cluster_view.membership.is_hung(*node);
         if *node == cluster_view.config.node {
-            return Drawbacks::default();
+            return Drawbacks { is_hung, ..Drawbacks::default() };
         }
         Drawbacks {
+            is_hung,
             is_slow: avoided.contains(node),
             is_suspected: cluster_view.membership.state_of(*node) != MemberState::Up,
             is_far: cluster_view.is_remote(*node) && class.coordinators != Coordinators::One,

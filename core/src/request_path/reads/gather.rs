@@ -238,7 +238,13 @@ impl Read {
             (cluster_view.config.node, &self.quorum.primaries, &self.quorum.tracker);
         let mut others: Vec<NodeId> = primaries.iter().copied().filter(|node| *node != own).collect();
         latencies.order(&mut others);
-        others.sort_by_key(|node| (cluster_view.is_reachable(*node), !cluster_view.is_remote(*node)));
+        others.sort_by_key(|node| {
+            (
+                cluster_view.is_reachable(*node),
+                !cluster_view.is_remote(*node),
+                !cluster_view.membership.is_hung(*node),
+            )
+        });
         let away = others.iter().filter(|node| !cluster_view.is_reachable(**node)).count();
         if away == 0 && self.need.scope != Scope::Each {
             return others;

@@ -20,6 +20,7 @@ fn request(level: Level, operation: Operation) -> Request {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation,
     }
 }

@@ -92,6 +92,7 @@ fn send(cluster: &mut Cluster, node: usize, ticket: ClientTicket, level: Level, 
         until: None,
         retry_of_ms_ago: LATE_RETRY.filter(|_| matches!(operation, Operation::Apply { .. })),
         may_be_retry: false,
+        store_by_ms: None,
         operation,
     };
     cluster.queue.push_back((node, Event::Client { ticket, request }));

@@ -30,6 +30,7 @@ impl Cluster {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation: Operation::Put {
                 value: Bytes::copy_from_slice(value.as_bytes()),
                 content_type: None,

@@ -293,6 +293,7 @@ fn an_answer_that_gets_nowhere_or_too_far_counts_for_nothing_and_no_number_overf
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation: Operation::Scan(showing(Show::KeptCounts)),
         };
         cluster.queue.push_back((0, Event::Client { ticket, request }));

@@ -143,6 +143,7 @@ impl Scene {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation,
         };
         let ticket = ClientTicket(99_000);
@@ -212,6 +213,7 @@ fn a_silent_primary_is_given_up_on_after_a_while_and_counts_once_when_it_speaks_
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation: put("v"),
     };
     let ticket = ClientTicket(500);

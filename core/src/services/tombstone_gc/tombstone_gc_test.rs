@@ -432,6 +432,7 @@ fn many_keys_are_collected_in_few_rounds() {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             sloppiness: crate::model::request::Sloppiness::Keyspace,
             operation,
         };

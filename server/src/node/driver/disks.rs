@@ -1,7 +1,8 @@
-//! Watches this node's disk, exchanges its state with the peers, and tells core which disks are full.
+//! Watches this node's disk, exchanges its state with the peers, and tells core which disks are full or stalled.
 //!
 //! The reports travel in a field of `Messages` that earlier releases ignore.
 
+use super::stalls::Pending;
 use super::{Driver, Link};
 use merganser_core::base::id::{Millis, NodeId};
 use merganser_core::model::chunk::DiskUse;
@@ -19,9 +20,17 @@ pub(super) struct Disks {
     pub(super) reports: BTreeMap<NodeId, StorageReport>,
     measured_at: Millis,
     was_full: bool,
+    was_stalled: bool,
+    pub(super) writes: Pending,
+    /// The reads that no cache could answer.
+    pub(super) reads: Pending,
 }
 
 impl Disks {
+    pub(super) fn is_stalled(&self, now: Millis) -> bool {
+        self.writes.is_stalled(now) || self.reads.is_stalled(now)
+    }
+
     /// Makes the next iteration measure the disk.
     pub(super) fn measure_soon(&mut self) {
         self.measured_at = Millis(0);
@@ -29,13 +38,15 @@ impl Disks {
 }
 
 impl Driver {
-    /// Measures the disk once per period, and at once when it becomes full or stops being so.
+    /// Measures the disk once per period, and at once when it becomes full or stalled, or stops being so.
     pub(super) fn watch_disk(&mut self, now: Millis) {
         let (disks, full) = (&mut self.state.disks, self.db.is_full());
-        if now.since(disks.measured_at) < PERIOD_MS && full == disks.was_full {
+        let stalled = disks.is_stalled(now);
+        if now.since(disks.measured_at) < PERIOD_MS && full == disks.was_full && stalled == disks.was_stalled
+        {
             return;
         }
-        (disks.measured_at, disks.was_full) = (now, full);
+        (disks.measured_at, disks.was_full, disks.was_stalled) = (now, full, stalled);
         let (metrics, available_bytes) = (self.db.metrics(), self.db.available_bytes());
         let stored_bytes = metrics.table_bytes + metrics.memtable_bytes;
         self.node.set_disk_usage(DiskUse { stored_bytes, keys: metrics.table_keys, available_bytes });
@@ -43,6 +54,7 @@ impl Driver {
         // Rounding spares an idle node most reports.
         let report = StorageReport {
             full,
+            stalled,
             data_bytes: stored_bytes,
             free_bytes: (available_bytes != u64::MAX).then_some(available_bytes / MIB * MIB),
             lacking_bytes: self.db.lacking_bytes().next_multiple_of(MIB),
@@ -52,7 +64,7 @@ impl Driver {
             for link in self.state.links.values() {
                 send(link, report);
             }
-            self.publish_full_disks();
+            self.publish_disks();
         }
     }
 
@@ -69,21 +81,23 @@ impl Driver {
     /// Stores a peer's report, unless its link was refused or replaced.
     pub(super) fn storage_reported(&mut self, from: NodeId, link: u64, report: StorageReport) {
         if self.state.links.get(&from).is_some_and(|current| current.number == link) {
-            let before = self.state.disks.reports.insert(from, report);
-            if before.is_some_and(|before| before.full) != report.full {
-                self.publish_full_disks();
+            let before = self.state.disks.reports.insert(from, report).unwrap_or_default();
+            if before.full != report.full || before.stalled != report.stalled {
+                self.publish_disks();
             }
         }
     }
 
     pub(super) fn forget_storage_report(&mut self, peer: NodeId) {
         self.state.disks.reports.remove(&peer);
-        self.publish_full_disks();
+        self.publish_disks();
     }
 
-    fn publish_full_disks(&mut self) {
+    fn publish_disks(&mut self) {
         let full = self.state.disks.reports.iter().filter(|(_, report)| report.full);
         self.node.set_full_disks(full.map(|(node, _)| *node).collect());
+        let stalled = self.state.disks.reports.iter().filter(|(_, report)| report.stalled);
+        self.node.set_stalled_disks(stalled.map(|(node, _)| *node).collect());
     }
 }
 

@@ -10,10 +10,12 @@ use crate::node::store;
 use merganser_core::base::id::{ClientTicket, Millis, Ticket};
 use merganser_core::base::maintenance::Order;
 use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
 use merganser_core::model::request::{Outcome, Problem};
 use merganser_core::protocol::admin::{AdminProblem, AdminReply};
 use merganser_core::protocol::event::{Effect, Event, StorageFailure};
+use merganser_proto::v1::{Moment, NowReply};
 use merganser_storage::KeySpan;
 use std::sync::Arc;
 use std::time::Instant;
@@ -101,7 +103,12 @@ impl Driver {
                 let _ = reply.send(Rearmed { breakers, keys });
             }
             Input::Now(reply) => {
-                let _ = reply.send(self.node.uptime());
+                let Uptime { boot_id, running_ms } = self.node.uptime();
+                let _ = reply.send(NowReply {
+                    moment: Some(Moment { session: boot_id, running_ms, store_by_ms: 0 }),
+                    heeds_store_by: self.node.catalog().protocol() >= Protocol::V9,
+                    disk_stalled: self.state.disks.is_stalled(now),
+                });
             }
             Input::Snapshot(reply) => {
                 let _ = reply.send(self.snapshot(now));
@@ -136,8 +143,16 @@ impl Driver {
                     self.handle(now, Event::Message { from, message });
                 }
             }
-            Input::Committed { tickets, result } => self.handle(now, Event::WritesDone { tickets, result }),
-            Input::ReadDone { ticket, result } => self.handle(now, Event::ReadDone { ticket, result }),
+            Input::Committed { tickets, result } => {
+                for ticket in &tickets {
+                    self.state.disks.writes.finish(now, *ticket);
+                }
+                self.handle(now, Event::WritesDone { tickets, result });
+            }
+            Input::ReadDone { ticket, result } => {
+                self.state.disks.reads.finish(now, ticket);
+                self.handle(now, Event::ReadDone { ticket, result });
+            }
             Input::ScanDone { ticket, result } => self.handle(now, Event::ScanDone { ticket, result }),
             Input::Exported { ticket, result } => self.handle(now, Event::Exported { ticket, result }),
             Input::ChunkStaged { from, boot_id, placed, survey, verdict } => {
@@ -192,11 +207,11 @@ impl Driver {
                 match effect {
                     Effect::Read { ticket, key } => {
                         self.spans.storage(within, ticket, "read");
-                        again.extend(self.read(store::Read { ticket, key, head_only: false }));
+                        again.extend(self.read(now, store::Read { ticket, key, head_only: false }));
                     }
                     Effect::ReadHead { ticket, key } => {
                         self.spans.storage(within, ticket, "read");
-                        again.extend(self.read(store::Read { ticket, key, head_only: true }));
+                        again.extend(self.read(now, store::Read { ticket, key, head_only: true }));
                     }
                     Effect::Scan { ticket, page } => {
                         self.spans.storage(within, ticket, "scan");
@@ -223,6 +238,7 @@ impl Driver {
                     }
                     Effect::Write { ticket, ops, durability } => {
                         self.metrics.effects_write.add(1);
+                        self.state.disks.writes.begin(now, ticket);
                         self.spans.storage(within, ticket, "write");
                         self.state.writes.push(store::write(ticket, ops, durability));
                     }
@@ -318,7 +334,7 @@ impl Driver {
     }
 
     /// Starts a read, and returns its event if it completes or is refused at once.
-    fn read(&mut self, read: store::Read) -> Option<Event> {
+    fn read(&mut self, now: Millis, read: store::Read) -> Option<Event> {
         let ticket = read.ticket;
         self.metrics.effects_read.add(1);
         if let Some(result) = read.try_now(&self.db) {
@@ -326,6 +342,7 @@ impl Driver {
         }
         self.metrics.reads_blocked.add(1);
         if self.readers.read(read) {
+            self.state.disks.reads.begin(now, ticket);
             return None;
         }
         self.metrics.reads_refused.add(1);

@@ -19,6 +19,7 @@ mod links;
 mod notices;
 mod snapshot;
 mod spans;
+mod stalls;
 mod stop;
 mod threads;
 

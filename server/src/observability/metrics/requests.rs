@@ -196,6 +196,7 @@ mod tests {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            store_by_ms: None,
             operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
         }
     }

@@ -61,7 +61,7 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
 }
 
 fn storage(report: &StorageReport) -> StorageStatus {
-    let StorageReport { full, data_bytes, free_bytes, lacking_bytes, last_backup_ms } = *report;
+    let StorageReport { full, data_bytes, free_bytes, lacking_bytes, last_backup_ms, .. } = *report;
     StorageStatus { full, data_bytes, free_bytes, lacking_bytes, last_backup_ms }
 }
 

@@ -17,9 +17,8 @@ use crate::services::shared::Shared;
 use crate::services::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, REPLY_BYTES_MAX};
 use crate::services::timing::{Arrival, Deadline};
 use frames::Frames;
-use merganser_core::base::uptime::Uptime;
 use merganser_core::model::catalog::Right;
-use merganser_core::model::request::{Outcome, Problem, Request};
+use merganser_core::model::request::{Operation, Outcome, Problem, Request};
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv;
 use merganser_proto::v1::{
@@ -81,8 +80,9 @@ impl KvService {
         let pipelined_max = config.limits.pipelined as usize;
         let batch_reply_bytes = (config.limits.batch_reply_mb << 20) as usize;
         let ids = Arc::new(RequestIds::new(seed, Arc::clone(&shared.directory.finalized)));
-        let watches = Quota::new("limits.watches_per_user", config.limits.watches_per_user);
-        let feeds = Quota::new("limits.feeds_per_user", config.limits.feeds_per_user);
+        let watches =
+            Quota::new("limits.watches_per_user", config.limits.watches_per_user, quota::RESERVED_WATCHES);
+        let feeds = Quota::new("limits.feeds_per_user", config.limits.feeds_per_user, quota::RESERVED_FEEDS);
         KvService { shared, ids, pipelined_max, batch_reply_bytes, watches, feeds }
     }
 
@@ -143,9 +143,14 @@ impl KvService {
         quota: &Arc<Quota>,
         headers: &Headers,
         keyspace: &str,
-        request: Result<Request, Problem>,
+        mut request: Result<Request, Problem>,
     ) -> Result<Outcome, Status> {
         let permit = quota.acquire(headers.requester.name())?;
+        match request.as_mut().map(|request| &mut request.operation) {
+            Ok(Operation::Watch(watch)) => watch.may_use_reserve = permit.may_use_reserve,
+            Ok(Operation::Changes(changes)) => changes.may_use_reserve = permit.may_use_reserve,
+            _ => {}
+        }
         let (service, own_headers) = (self.clone(), headers.clone());
         // Core keeps a poll whose client has gone, so a task of its own holds the permit until core replies.
         let poll = tokio::spawn(async move {
@@ -271,9 +276,7 @@ impl Kv for KvService {
     type PipelineStream = pipeline::Replies;
 
     async fn now(&self, _: Call<NowRequest>) -> Result<Response<NowReply>, Status> {
-        let Uptime { boot_id: session, running_ms } =
-            self.shared.driver.now().await.ok_or_else(node_stopping)?;
-        Ok(Response::new(NowReply { moment: Some(v1::Moment { session, running_ms }) }))
+        Ok(Response::new(self.shared.driver.now().await.ok_or_else(node_stopping)?))
     }
 
     async fn get(&self, call: Call<GetRequest>) -> Result<Response<GetReply>, Status> {
@@ -369,7 +372,8 @@ impl Kv for KvService {
             Outcome::Failed(failure @ Problem::NotEnoughReplicas { needed, reachable, .. }) => {
                 let message = format!(
                     "not enough replicas: {needed} needed, {reachable} reachable; a listing needs every node of \
-                     the datacenter, and changes need a majority; `merganser cluster status` shows which are down"
+                     the datacenter, while changes and a start from now need a majority; \
+                     `merganser cluster status` shows which are down"
                 );
                 Err(problem::status(v1::Problem { message, ..problem::of(&failure, &self.shared.directory) }))
             }

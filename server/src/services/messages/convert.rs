@@ -190,6 +190,7 @@ pub(crate) fn watch(watch: v1::WatchRequest) -> Result<Request, Problem> {
         cursor: watch.cursor,
         wait_ms: watch.wait_ms.unwrap_or(WATCH_WAIT_MS_DEFAULT),
         query: watch.query,
+        may_use_reserve: false,
     });
     request(watch.keyspace, key, watch.read, "read", (watch.timeout_ms, None, 0), operation)
 }
@@ -201,6 +202,8 @@ pub(crate) fn changes(changes: v1::ChangesRequest) -> Result<Request, Problem> {
         limit: if changes.limit == 0 { SCAN_VALUES_DEFAULT } else { changes.limit },
         wait_ms: changes.wait_ms.unwrap_or(WATCH_WAIT_MS_DEFAULT),
         query: changes.query,
+        from_now: changes.from_now,
+        may_use_reserve: false,
     });
     request(changes.keyspace, Bytes::new(), None, "read", (changes.timeout_ms, None, 0), operation)
 }
@@ -268,7 +271,8 @@ pub(crate) fn request(
         },
     };
     let timeout_ms = (timeout_ms != 0).then_some(timeout_ms.into());
-    let until = until.map(|v1::Moment { session, running_ms }| Uptime { boot_id: session, running_ms });
+    let store_by_ms = until.map(|until| until.store_by_ms).filter(|ms| *ms != 0);
+    let until = until.map(|v1::Moment { session, running_ms, .. }| Uptime { boot_id: session, running_ms });
     let retry_of_ms_ago = (retry_of_ms_ago != 0).then_some(retry_of_ms_ago);
     Ok(Request {
         keyspace,
@@ -279,6 +283,7 @@ pub(crate) fn request(
         until,
         retry_of_ms_ago,
         may_be_retry: false,
+        store_by_ms,
         operation,
     })
 }
@@ -345,6 +350,7 @@ fn got_of(reply: GetReply) -> v1::GetReply {
         ),
         siblings: reply.siblings.into_iter().map(sibling).collect(),
         accepts_base: Context::names_value(&reply.context),
+        atomic: Context::is_of_atomic_keyspace(&reply.context),
         merges_at_write: Context::is_of_merging_keyspace(&reply.context),
         context: reply.context,
         resolution: Some(resolution(reply.resolution)),

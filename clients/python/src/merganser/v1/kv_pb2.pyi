@@ -24,22 +24,28 @@ STATE_FOUND: State
 STATE_DELETED: State
 
 class Moment(_message.Message):
-    __slots__ = ("session", "running_ms")
+    __slots__ = ("session", "running_ms", "store_by_ms")
     SESSION_FIELD_NUMBER: _ClassVar[int]
     RUNNING_MS_FIELD_NUMBER: _ClassVar[int]
+    STORE_BY_MS_FIELD_NUMBER: _ClassVar[int]
     session: int
     running_ms: int
-    def __init__(self, session: _Optional[int] = ..., running_ms: _Optional[int] = ...) -> None: ...
+    store_by_ms: int
+    def __init__(self, session: _Optional[int] = ..., running_ms: _Optional[int] = ..., store_by_ms: _Optional[int] = ...) -> None: ...
 
 class NowRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class NowReply(_message.Message):
-    __slots__ = ("moment",)
+    __slots__ = ("moment", "heeds_store_by", "disk_stalled")
     MOMENT_FIELD_NUMBER: _ClassVar[int]
+    HEEDS_STORE_BY_FIELD_NUMBER: _ClassVar[int]
+    DISK_STALLED_FIELD_NUMBER: _ClassVar[int]
     moment: Moment
-    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ...) -> None: ...
+    heeds_store_by: bool
+    disk_stalled: bool
+    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ..., heeds_store_by: bool = ..., disk_stalled: bool = ...) -> None: ...
 
 class Quorum(_message.Message):
     __slots__ = ("level", "replicas", "strictness")
@@ -200,7 +206,7 @@ class Thin(_message.Message):
     def __init__(self, copies: _Optional[int] = ..., wanted: _Optional[int] = ...) -> None: ...
 
 class GetReply(_message.Message):
-    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write", "revision")
+    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write", "revision", "atomic")
     STATE_FIELD_NUMBER: _ClassVar[int]
     SIBLINGS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
@@ -210,6 +216,7 @@ class GetReply(_message.Message):
     ACCEPTS_BASE_FIELD_NUMBER: _ClassVar[int]
     MERGES_AT_WRITE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    ATOMIC_FIELD_NUMBER: _ClassVar[int]
     state: State
     siblings: _containers.RepeatedCompositeFieldContainer[Sibling]
     context: bytes
@@ -219,7 +226,8 @@ class GetReply(_message.Message):
     accepts_base: bool
     merges_at_write: bool
     revision: bytes
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ...) -> None: ...
+    atomic: bool
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ..., atomic: bool = ...) -> None: ...
 
 class GetFrame(_message.Message):
     __slots__ = ("header", "chunk")
@@ -559,7 +567,7 @@ class WatchReply(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ...) -> None: ...
 
 class ChangesRequest(_message.Message):
-    __slots__ = ("keyspace", "cursor", "segments", "segment", "limit", "wait_ms", "timeout_ms", "query")
+    __slots__ = ("keyspace", "cursor", "segments", "segment", "limit", "wait_ms", "timeout_ms", "query", "from_now")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -568,6 +576,7 @@ class ChangesRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     QUERY_FIELD_NUMBER: _ClassVar[int]
+    FROM_NOW_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     cursor: bytes
     segments: int
@@ -576,7 +585,8 @@ class ChangesRequest(_message.Message):
     wait_ms: int
     timeout_ms: int
     query: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ...) -> None: ...
+    from_now: bool
+    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ..., from_now: bool = ...) -> None: ...
 
 class ChangesReply(_message.Message):
     __slots__ = ("items", "cursor", "reset", "listing_done", "more", "lag_ms", "reset_reason")

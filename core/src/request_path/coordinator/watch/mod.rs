@@ -24,7 +24,7 @@ use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::request::{Level, Operation, Outcome, Problem, Request, Watch, WatchReply};
 use crate::model::storage_key;
 use crate::protocol::message::Message;
@@ -41,6 +41,8 @@ use subscriptions::{Subscription, Subscriptions, Watched};
 
 /// The maximum number of requests that one node serves or forwards.
 const POLLS_MAX: usize = 65_536;
+/// How many more requests, and how many more ranges, it serves for users who have few.
+const RESERVE: usize = 16_384;
 /// Further requests are queued while this many keys are being read.
 const READS_MAX: usize = 512;
 /// How often expiry and the health of replicas are checked.
@@ -107,6 +109,16 @@ impl Poll {
         }
     }
 
+    /// Returns whether the request waits at a node that hangs, and so would not learn of changes.
+    fn is_stuck(&self, cluster_view: &ClusterView) -> bool {
+        let node = match (&self.stage, self.admitted.origin) {
+            (Stage::Forwarded(to), _) => *to,
+            (_, Origin::Client { .. }) => cluster_view.config.node,
+            _ => return false,
+        };
+        cluster_view.should_leave(node, &self.admitted.required.primaries)
+    }
+
     /// Returns a reply that makes the watcher repeat its request.
     fn empty_reply(&self, cluster_view: &ClusterView) -> Outcome {
         let Some(cursor) = self.cursor.clone() else { return Outcome::Failed(overloaded()) };
@@ -149,6 +161,10 @@ fn period_start(time: Millis) -> Millis {
     Millis(time.0 - time.0 % PERIOD_MS)
 }
 
+fn reserve_for(watch: &Watch) -> usize {
+    if watch.may_use_reserve { RESERVE } else { 0 }
+}
+
 fn overloaded() -> Problem {
     Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }
 }
@@ -163,13 +179,16 @@ fn serving_node(
 ) -> Result<Option<NodeId>, Problem> {
     let (is_able, _) = own_role(cluster_view, admitted, false)?;
     let class = Class::of(cluster_view, &admitted.target.entry, request);
-    let candidates = (!is_able).then(|| ranked_primaries(cluster_view, &[], admitted, class, false));
     let own = cluster_view.config.node;
+    let should_leave = |node| cluster_view.should_leave(node, &admitted.required.primaries);
+    let candidates =
+        (!is_able || should_leave(own)).then(|| ranked_primaries(cluster_view, &[], admitted, class, false));
     let can_serve = |node: &NodeId| {
         matches!(admitted.origin, Origin::Client { .. })
             && *node != own
             && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
+            && !should_leave(*node)
             && cluster_view.speaks(*node, request.operation.protocol())
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
@@ -186,12 +205,12 @@ impl Coordinator {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         admitted: Admitted,
-        request: Request,
+        mut request: Request,
     ) -> Result<(), Problem> {
         let Operation::Watch(watch) = request.operation.clone() else {
             unreachable!("only watches are routed here")
         };
-        if self.watches.polls.len() >= POLLS_MAX {
+        if self.watches.polls.len() >= POLLS_MAX + reserve_for(&watch) {
             return Err(overloaded());
         }
         let cursor = Cursor::open(
@@ -219,6 +238,10 @@ impl Coordinator {
         if let Some(to) = other {
             poll.enter(ctx, op, Stage::Forwarded(to));
             ctx.counters.forwards += 1;
+            if let Operation::Watch(watch) = &mut request.operation {
+                watch.may_use_reserve &=
+                    ctx.config.protocol >= Protocol::V9 && cluster_view.speaks(to, Protocol::V9);
+            }
             ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
         }
         self.watches.polls.insert(op, poll);
@@ -233,8 +256,8 @@ impl Coordinator {
     fn continue_poll(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Watches { polls, subscriptions, queued, reads, .. } = &mut self.watches;
         let Some(poll) = polls.get_mut(&op) else { return };
-        let Some(subscription) = subscriptions.open(ctx.now, &poll.watched, &poll.admitted.target, ctx.op())
-        else {
+        let (target, reserve) = (&poll.admitted.target, reserve_for(&poll.watch));
+        let Some(subscription) = subscriptions.open(ctx.now, &poll.watched, target, ctx.op(), reserve) else {
             return self.end_poll(ctx, cluster_view, op, Outcome::Failed(overloaded()));
         };
         let id = (cluster_view.membership.uptime().boot_id, subscription.id);
@@ -344,9 +367,10 @@ impl Coordinator {
         for op in woken {
             self.continue_poll(ctx, cluster_view, op);
         }
-        if !ctx.config.members.iter().all(|member| cluster_view.is_up(member.ring.id)) {
-            self.end_polls(ctx, cluster_view, |poll| {
-                poll.check_replicas(cluster_view).err().map(Outcome::Failed)
+        if !ctx.config.members.iter().all(|member| cluster_view.is_responsive(member.ring.id)) {
+            self.end_polls(ctx, cluster_view, |poll| match poll.check_replicas(cluster_view) {
+                Err(problem) => Some(Outcome::Failed(problem)),
+                Ok(()) => poll.is_stuck(cluster_view).then(|| poll.empty_reply(cluster_view)),
             });
         }
         self.watches.is_timer_set = false;

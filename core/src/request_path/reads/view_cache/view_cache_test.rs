@@ -71,6 +71,7 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        store_by_ms: None,
         operation: Operation::Query { path: Bytes::new(), at_least: Vec::new() },
     };
     let ticket = ClientTicket(999);

@@ -123,6 +123,7 @@ fn send_both(
             until: None,
             retry_of_ms_ago,
             may_be_retry: false,
+            store_by_ms: None,
             operation: Operation::Put {
                 value: Bytes::from_static(value.as_bytes()),
                 content_type: None,

@@ -120,6 +120,7 @@ impl Writes {
         let attempt = Attempt::new(&request, request_id, change.fingerprint());
         let mut write = Write {
             attempt: Some(attempt),
+            until_ms: cluster_view.membership.store_by_ms(&request, ctx.now, admitted.deadline),
             request: Some(request),
             condition: Condition::of(&basis, context.as_ref()),
             ..Write::new(ctx, cluster_view, admitted, context, change)

@@ -37,6 +37,7 @@ export enum State {
 export interface Moment {
   session: bigint;
   runningMs: bigint;
+  storeByMs: bigint;
 }
 
 export interface NowRequest {
@@ -44,6 +45,8 @@ export interface NowRequest {
 
 export interface NowReply {
   moment: Moment | undefined;
+  heedsStoreBy: boolean;
+  diskStalled: boolean;
 }
 
 export interface Quorum {
@@ -154,6 +157,7 @@ export interface GetReply {
   acceptsBase: boolean;
   mergesAtWrite: boolean;
   revision: Buffer;
+  atomic: boolean;
 }
 
 export interface GetFrame {
@@ -354,6 +358,7 @@ export interface ChangesRequest {
   waitMs?: number | undefined;
   timeoutMs: number;
   query?: Buffer | undefined;
+  fromNow: boolean;
 }
 
 export interface ChangesReply {
@@ -659,7 +664,7 @@ export interface ClockSkew {
 }
 
 function createBaseMoment(): Moment {
-  return { session: 0n, runningMs: 0n };
+  return { session: 0n, runningMs: 0n, storeByMs: 0n };
 }
 
 export const Moment: MessageFns<Moment> = {
@@ -675,6 +680,12 @@ export const Moment: MessageFns<Moment> = {
         throw new globalThis.Error("value provided for field message.runningMs of type uint64 too large");
       }
       writer.uint32(16).uint64(message.runningMs);
+    }
+    if (message.storeByMs !== 0n) {
+      if (BigInt.asUintN(64, message.storeByMs) !== message.storeByMs) {
+        throw new globalThis.Error("value provided for field message.storeByMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.storeByMs);
     }
     return writer;
   },
@@ -708,6 +719,14 @@ export const Moment: MessageFns<Moment> = {
             message.runningMs = reader.uint64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storeByMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -727,6 +746,7 @@ export const Moment: MessageFns<Moment> = {
     const message = createBaseMoment();
     message.session = (object.session !== undefined && object.session !== null) ? BigInt(object.session) : 0n;
     message.runningMs = (object.runningMs !== undefined && object.runningMs !== null) ? BigInt(object.runningMs) : 0n;
+    message.storeByMs = (object.storeByMs !== undefined && object.storeByMs !== null) ? BigInt(object.storeByMs) : 0n;
     return message;
   },
 };
@@ -775,13 +795,19 @@ export const NowRequest: MessageFns<NowRequest> = {
 };
 
 function createBaseNowReply(): NowReply {
-  return { moment: undefined };
+  return { moment: undefined, heedsStoreBy: false, diskStalled: false };
 }
 
 export const NowReply: MessageFns<NowReply> = {
   encode(message: NowReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.moment !== undefined) {
       Moment.encode(message.moment, writer.uint32(10).fork()).join();
+    }
+    if (message.heedsStoreBy !== false) {
+      writer.uint32(16).bool(message.heedsStoreBy);
+    }
+    if (message.diskStalled !== false) {
+      writer.uint32(24).bool(message.diskStalled);
     }
     return writer;
   },
@@ -807,6 +833,22 @@ export const NowReply: MessageFns<NowReply> = {
             message.moment = Moment.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.heedsStoreBy = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.diskStalled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -827,6 +869,8 @@ export const NowReply: MessageFns<NowReply> = {
     message.moment = (object.moment !== undefined && object.moment !== null)
       ? Moment.fromPartial(object.moment)
       : undefined;
+    message.heedsStoreBy = object.heedsStoreBy ?? false;
+    message.diskStalled = object.diskStalled ?? false;
     return message;
   },
 };
@@ -1822,6 +1866,7 @@ function createBaseGetReply(): GetReply {
     acceptsBase: false,
     mergesAtWrite: false,
     revision: Buffer.alloc(0),
+    atomic: false,
   };
 }
 
@@ -1853,6 +1898,9 @@ export const GetReply: MessageFns<GetReply> = {
     }
     if (message.revision.length !== 0) {
       writer.uint32(74).bytes(message.revision);
+    }
+    if (message.atomic !== false) {
+      writer.uint32(80).bool(message.atomic);
     }
     return writer;
   },
@@ -1942,6 +1990,14 @@ export const GetReply: MessageFns<GetReply> = {
             message.revision = Buffer.from(reader.bytes());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.atomic = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1970,6 +2026,7 @@ export const GetReply: MessageFns<GetReply> = {
     message.acceptsBase = object.acceptsBase ?? false;
     message.mergesAtWrite = object.mergesAtWrite ?? false;
     message.revision = object.revision ?? Buffer.alloc(0);
+    message.atomic = object.atomic ?? false;
     return message;
   },
 };
@@ -4376,6 +4433,7 @@ function createBaseChangesRequest(): ChangesRequest {
     waitMs: undefined,
     timeoutMs: 0,
     query: undefined,
+    fromNow: false,
   };
 }
 
@@ -4404,6 +4462,9 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
     }
     if (message.query !== undefined) {
       writer.uint32(66).bytes(message.query);
+    }
+    if (message.fromNow !== false) {
+      writer.uint32(72).bool(message.fromNow);
     }
     return writer;
   },
@@ -4485,6 +4546,14 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
             message.query = Buffer.from(reader.bytes());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.fromNow = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4510,6 +4579,7 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
     message.waitMs = object.waitMs ?? undefined;
     message.timeoutMs = object.timeoutMs ?? 0;
     message.query = object.query ?? undefined;
+    message.fromNow = object.fromNow ?? false;
     return message;
   },
 };

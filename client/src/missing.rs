@@ -1,0 +1,73 @@
+//! Checks with a primary before a key is reported missing.
+//!
+//! A node that is cut off from all primaries of a key answers a sloppy read from fallback replicas, which normally hold
+//! nothing. The client may still reach a primary, or a node that does.
+
+use crate::{
+    client::{Client, with_timeout},
+    health::Wait,
+    link::Link,
+    routing::Target,
+};
+use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request, quorum};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+const ONE_PRIMARY: v1::Quorum = v1::Quorum {
+    kind: Some(quorum::Kind::Level(quorum::Level::LocalOne as i32)),
+    strictness: quorum::Strictness::Strict as i32,
+};
+
+/// Returns whether a reply says that its key is missing, although no primary was read.
+pub(crate) fn is_doubtful(outcome: &Outcome) -> bool {
+    let (state, acks) = match outcome {
+        Outcome::Get(reply) => (reply.state(), &reply.acks),
+        Outcome::Query(reply) => (reply.state(), &reply.acks),
+        _ => return false,
+    };
+    state == v1::State::NotFound
+        && acks
+            .as_ref()
+            .is_some_and(|acks| acks.sloppy && acks.replicas.iter().all(|name| acks.stand_ins.contains(name)))
+}
+
+impl Client {
+    /// Repeats a read at each node until one reaches a primary. It leaves half of the time before `deadline` for a write
+    /// that may follow.
+    pub(crate) async fn ask_primary(
+        &self,
+        target: Target<'_>,
+        request: &Request,
+        deadline: Instant,
+    ) -> Option<Outcome> {
+        let mut request = request.clone();
+        if let Request::Get(v1::GetRequest { read, .. }) | Request::Query(v1::QueryRequest { read, .. }) =
+            &mut request
+        {
+            *read = Some(ONE_PRIMARY);
+        }
+        let settings = &self.shared.settings;
+        let deadline = deadline - (deadline - Instant::now()) / 2;
+        let wait = Some(Wait { is_long_poll: false, may_leave: !settings.is_attempt_timeout_explicit });
+        let attempt = |link: Arc<Link>, limit| {
+            let request = with_timeout(request.clone(), limit);
+            link.monitor(wait, move |link| async move { link.call(request, limit, self.traceparent()).await })
+        };
+        let further_attempts = settings.retry_policy.attempts_max.saturating_sub(1) as usize;
+        for address in self.shared.candidates(Some(target)).into_iter().take(further_attempts) {
+            let limit = settings.attempt_timeout.min(deadline - Instant::now());
+            if limit.is_zero() || self.shared.is_hung(&address) {
+                continue;
+            }
+            let Ok(mut outcome) = self.attempt(&address, limit, &attempt).await else { continue };
+            if let Outcome::Get(v1::GetReply { acks, .. }) | Outcome::Query(v1::QueryReply { acks, .. }) =
+                &mut outcome
+            {
+                // One primary is less than the quorum that the caller asked for.
+                acks.get_or_insert_default().sloppy = true;
+            }
+            return Some(outcome);
+        }
+        None
+    }
+}

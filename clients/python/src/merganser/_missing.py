@@ -1,0 +1,57 @@
+"""Checks with a primary before a key is reported missing.
+
+A node that is cut off from all primaries of a key answers a sloppy read from fallback replicas, which
+normally hold nothing. The client may still reach a primary, or a node that does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from copy import deepcopy
+from time import monotonic
+from typing import TypeVar
+
+from merganser import errors
+from merganser._cluster import Cluster
+from merganser._node import Node
+from merganser.v1 import kv_pb2 as kv
+
+Request = TypeVar("Request", kv.GetRequest, kv.QueryRequest)
+Reply = TypeVar("Reply", kv.GetReply, kv.QueryReply)
+
+_ONE_PRIMARY = kv.Quorum(level=kv.Quorum.LEVEL_LOCAL_ONE, strictness=kv.Quorum.STRICTNESS_STRICT)
+
+
+async def check_missing(
+    cluster: Cluster,
+    request: Request,
+    reply: Reply,
+    send: Callable[[Node, Request, float], Awaitable[Reply]],
+    deadline: float | None,
+) -> Reply:
+    """Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing."""
+    if reply.state != kv.STATE_NOT_FOUND or not reply.acks.sloppy:
+        return reply
+    if any(name not in reply.acks.stand_ins for name in reply.acks.replicas):
+        return reply
+    request = deepcopy(request)
+    request.read.CopyFrom(_ONE_PRIMARY)
+    now, settings = monotonic(), cluster.settings
+    # Half of the time is left for a write that may follow.
+    deadline = now + (settings.timeout if deadline is None else deadline - now) / 2
+    nodes = cluster.failing_last(cluster.nodes().usable, now)
+
+    async def attempt(node: Node, limit: float) -> Reply:
+        return await send(node, request, await cluster.confirm(node, limit))
+
+    for node in nodes[: settings.attempts_max - 1]:
+        limit = min(settings.attempt_timeout, deadline - monotonic())
+        if limit <= 0 or node.health.is_hung():
+            continue
+        with suppress(errors.Error):
+            checked = await cluster.monitor(node, nodes, attempt(node, limit), may_leave=True)
+            # One primary is less than the quorum that the caller asked for.
+            checked.acks.sloppy = True
+            return checked
+    return reply

@@ -1,0 +1,114 @@
+//! Scenarios on scripted nodes: when a client leaves a node that has returned no error.
+
+use crate::{
+    driver::{Driver, Key},
+    eventually,
+    script::{Answer, Hang, RUNNING_MS, Script, Seen, found},
+};
+use anyhow::{Context as _, Result, ensure};
+use merganser_proto::v1::{self, quorum::Strictness};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn ada() -> Key {
+    Key::new("carts", "ada")
+}
+
+/// Connects with the default timeout for attempts. A loaded machine can reach that, so such scenarios are repeated.
+async fn connect(driver: &mut Driver, script: &Script, options: Value) -> Result<()> {
+    let mut command = script.connect_command(options);
+    command.as_object_mut().context("not a command")?.remove("attempt_timeout_ms");
+    driver.ok(command).await.map(drop)
+}
+
+fn store_by_ms(seen: &Seen) -> Result<u64> {
+    Ok(seen.put()?.until.context("no deadline")?.store_by_ms)
+}
+
+pub(crate) async fn a_hung_node_is_left_after_store_by(driver: &mut Driver, script: &Script) -> Result<()> {
+    for hang in [Hang::Paused, Hang::StalledDisk] {
+        let [first, retry] = eventually(async || {
+            // The retry fails, so that the error tells why the first attempt ended.
+            script.answer([Answer::Hang(hang), Answer::failure("overloaded")]);
+            connect(driver, script, json!({"attempts_max": 2})).await?;
+            let reply = driver.send(&ada().put("milk", "blind")).await?;
+            same!(reply["error"], "uncertain");
+            ensure!(reply["message"].to_string().contains("stopped responding"), "{hang:?}: {reply}");
+            script.exactly()
+        })
+        .await?;
+        let read_at = script.state().clock_read_at[first.node].context("the clock was not read")?;
+        let allowed_ms = store_by_ms(&first)?.checked_sub(RUNNING_MS).context("no `store_by_ms`")?;
+        ensure!(retry.at > read_at + Duration::from_millis(allowed_ms), "both attempts could be stored");
+        ensure!(retry.node != first.node && retry.put()?.retry_of_ms_ago > 0, "{retry:?}");
+
+        driver.ok(ada().get()).await?;
+        ensure!(script.seen()[2].node != first.node, "the hung node was tried first");
+    }
+    script.answer([]);
+    Ok(())
+}
+
+pub(crate) async fn a_slow_write_gets_the_whole_attempt(driver: &mut Driver, script: &Script) -> Result<()> {
+    eventually(async || {
+        script.answer([Answer::failure("late")]);
+        connect(driver, script, json!({})).await?;
+        driver.ok(ada().put("milk", "blind")).await?;
+        let [first, second] = script.exactly()?;
+        same!((store_by_ms(&first)? > 0, store_by_ms(&second)?, second.node), (true, 0, first.node));
+        Ok(())
+    })
+    .await
+}
+
+pub(crate) async fn explicit_limits_hold(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.answer([]);
+    script.connect(driver, json!({"attempt_timeout_ms": 20_000})).await?;
+    driver.ok(ada().put("milk", "blind")).await?;
+    for options in [
+        json!({"timeout_ms": 5_900}),
+        json!({"attempts_max": 1}),
+        json!({"addresses": script.addresses[..1]}),
+    ] {
+        eventually(async || {
+            connect(driver, script, options.clone()).await?;
+            driver.ok(ada().put("milk", "blind")).await
+        })
+        .await?;
+    }
+    for seen in script.seen() {
+        same!(store_by_ms(&seen)?, 0);
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_primary_confirms_a_missing_key(driver: &mut Driver, script: &Script) -> Result<()> {
+    let reply = |values, fallbacks: usize| {
+        let replicas = vec!["d".to_owned(), "e".to_owned()];
+        let acks = v1::Acks {
+            sloppy: fallbacks > 0,
+            stand_ins: replicas[..fallbacks].to_vec(),
+            replicas,
+            ..Default::default()
+        };
+        Answer::Get(v1::GetReply { acks: Some(acks), ..found(values, "") })
+    };
+    let cut_off = || Answer::failure("not_enough_replicas");
+    script.connect(driver, json!({})).await?;
+
+    script.answer([reply(&[], 2), cut_off(), reply(&["milk"], 0)]);
+    same!(driver.ok(ada().get()).await?["values"], json!(["milk"]));
+    let [_, _, last] = script.exactly()?;
+    same!(last.get()?.read.map(|read| read.strictness()), Some(Strictness::Strict));
+
+    script.answer([reply(&[], 2), reply(&["milk"], 0)]);
+    let batch = json!({"op": "batch_get", "keyspace": "carts", "keys": ["ada"]});
+    same!(driver.ok(batch).await?["items"][0]["values"], json!(["milk"]));
+
+    // The key is missing if no node reaches a primary, or if a primary has said so.
+    for answers in [vec![reply(&[], 2), cut_off(), cut_off(), cut_off()], vec![reply(&[], 1)]] {
+        script.answer(answers);
+        same!(driver.ok(ada().get()).await?["values"], json!([]));
+    }
+    Ok(())
+}
