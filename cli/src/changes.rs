@@ -31,6 +31,9 @@ pub(crate) struct ChangesArgs {
     /// too old, the command reports a reset and prints all keys.
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
+    /// Print only later changes instead of all keys, both at first and after a reset. This works while a node is down.
+    #[arg(long)]
+    from_now: bool,
     /// Keep waiting for changes until Ctrl-C, instead of ending once none is left.
     #[arg(long)]
     follow: bool,
@@ -67,6 +70,11 @@ pub(crate) async fn run(args: ChangesArgs, global: &Global, output: Output) -> R
     if let Some(query) = args.query {
         feed = feed.query(query);
     }
+    let (mut restart, mut meaning) = ("lists all keys again", "keys that this listing lacks are gone");
+    if args.from_now {
+        feed = feed.start_from_now();
+        (restart, meaning) = ("starts from now again", "earlier changes are not shown");
+    }
     let mut events = feed.events();
     let (mut was_caught_up, mut is_interrupted) = (false, false);
     while !output.is_stdout_lost()
@@ -76,10 +84,10 @@ pub(crate) async fn run(args: ChangesArgs, global: &Global, output: Output) -> R
             FeedEvent::Reset { reason } => {
                 cursor_file.save(&[])?;
                 if !reason.is_empty() {
-                    output.warn(format!("warning: the feed lists all keys again: {reason}"));
+                    output.warn(format!("warning: the feed {restart}: {reason}"));
                 }
                 output.result(
-                    || "(reset: keys that this listing lacks are gone)".into(),
+                    || format!("(reset: {meaning})"),
                     || json!({ "event": "reset", "reason": reason }),
                 )?;
             }

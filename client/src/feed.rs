@@ -90,6 +90,14 @@ impl Feed {
         self
     }
 
+    /// Starts without a listing, both at first and after a reset, which also works while a node is down. Every
+    /// change after [`FeedEvent::Reset`] is delivered, and no [`FeedEvent::ListingDone`] follows.
+    #[must_use]
+    pub fn start_from_now(mut self) -> Feed {
+        self.request.from_now = true;
+        self
+    }
+
     /// Declares that the caller handles [`FeedEvent::Reset`] at any time.
     ///
     /// Without this, a feed that cannot continue from its cursor fails with [`Error::InvalidArgument`], because a

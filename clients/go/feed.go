@@ -60,6 +60,9 @@ type Feed struct {
 	Segment, Segments uint32
 	// PageLimit is the largest number of keys between two checkpoints, at most 4,096. 0 means 250.
 	PageLimit uint32
+	// FromNow starts without a listing, both at first and after a reset, which also works while a node is down. Every
+	// change after [FeedReset] is delivered, and no [FeedListingDone] follows.
+	FromNow bool
 }
 
 // Changes iterates over the change feed. The keyspace needs the setting ChangeFeedMs.
@@ -74,7 +77,7 @@ func (k *Keyspace) Changes(ctx context.Context, feed Feed) iter.Seq2[FeedEvent, 
 			poller: poller{keyspace: k, place: fmt.Sprint(k.name, feed.Segment)},
 			message: &pb.ChangesRequest{
 				Keyspace: k.name, Cursor: bytes.Clone(feed.Cursor), Query: k.queryField(),
-				Segment: feed.Segment, Segments: feed.Segments, Limit: feed.PageLimit,
+				Segment: feed.Segment, Segments: feed.Segments, Limit: feed.PageLimit, FromNow: feed.FromNow,
 			},
 			allowReset: feed.AllowReset,
 			emit:       func(event FeedEvent) bool { return yield(event, nil) },

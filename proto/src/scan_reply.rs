@@ -272,6 +272,7 @@ mod tests {
             heeds_at_least: true,
             accepts_base: false,
             merges_at_write: false,
+            atomic: false,
             revision: Bytes::new(),
         };
         ScanItem {

@@ -305,6 +305,9 @@ async fn changes(keys: &Keyspace, command: &Value) -> Result<Value, Error> {
     let number = |field: &str| command[field].as_u64().unwrap_or(0) as u32;
     let mut feed = keys.changes().resume(decode(&command["cursor"])).page_limit(number("page_limit"));
     feed = feed.segment(number("segment"), number("segments"));
+    if command["from_now"] == true {
+        feed = feed.start_from_now();
+    }
     if command["allow_reset"] == true {
         feed = feed.allow_reset();
     }

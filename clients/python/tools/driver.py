@@ -406,6 +406,7 @@ class Driver:
     async def changes(self, command: Json) -> list[Json]:
         feed = self.keyspace(command).changes(
             cursor=decode_cursor(command),
+            from_now=command.get("from_now", False),
             allow_reset=command.get("allow_reset", False),
             segment=(command.get("segment", 0), command.get("segments", 1)),
             page_limit=command.get("page_limit", 0),

@@ -38,6 +38,7 @@ export async function* changes(store: Store, options: FeedOptions): AsyncGenerat
   const request = wire.ChangesRequest.create({
     keyspace: store.name,
     cursor: orEmpty("cursor", options.cursor),
+    fromNow: options.fromNow,
     segments: segment && wholeNumber("segment.count", segment.count, 1, 64),
     segment: segment && wholeNumber("segment.index", segment.index, 0, segment.count - 1),
     limit: pageLimit === undefined ? 0 : wholeNumber("pageLimit", pageLimit, 1, 4096),

@@ -82,6 +82,7 @@ interface Command {
   conflict_log_ms: number;
   change_feed_ms: number;
   allow_reset?: boolean;
+  from_now?: boolean;
   segment?: number;
   segments?: number;
   checkpoints?: number;
@@ -400,6 +401,7 @@ async function* nextEvents(): AsyncGenerator<object> {
 async function* changes(keyspace: Keyspace, command: Command): AsyncGenerator<object> {
   const feed = keyspace.changes({
     cursor: Buffer.from(decode(command.cursor ?? "")),
+    fromNow: command.from_now,
     allowReset: command.allow_reset,
     segment: { index: command.segment ?? 0, count: command.segments ?? 1 },
     pageLimit: command.page_limit,

@@ -47,9 +47,12 @@ impl Node {
         }
     }
 
-    /// Trims and copies the logs. Runs once per gossip period.
+    /// Trims and copies the logs, and notes where those of another node end. Runs once per gossip period.
     pub(super) fn change_log_period(&mut self, now: Millis, effects: &mut Effects) {
         let disk_bytes = self.transfers.disk.stored_bytes.saturating_add(self.transfers.disk.available_bytes);
         self.enter_change_logs(now, effects, |logs, ctx, view| logs.period(ctx, view, disk_bytes));
+        self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+            component.ask_log_end(ctx, cluster_view)
+        });
     }
 }

@@ -276,7 +276,7 @@ impl Neighbours for ReplicaNeighbours<'_> {
         }
         let time =
             state.map_or_else(|| self.membership.wall_time(ctx.now), |state| Millis(state.stamp().millis));
-        Some(self.change_logs.log_change(ctx, ticket, target, time))
+        self.change_logs.log_change(ctx, ticket, target, state, time)
     }
 
     fn keep_hints(

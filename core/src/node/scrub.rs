@@ -81,10 +81,11 @@ impl Node {
                     let mut ops = vec![WriteOp::Merge { key: target.storage_key.clone(), record }];
                     ops.extend(leaf_op);
                     if self.change_logs.has_feed(target.entry.id) {
-                        ops.push(self.change_logs.log_change(
+                        ops.extend(self.change_logs.log_change(
                             ctx,
                             ticket,
                             &target,
+                            None,
                             self.membership.wall_time(now),
                         ));
                     }

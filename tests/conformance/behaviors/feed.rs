@@ -8,7 +8,7 @@ use crate::{
     rust::{decode, encode, text},
 };
 use anyhow::{Result, bail, ensure};
-use merganser_client::{Error, Keyspace};
+use merganser_client::{Error, Keyspace, Level};
 use serde_json::{Map, Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -123,6 +123,23 @@ pub(super) async fn states(cell: &mut Cell<'_>) -> Result<()> {
     };
     consumer.await_keys(cell, json!({"kept/": both, "added/1": [first]})).await?;
     same!(consumer.marks, ["reset", "listing_done"]);
+    Ok(())
+}
+
+/// A start from now lists nothing, and neither does its reset.
+pub(super) async fn from_now(cell: &mut Cell<'_>) -> Result<()> {
+    let keyspace = create(cell).await?;
+    let mut consumer = Consumer::new(&keyspace, json!({"from_now": true, "allow_reset": true}));
+    for round in ["first", "second"] {
+        keyspace.with_write_level(Level::All).put_blind(format!("before-{round}"), MILK).await?;
+        set_feed(cell, &keyspace, HOUR_MS).await?;
+        consumer = consumer.continued(json!({}));
+        consumer.catch_up(cell).await?;
+        keyspace.put_blind(round, TEA).await?;
+        consumer.await_keys(cell, json!({format!("{round}/"): [TEA]})).await?;
+        same!(consumer.marks, ["reset"]);
+        set_feed(cell, &keyspace, 0).await?;
+    }
     Ok(())
 }
 

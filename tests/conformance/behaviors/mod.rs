@@ -93,6 +93,7 @@ pub(crate) const TABLE: &[Row] = table! {
     ranges::large_siblings => &[Siblings],
     ranges::watch_backlog => &[Lww, Lattice, Atomic],
     feed::states => &[Siblings, Lww, MergeAtRead, Lattice, Atomic],
+    feed::from_now => &[Lww],
     feed::segments => &[Lww],
     feed::bad_cursors => &[Lww],
 };

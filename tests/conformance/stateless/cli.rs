@@ -162,6 +162,9 @@ impl Cli {
         fs::write(&file, format!("{HEADER}{}", hex::encode(decode(&command["cursor"]))))?;
         let mut program = self.program();
         program.args(["changes", text(&command["keyspace"]), "--cursor-file", "cursor"]);
+        if command["from_now"] == true {
+            program.arg("--from-now");
+        }
         if let Some(count) = argument(command, "segments") {
             program.arg("--segment").arg(format!("{}/{count}", command["segment"]));
         }

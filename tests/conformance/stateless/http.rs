@@ -9,7 +9,7 @@ use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 18] = [
+const PARAMETERS: [&str; 19] = [
     "observed",
     "require_read_quorum",
     "query",
@@ -23,6 +23,7 @@ const PARAMETERS: [&str; 18] = [
     "from",
     "to",
     "cursor",
+    "from_now",
     "segment",
     "segments",
     "refuse_overlap",

@@ -1,6 +1,7 @@
 //! The properties of the change feed.
 //!
-//! - C54: once writes and faults have stopped, a consumer catches up, and holds what a scan of its keys returns.
+//! - C54: once writes and faults have stopped, a consumer catches up, and holds what a scan of its keys returns. One
+//!   that started from now may lack only keys that nobody has written since.
 //! - C55: every reset has a cause that the manual states. Otherwise resets could hide any fault from C54.
 //! - C56: replacing disks one at a time delivers no unchanged key again.
 

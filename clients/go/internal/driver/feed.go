@@ -10,6 +10,7 @@ import (
 func changes(ctx context.Context, keys *merganser.Keyspace, c *command) (events []object, err error) {
 	feed := merganser.Feed{
 		Cursor: []byte(c.Cursor), AllowReset: c.AllowReset, Segment: c.Segment, Segments: c.Segments, PageLimit: c.PageLimit,
+		FromNow: c.FromNow,
 	}
 	checkpoints := 0
 	for event, err := range keys.Changes(ctx, feed) {

@@ -78,6 +78,7 @@ type command struct {
 	ConflictLogMs    *uint64 `json:"conflict_log_ms"`
 	ChangeFeedMs     *uint64 `json:"change_feed_ms"`
 	AllowReset       bool    `json:"allow_reset"`
+	FromNow          bool    `json:"from_now"`
 	PageLimit        uint32  `json:"page_limit"`
 	SiblingsMax      uint32  `json:"siblings_max"`
 }

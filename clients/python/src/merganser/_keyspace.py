@@ -357,12 +357,16 @@ class Keyspace(Handle[Mode]):
         segment: tuple[int, int] = (0, 1),
         page_limit: int = 0,
         query: Data | None = None,
+        from_now: bool = False,
     ) -> Feed[Mode]:
         """Follows the keyspace from the `cursor` of a `Checkpoint`, or else lists all keys first.
 
         The keyspace needs the setting `change_feed`. `allow_reset` declares that the caller handles `Reset`
         at any time. Without it, a feed that cannot continue from its cursor raises `InvalidArgument`, because
         a caller that ignored the reset would keep deleted keys forever.
+
+        `from_now` starts without a listing, both at first and after a reset, which also works while a node is
+        down. Every change after `Reset` is delivered, and no `ListingDone` follows.
 
         `segment=(i, n)` selects one of `n` disjoint parts. A cursor also works for any part of its segment.
         `page_limit` is the most keys between two checkpoints. See `scan` for `query`.
@@ -378,6 +382,7 @@ class Keyspace(Handle[Mode]):
             segments=segment[1],
             limit=page_limit,
             query=None if query is None else to_bytes("query", query),
+            from_now=from_now,
         )
         return Feed(self._scope, request, allow_reset=allow_reset)
 

@@ -19,6 +19,10 @@ pub struct Changes {
     pub wait_ms: u32,
     /// A query whose answer takes the place of each key's value.
     pub query: Option<Bytes>,
+    /// Whether the feed starts without a listing, both at first and after a reset.
+    pub from_now: bool,
+    /// Whether the user has so few requests of this kind that a full node still takes this one.
+    pub may_use_reserve: bool,
 }
 
 /// The current states of some keys of a change feed.
@@ -28,7 +32,7 @@ pub struct ChangesReply {
     pub items: Vec<Item>,
     /// The cursor for the next request.
     pub cursor: Bytes,
-    /// Set if a listing begins with this reply.
+    /// Set if the feed starts anew with this reply.
     pub reset: Option<ResetCause>,
     /// Whether the listing ends with this reply. Keys that were not delivered since it began have no value.
     pub listing_done: bool,

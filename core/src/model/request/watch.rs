@@ -18,6 +18,8 @@ pub struct Watch {
     pub wait_ms: u32,
     /// A query whose answer takes the place of each key's value.
     pub query: Option<Bytes>,
+    /// Whether the user has so few requests of this kind that a full node still takes this one.
+    pub may_use_reserve: bool,
 }
 
 /// The current states of some watched keys.

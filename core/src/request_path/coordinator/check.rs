@@ -77,13 +77,13 @@ fn check_long_poll(cursor: &Bytes, wait_ms: u32, query: Option<&Bytes>) -> Resul
     limit("cursor", cursor.len(), CONTEXT_BYTES_MAX)
 }
 
-fn check_changes(Changes { cursor, segment, limit, wait_ms, query }: &Changes) -> Result<(), Problem> {
+fn check_changes(Changes { cursor, segment, limit, wait_ms, query, .. }: &Changes) -> Result<(), Problem> {
     check_long_poll(cursor, *wait_ms, query.as_ref())?;
     scan::check_segment(*segment, FEED_SEGMENTS_MAX)?;
     scan::check(&[], &Scan { limit: *limit, ..Scan::default() })
 }
 
-fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query }: &Watch) -> Result<(), Problem> {
+fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query, .. }: &Watch) -> Result<(), Problem> {
     check_long_poll(cursor, *wait_ms, query.as_ref())?;
     if sort.is_empty() {
         return Err(Problem::InvalidArgument {

@@ -375,7 +375,13 @@ fn a_watch_reports_an_expiry() {
         let mut cursor = Bytes::new();
         // The second request is forwarded to the node of its cursor.
         for (node, expected) in [(0, &["a"][..]), (1, &[])] {
-            let watch = Watch { sort: SortRange::only(b""), cursor, wait_ms: 60_000, query: query.clone() };
+            let watch = Watch {
+                sort: SortRange::only(b""),
+                cursor,
+                wait_ms: 60_000,
+                query: query.clone(),
+                may_use_reserve: false,
+            };
             let Outcome::Watched(reply) = cluster.request(node, Level::Quorum, Operation::Watch(watch))
             else {
                 panic!("the watch failed");

@@ -10,6 +10,7 @@
 //! are copied instead. Nothing is stored about consumers; `coordinator::feed` serves them.
 
 mod copy;
+mod repeats;
 mod rollback;
 mod serve;
 mod sources;
@@ -23,11 +24,13 @@ use crate::cluster::metadata::MetadataService;
 use crate::model::change_log::{LogEntry, Position};
 use crate::model::storage_key;
 use crate::model::target::Target;
+use crate::model::version::KeyState;
 use crate::protocol::event::{Durability, Effect, Record, ScanPage, StorageFailure, WriteOp};
 use crate::protocol::message::change_log::LogRequest;
 use crate::runtime::step::{self, Component, StepContext, Tasks};
 use bytes::BytesMut;
 use copy::Copying;
+use repeats::{Fingerprint, Repeats};
 use state::{Loading, LogState};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -46,6 +49,8 @@ pub(crate) struct ChangeLogs {
     /// The number of pages that are being read.
     serving: usize,
     copying: Copying,
+    /// It is emptied whenever keys may have left the disk, because their return is then a change.
+    repeats: Repeats,
     tasks: Tasks<Task>,
 }
 
@@ -57,6 +62,8 @@ struct Batch {
     before: Position,
     /// The position of its last entry.
     last: Position,
+    /// The `lww` state that it stores.
+    state: Option<Fingerprint>,
 }
 
 /// The log of one keyspace.
@@ -137,6 +144,7 @@ impl ChangeLogs {
     /// Starts and stops logs as the metadata says. Call this at startup, and whenever the metadata changes.
     pub(crate) fn follow_metadata(&mut self, ctx: &mut StepContext, view: LogView) {
         self.follow_boots(ctx, view.membership);
+        self.repeats = Repeats::default();
         for log in self.logs.values_mut() {
             log.retention_ms = None;
         }
@@ -178,18 +186,31 @@ impl ChangeLogs {
         self.logs.get(&keyspace).is_some_and(|log| log.retention_ms.is_some())
     }
 
-    /// Returns the entry of a changed key, which the batch `ticket` must include. Its keyspace must have a feed.
+    /// Returns the entry of a changed key, which the batch `ticket` must include, unless this state has been logged.
+    /// Its keyspace must have a feed.
     pub(crate) fn log_change(
         &mut self,
         ctx: &mut StepContext,
         ticket: Ticket,
         target: &Target,
+        state: Option<&KeyState>,
         time: Millis,
-    ) -> WriteOp {
+    ) -> Option<WriteOp> {
+        if state.is_none() {
+            self.repeats = Repeats::default();
+        }
+        let state = state.and_then(|state| repeats::fingerprint(target, state));
+        if state.is_some_and(|state| self.repeats.contains(state)) {
+            return None;
+        }
         ctx.counters.log_entries += 1;
         let entry =
             LogEntry { key: target.key.clone(), slot: target.token.slot(), time, sources: Vec::new() };
-        self.append(ticket, target.entry.id, &entry)
+        let op = self.append(ticket, target.entry.id, &entry);
+        if let Some(batch) = self.unfinished.back_mut() {
+            batch.state = state;
+        }
+        Some(op)
     }
 
     fn append(&mut self, ticket: Ticket, keyspace: KeyspaceId, entry: &LogEntry) -> WriteOp {
@@ -200,7 +221,9 @@ impl ChangeLogs {
                 debug_assert_eq!(batch.keyspace, keyspace, "a batch has entries of one log");
                 batch.last = self.latest;
             }
-            _ => self.unfinished.push_back(Batch { ticket, keyspace, before, last: self.latest }),
+            _ => {
+                self.unfinished.push_back(Batch { ticket, keyspace, before, last: self.latest, state: None })
+            }
         }
         let (position, mut head) = (self.latest, BytesMut::with_capacity(entry.key.len() + 16));
         entry.put(&mut head);
@@ -216,6 +239,9 @@ impl ChangeLogs {
         let Some(batch) = self.unfinished.remove(at) else { return };
         if is_ok && let Some(log) = self.logs.get_mut(&batch.keyspace) {
             log.last_durable = log.last_durable.max(Some(batch.last));
+            if let Some(state) = batch.state {
+                self.repeats.insert(state);
+            }
         }
     }
 

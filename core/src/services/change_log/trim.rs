@@ -120,6 +120,7 @@ impl ChangeLogs {
     /// Trims the logs past a damaged range of storage keys. Returns the writes that must be durable before the damage
     /// is discarded.
     pub(crate) fn trim_damaged(&mut self, ctx: &mut StepContext, from: &Bytes, to: &Bytes) -> Vec<WriteOp> {
+        self.repeats = Default::default();
         let mut ops = Vec::new();
         for (keyspace, log) in &mut self.logs {
             let (first, end) = storage_key::log_entries(*keyspace, log.state.trimmed, log.last);

@@ -196,12 +196,12 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.watches_per_user",
         "65536",
-        "Maximum number of one user's waiting watch requests. The default is all that a node serves.",
+        "Maximum number of one user's waiting watch requests. The default leaves others only a reserve.",
     ),
     key(
         "limits.feeds_per_user",
         "256",
-        "Maximum number of one user's waiting change feed requests. The default is all that a node serves.",
+        "Maximum number of one user's waiting change feed requests. The default leaves others only a reserve.",
     ),
     key(
         "limits.batch_reply_mb",

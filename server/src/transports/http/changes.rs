@@ -18,6 +18,8 @@ const WAIT_MS_MAX: u32 = HEARTBEAT.as_millis() as u32;
 
 pub(super) const CURSOR: &Param =
     &query("cursor", Kind::Hex, "The previous reply's `cursor`. Without one, the keyspace is listed first.");
+pub(super) const FROM_NOW: &Param =
+    &query("from_now", Kind::Flag, "Starts without a listing, both at first and after a reset.");
 pub(super) const SEGMENTS: &Param =
     &query("segments", Kind::U32, "Divides the keyspace among this many consumers; at most 64.");
 pub(super) const SEGMENT: &Param = &query("segment", Kind::U32, "The segment to follow, counted from 0.");
@@ -31,6 +33,7 @@ pub(super) async fn run(api: &Api, Call { head, args, .. }: Call) -> Result<Resp
     let request = ChangesRequest {
         keyspace: args.text(KEYSPACE),
         cursor: args.bytes(CURSOR),
+        from_now: args.flag(FROM_NOW),
         segments: args.small(SEGMENTS),
         segment: args.small(SEGMENT),
         limit: args.small(LIMIT),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use merganser_core::base::id::{ClientTicket, Millis};
 use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{
-    ChangesReply, Level, Operation, Outcome, Request, SCAN_KEYS_MAX, Scan, Show,
+    ChangesReply, Item, Level, Operation, Outcome, Request, SCAN_KEYS_MAX, Scan, Show,
 };
 use merganser_core::model::storage_key;
 use merganser_core::model::version::KeyState;
@@ -21,6 +21,17 @@ use std::collections::BTreeMap;
 const CATCH_UP_S_MAX: usize = 60;
 /// The time within which a replaced disk is complete again.
 const REBUILD_US_MAX: u64 = 120_000_000;
+
+impl Consumer {
+    /// Returns whether an item has not been delivered, and all its versions are from before a start from now.
+    fn has_skipped(&self, item: &Item) -> bool {
+        let (Some(replicas), Some(Ok(got))) = (self.skipped.get(&item.key), item.got.as_deref()) else {
+            return false;
+        };
+        let mut dots = got.siblings.iter().flat_map(|sibling| &sibling.dots);
+        dots.all(|dot| replicas.iter().any(|seen| seen.contains(*dot)))
+    }
+}
 
 impl World {
     /// Checks C54 for the consumers that are awake.
@@ -67,6 +78,22 @@ impl World {
         check
     }
 
+    /// Records what a consumer that starts from now need not get. Like a cache, it discards what it holds.
+    pub(super) fn note_start(&mut self, index: usize) {
+        let Consumer { keyspace, changes, .. } = &self.consumers.all[index];
+        if !changes.from_now {
+            return;
+        }
+        let mut skipped = BTreeMap::new();
+        for key in self.keys_of(keyspace) {
+            let seen = self.stored_states(keyspace, &key).map(|state| state.seen()).collect();
+            skipped.insert(key, seen);
+        }
+        let consumer = &mut self.consumers.all[index];
+        (consumer.skipped, consumer.mirror) = (skipped, Mirror::default());
+        self.count("feed started from now");
+    }
+
     /// Describes the keys on which a consumer differs from a scan.
     fn differences(&mut self, index: usize) -> Result<Vec<String>, Violation> {
         let Consumer { keyspace, changes, node, .. } = &self.consumers.all[index];
@@ -83,7 +110,9 @@ impl World {
                 Some(Outcome::Scanned(page)) => page,
                 other => return Ok(vec![format!("the scan ends with {other:?}")]),
             };
-            scanned.apply(false, &page.items(), false);
+            let mut items = page.items();
+            items.retain(|item| !self.consumers.all[index].has_skipped(item));
+            scanned.apply(false, &items, false);
             scan.page = page.next;
             if scan.page.is_none() {
                 break;

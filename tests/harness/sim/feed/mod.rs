@@ -21,7 +21,7 @@ use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{
     Changes, ChangesReply, Level, Operation, Outcome, Problem, Request, Segment,
 };
-use merganser_core::model::version::KeyState;
+use merganser_core::model::version::{DotSet, KeyState};
 use merganser_core::protocol::event::Event;
 use std::collections::BTreeMap;
 
@@ -67,6 +67,8 @@ struct Consumer {
     reset_us: u64,
     /// The context with which each key was last delivered.
     contexts: BTreeMap<Bytes, Bytes>,
+    /// If it started from now, the writes that each replica of each key had then. It need not get those.
+    skipped: BTreeMap<Bytes, Vec<DotSet>>,
     mirror: Mirror,
 }
 
@@ -89,10 +91,12 @@ impl World {
             let count = rng.below(4).max(1);
             let segment = Segment { index: rng.below(count) as u32, count: count as u32 };
             let limit = [2, 8, 100][rng.below(3) as usize];
-            let after = rng.below(500_000);
+            let from_now = consumer % 2 == 1 && self.options.bug.is_none() && rng.chance(400);
+            // A later start is more likely to find a node down.
+            let after = rng.below(if from_now { 2_000_000 } else { 500_000 });
             self.consumers.all.push(Consumer {
                 keyspace: keyspaces[rng.below(keyspaces.len() as u64) as usize].clone(),
-                changes: Changes { segment, limit, ..Changes::default() },
+                changes: Changes { segment, limit, from_now, ..Changes::default() },
                 pause_us_max: [2_000, 50_000, 1_500_000][consumer % 3],
                 is_sleepy: consumer % 4 == 3,
                 node: rng.below(self.machines.len() as u64) as usize,
@@ -103,6 +107,7 @@ impl World {
                 verified_us: 0,
                 reset_us: 0,
                 contexts: BTreeMap::new(),
+                skipped: BTreeMap::new(),
                 mirror: Mirror::default(),
             });
             self.schedule(after, Due::Consume { consumer, after: 0, fails_over: false });
@@ -189,6 +194,7 @@ impl World {
         c54_feeds::on_reply(index, reply.reset, &self.causes(&self.consumers.all[index]))?;
         if reply.reset.is_some() {
             self.consumers.all[index].reset_us = self.now_us;
+            self.note_start(index);
         }
         self.check_repeats(index, &reply)?;
         match reply.reset {
@@ -206,6 +212,7 @@ impl World {
             consumer.read_all_us = begun_us;
         }
         for item in &reply.items {
+            consumer.skipped.remove(&item.key);
             if let Some(Ok(got)) = item.got.as_deref() {
                 consumer.contexts.insert(item.key.clone(), got.context.clone());
             }

@@ -21,6 +21,11 @@ const SIGNED_FOR: KeyspaceId = KeyspaceId(0);
 /// the copies of their entries.
 const VANISHED_DISKS_EXTRA: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
+/// The most spans that a cursor keeps, so that it fits in a URL. The entries of further ones are delivered again.
+const SPANS_MAX: usize = 256;
+
+/// The first and the last position of consecutive entries.
+pub(super) type Span = (Position, Position);
 
 /// What a consumer has been sent.
 #[derive(Clone)]
@@ -34,6 +39,8 @@ pub(super) struct Cursor {
     pub(super) slots: (Slot, Slot),
     /// How far each disk's log has been delivered. The disk that was read longest ago comes first.
     positions: Vec<(DiskId, Position)>,
+    /// The entries after those positions that have been delivered too, in ascending order.
+    spans: BTreeMap<DiskId, Vec<Span>>,
     /// The newest entry of each of those logs when it was last polled. A log that lacks it has been rolled back.
     last_seen: BTreeMap<DiskId, Position>,
     /// The storage key at which the listing continues, or `None` once it is complete.
@@ -54,6 +61,7 @@ impl Cursor {
             datacenter: cluster_view.membership.datacenter().to_string(),
             slots: segment.slots(),
             positions: Vec::new(),
+            spans: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             listing: None,
             lists_next: false,
@@ -111,18 +119,39 @@ impl Cursor {
         self.last_seen.get(&disk).copied().unwrap_or(Position::START)
     }
 
-    /// Records a page of a disk's log, which has been delivered up to `position`.
-    pub(super) fn advance(&mut self, disk: DiskId, page: &LogPage, position: Position) {
+    /// Returns the entries after a disk's position that have been delivered.
+    pub(super) fn spans(&self, disk: DiskId) -> &[Span] {
+        self.spans.get(&disk).map_or(&[], Vec::as_slice)
+    }
+
+    /// Records the newest entry that a page of a disk's log names.
+    pub(super) fn note_page(&mut self, disk: DiskId, page: &LogPage) {
         if let Some(entry) = page.last_entry {
             self.last_seen.insert(disk, entry);
         }
-        self.positions.retain(|(it, _)| *it != disk);
-        self.positions.push((disk, position));
     }
 
-    /// Returns whether an entry is the copy of one that has been delivered.
-    pub(super) fn has_passed(&self, entry: &LogEntry) -> bool {
+    /// Records that a disk's log has been delivered up to `position`, and in `spans` after it.
+    pub(super) fn advance(&mut self, disk: DiskId, position: Position, spans: Vec<Span>) {
+        self.positions.retain(|(it, _)| *it != disk);
+        self.positions.push((disk, position));
+        if spans.is_empty() {
+            self.spans.remove(&disk);
+        } else {
+            self.spans.insert(disk, spans);
+        }
+    }
+
+    /// Returns whether the entry at a position of a disk's log, or one of which it is a copy, has been delivered.
+    pub(super) fn has_passed(&self, place: (DiskId, Position), entry: &LogEntry) -> bool {
+        let is_in_span = |(disk, position): &(DiskId, Position)| {
+            let spans = self.spans(*disk);
+            let next = spans.partition_point(|(_, last)| last < position);
+            spans.get(next).is_some_and(|(first, _)| first <= position)
+        };
+        // A gap may stand for all entries up to its source, which no span covers.
         entry.sources.iter().any(|(disk, position)| self.position(*disk) >= *position)
+            || (!entry.is_gap() && entry.sources.iter().chain([&place]).any(is_in_span))
     }
 
     /// Encodes and signs the cursor for a cluster with this many members.
@@ -140,10 +169,13 @@ impl Cursor {
         put_optional(&mut b, self.listing.as_ref());
         b.put_slice(&[u8::from(self.lists_next), u8::from(self.more)]);
         // Release 0.1.3 ignores the rest. The entries are usually close to the positions, so the XOR keeps them short.
+        let spans_max = SPANS_MAX / self.spans.len().max(1);
         for (disk, position) in &self.positions[forgotten..] {
             let entry = self.last_seen(*disk);
             b.varint(entry.boots);
             b.varint(entry.sequence ^ position.sequence);
+            let spans = self.spans(*disk);
+            put_spans(&mut b, *position, &spans[..spans.len().min(spans_max)]);
         }
         let checksum = checksum(&b);
         b.put_slice(&checksum);
@@ -163,6 +195,7 @@ impl Cursor {
             datacenter: r.string("datacenter")?,
             slots: (slot(r)?, slot(r)?),
             positions: read_positions(r)?,
+            spans: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             listing: read_optional(r)?,
             lists_next: r.flag("turn")?,
@@ -175,6 +208,10 @@ impl Cursor {
         for (disk, position) in &cursor.positions {
             let (boots, sequence) = (r.varint("entry")?, r.varint("entry")? ^ position.sequence);
             cursor.last_seen.insert(*disk, Position { boots, sequence });
+            let spans = read_spans(r, *position)?;
+            if !spans.is_empty() {
+                cursor.spans.insert(*disk, spans);
+            }
         }
         let expected = checksum(&bytes[..bytes.len() - r.remaining()]);
         if r.array::<CHECKSUM_BYTES>("checksum")? != expected {
@@ -182,6 +219,26 @@ impl Cursor {
         }
         Ok(cursor)
     }
+}
+
+/// Appends the spans that are in the same boot as `position`, as the distances between their bounds.
+fn put_spans(b: &mut BytesMut, position: Position, spans: &[Span]) {
+    let count = spans.partition_point(|(_, last)| last.boots == position.boots);
+    b.varint(count as u64);
+    let mut previous = position.sequence;
+    for (first, last) in &spans[..count] {
+        b.varint(first.sequence - previous);
+        b.varint(last.sequence - first.sequence);
+        previous = last.sequence;
+    }
+}
+
+fn read_spans(r: &mut Reader, mut position: Position) -> Result<Vec<Span>, Malformed> {
+    let mut next = |r: &mut Reader| -> Result<Position, Malformed> {
+        position.sequence = position.sequence.checked_add(r.varint("span")?).ok_or(Malformed("span"))?;
+        Ok(position)
+    };
+    (0..r.count(2, "spans")?).map(|_| Ok((next(r)?, next(r)?))).collect()
 }
 
 /// Returns a checksum, which tells a damaged cursor from one that another key has signed.

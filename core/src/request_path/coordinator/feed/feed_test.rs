@@ -92,7 +92,6 @@ fn write(cluster: &mut Cluster, node: usize, keys: Range<usize>) {
     for key in keys {
         cluster.key = key.to_string().into();
         cluster.wrote(node, Level::Keyspace, "v", Basis::Blind);
-        // Writes with equal timestamps may be delivered twice.
         cluster.advance(1);
     }
 }
@@ -408,6 +407,109 @@ fn a_down_node_delays_no_change() {
 }
 
 #[test]
+fn a_start_from_now_needs_only_a_majority() {
+    // A node that has restarted does not know where the third log ended, so that log is delivered whole.
+    for (restarts, repeats) in [(false, 0), (true, 20)] {
+        let mut cluster = lww(3);
+        write(&mut cluster, 0, 0..20);
+        cluster.run_for(3_000);
+        cluster.crash(2, true);
+        if restarts {
+            cluster.boot(0);
+            cluster.run_for(1_000);
+        }
+        let mut consumer = Consumer::new();
+        consumer.changes.from_now = true;
+        assert_eq!(consumer.follow(&mut cluster, 0), (vec![ResetCause::NoCursor], 0));
+        write(&mut cluster, 0, 20..25);
+        assert_eq!(consumer.follow(&mut cluster, 1), (vec![], 5));
+        cluster.boot(2);
+        cluster.run_for(3_000);
+        assert_eq!(consumer.follow(&mut cluster, 1).0, []);
+        assert_eq!(consumer.values.len(), 5 + repeats);
+    }
+}
+
+#[test]
+fn a_start_from_now_misses_no_write_of_a_cut_off_node() {
+    let mut cluster = lww(3);
+    cluster.run_for(3_000);
+    cluster.holds = |_, message| matches!(message, Message::Log(..) | Message::Replicate { .. });
+    let mut consumer = Consumer::new();
+    consumer.changes.from_now = true;
+    assert!(matches!(consumer.next(&mut cluster, 0), Err(Problem::NotEnoughReplicas { .. })));
+    cluster.release();
+    cluster.isolate(2);
+    consumer.follow(&mut cluster, 0);
+    cluster.wrote(2, Level::One, "v", Basis::Blind);
+    cluster.blocked_links.clear();
+    cluster.run_for(2_000);
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 1));
+}
+
+#[test]
+fn logs_in_different_orders_repeat_no_change() {
+    const KEYS: usize = 900;
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    // Each node logs its own writes first, and those fill more than a page.
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    for key in 0..KEYS {
+        cluster.key = key.to_string().into();
+        cluster.wrote(key % 3, Level::One, "v", Basis::Blind);
+    }
+    cluster.release();
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], KEYS));
+    assert_eq!(consumer.values.len(), KEYS);
+}
+
+#[test]
+fn a_slow_replica_repeats_no_change() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    cluster.wrote(0, Level::One, "v", Basis::Blind);
+    let ticket = cluster.send(0, consumer.request());
+    cluster.run_for(100);
+    cluster.release();
+    cluster.run_for(100);
+    let Some(Outcome::Changes(reply)) = cluster.outcomes.remove(&ticket) else { panic!("no reply") };
+    assert_eq!((reply.items.len(), reply.more), (1, false));
+    consumer.changes.cursor = reply.cursor;
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 0));
+}
+
+#[test]
+fn a_needless_hint_repeats_no_change() {
+    let mut cluster = lww(3);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    cluster.wrote(0, Level::One, "v", Basis::Blind);
+    wait(&mut cluster, |cluster| cluster.disks[0].keys().any(|key| storage_key::is_hint(key)));
+    cluster.release();
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 1));
+    let has_hints = |cluster: &Cluster| cluster.disks[0].keys().any(|key| storage_key::is_hint(key));
+    assert!(has_hints(&cluster));
+    wait(&mut cluster, |cluster| !has_hints(cluster));
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 0));
+}
+
+#[test]
+fn a_full_node_keeps_a_reserve() {
+    let mut cluster = lww(1);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    consumer.changes.wait_ms = 10_000;
+    for (may_use_reserve, room) in [(false, super::REQUESTS_MAX), (true, super::REQUESTS_RESERVE)] {
+        consumer.changes.may_use_reserve = may_use_reserve;
+        for _ in 0..room {
+            let ticket = cluster.send(0, consumer.request());
+            assert!(!cluster.outcomes.contains_key(&ticket));
+        }
+        assert!(matches!(consumer.next(&mut cluster, 0), Err(Problem::Overloaded { .. })));
+    }
+}
+
+#[test]
 fn two_disks_lost_at_once_reset_consumers() {
     let mut cluster = lww(5);
     write(&mut cluster, 0, 0..20);
@@ -455,6 +557,7 @@ fn a_delivered_state_survives_a_lost_disk() {
         let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
         cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
         let ticket = cluster.send(2, consumer.request());
+        cluster.run_for(500);
         let was_delivered = cluster.outcomes.contains_key(&ticket);
         rebuild(&mut cluster, &[2]);
         consumer.follow(&mut cluster, 0);

@@ -3,7 +3,7 @@
 //! ```text
 //!   request ─▶ poll all logs ─▶ cursor too old? ─ yes ─▶ poll their ends ─▶ a page of the listing ─┐
 //!                 ▲                 ▼                                                              ▼
-//!                 └─ wait ◀─ no ─ entries? ─ yes ─▶ `merge` ─▶ read the keys (`reading`) ───────▶ reply
+//!                 └─ wait ◀─ no ─ entries? ─ yes ─▶ `merge` ─▶ `lookahead` ─▶ `reading` ────────▶ reply
 //! ```
 //!
 //! Any node serves any request, because the cursor has all the state. Every replica logs each change, so a log that
@@ -12,6 +12,8 @@
 mod cursor;
 #[cfg(test)]
 mod feed_test;
+mod log_ends;
+mod lookahead;
 mod merge;
 mod reading;
 
@@ -27,6 +29,8 @@ use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use cursor::Cursor;
+use log_ends::LogEnds;
+use lookahead::Lookahead;
 use merge::{Merged, Polled};
 use reading::Reading;
 use std::collections::BTreeMap;
@@ -34,6 +38,8 @@ use std::sync::Arc;
 
 /// The maximum number of requests that one node serves.
 const REQUESTS_MAX: usize = 256;
+/// How many more it serves for users who have few.
+const REQUESTS_RESERVE: usize = 256;
 /// How long a request waits between two polls that find nothing.
 const POLL_MS: u64 = 100;
 /// The fewest entries that a poll asks of each log.
@@ -46,6 +52,7 @@ pub(crate) struct Feeds {
     requests: BTreeMap<OpId, Box<FeedRequest>>,
     /// The number of keys that are being read.
     reads: usize,
+    log_ends: LogEnds,
 }
 
 /// One request to a change feed.
@@ -54,7 +61,7 @@ struct FeedRequest {
     entry: Arc<KeyspaceEntry>,
     changes: Changes,
     cursor: Cursor,
-    /// Set if the reply begins a listing.
+    /// Set if the reply starts the feed anew.
     reset: Option<ResetCause>,
     /// The timestamp of the oldest change that is known to be waiting.
     oldest: Option<Millis>,
@@ -68,7 +75,8 @@ struct FeedRequest {
 
 enum Stage {
     Waiting,
-    Polling { awaited: Vec<(NodeId, DiskId)>, logs: Vec<Polled> },
+    Polling { awaited: Vec<(NodeId, DiskId)>, logs: Vec<Polled>, lookahead: Option<Lookahead> },
+    Pausing(Lookahead),
     Listing,
     Reading(Reading),
 }
@@ -112,7 +120,7 @@ fn local_members<'a>(cluster_view: &'a ClusterView) -> impl Iterator<Item = Node
 }
 
 impl FeedRequest {
-    /// Discards the cursor, so that the next poll begins a listing.
+    /// Discards the cursor, so that the next poll starts the feed anew.
     fn reset(&mut self, cluster_view: &ClusterView, cause: ResetCause) {
         self.cursor = Cursor::new(cluster_view, &self.entry, self.changes.segment);
         self.reset = Some(cause);
@@ -125,7 +133,7 @@ impl FeedRequest {
             nodes.filter(|node| logs.iter().any(|log| log.node == *node)).count() as u32
         };
         let unmet = |needed, reachable| Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
-        if self.reset.is_some() {
+        if self.reset.is_some() && !self.changes.from_now {
             let holders = || local_members(cluster_view).filter(|node| cluster_view.ring.holds_any(*node));
             let (needed, reachable) = (holders().count() as u32, count(&mut holders()));
             return if reachable < needed { unmet(needed, reachable) } else { Ok(()) };
@@ -144,6 +152,23 @@ impl FeedRequest {
             }
         }
         Ok(())
+    }
+
+    /// Asks a member for the page of its log that follows a position.
+    fn ask(
+        &self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        (node, disk): (NodeId, DiskId),
+        after: Position,
+        entries_max: u32,
+    ) {
+        let (keyspace, epoch, slots) = (self.entry.id, self.cursor.epoch, vec![self.cursor.slots]);
+        let is_able = node == ctx.config.node || cluster_view.speaks(node, Protocol::V9);
+        let last_seen = (is_able && ctx.config.protocol >= Protocol::V9).then(|| self.cursor.last_seen(disk));
+        let read = LogRequest { keyspace, epoch, disk, after, slots, entries_max, last_seen };
+        ctx.send(node, Message::Log(ctx.plan, LogMessage::Read(op, read)));
     }
 
     /// Delivers a reply, after completing it with the cursor and what follows from it.
@@ -187,7 +212,8 @@ impl Coordinator {
                 }
             }
         }
-        if self.feeds.requests.len() >= REQUESTS_MAX {
+        let reserve = if changes.may_use_reserve { REQUESTS_RESERVE } else { 0 };
+        if self.feeds.requests.len() >= REQUESTS_MAX + reserve {
             return Err(overloaded());
         }
         // A consumer that was told of more learns at once that it has caught up.
@@ -226,16 +252,11 @@ impl Coordinator {
         let copies = request.entry.settings.n.min(awaited.len() as u32);
         let entries_max = (limit * segment.count * copies / awaited.len().max(1) as u32).max(ENTRIES_MIN);
         for &(node, disk) in &awaited {
-            let cursor = &request.cursor;
-            let after = if request.reset.is_some() { Position::END } else { cursor.position(disk) };
-            let (keyspace, epoch, slots) = (request.entry.id, cursor.epoch, vec![cursor.slots]);
-            let is_able = node == ctx.config.node || cluster_view.speaks(node, Protocol::V9);
-            let last_seen = (is_able && ctx.config.protocol >= Protocol::V9).then(|| cursor.last_seen(disk));
-            let read = LogRequest { keyspace, epoch, disk, after, slots, entries_max, last_seen };
-            ctx.send(node, Message::Log(ctx.plan, LogMessage::Read(op, read)));
+            let after = if request.reset.is_some() { Position::END } else { request.cursor.position(disk) };
+            request.ask(ctx, cluster_view, op, (node, disk), after, entries_max);
         }
         request.due = ctx.now.after(request.timeout_ms / 2);
-        request.stage = Stage::Polling { awaited, logs: Vec::new() };
+        request.stage = Stage::Polling { awaited, logs: Vec::new(), lookahead: None };
         ctx.set_timer(request.due, Timer::Feed(op));
         self.feeds.requests.insert(op, request);
     }
@@ -248,8 +269,11 @@ impl Coordinator {
         (op, from): (OpId, NodeId),
         page: Option<LogPage>,
     ) {
+        if let Some(page) = &page {
+            self.feeds.log_ends.on_page(op, page);
+        }
         let Some(request) = self.feeds.requests.get_mut(&op) else { return };
-        let Stage::Polling { awaited, logs } = &mut request.stage else { return };
+        let Stage::Polling { awaited, logs, .. } = &mut request.stage else { return };
         let Some(at) = awaited.iter().position(|(node, _)| *node == from) else { return };
         let (node, disk) = awaited.swap_remove(at);
         logs.extend(page.map(|page| Polled { node, disk, page }));
@@ -262,17 +286,20 @@ impl Coordinator {
     pub(crate) fn feed_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(mut request) = self.feeds.requests.remove(&op) else { return };
         ctx.clear_timer(request.due, Timer::Feed(op));
-        let Stage::Polling { mut logs, .. } = std::mem::replace(&mut request.stage, Stage::Waiting) else {
-            return self.poll_logs(ctx, cluster_view, request);
+        let mut logs = match std::mem::replace(&mut request.stage, Stage::Waiting) {
+            Stage::Polling { logs, lookahead: None, .. } => logs,
+            Stage::Polling { logs, lookahead: Some(mut lookahead), .. } => {
+                lookahead.add(&request, logs);
+                return self.look_ahead(ctx, cluster_view, request, lookahead, false);
+            }
+            Stage::Pausing(lookahead) => return self.look_ahead(ctx, cluster_view, request, lookahead, true),
+            _ => return self.poll_logs(ctx, cluster_view, request),
         };
         if let Err(problem) = request.check_logs(cluster_view, &logs) {
             return request.origin.refuse(ctx, cluster_view, problem);
         }
         if request.reset.is_some() {
-            // The logs have every change from here on, and the listing sees all before.
-            logs.iter().for_each(|log| request.cursor.advance(log.disk, &log.page, log.page.end));
-            request.cursor.listing = Some(Default::default());
-            return self.list(ctx, cluster_view, op, request);
+            return self.start_feed(ctx, cluster_view, op, request, &logs);
         }
         misread_pages(ctx, cluster_view, &request.cursor, &mut logs);
         if let Err(cause) = merge::skip_delivered(&request.cursor, &mut logs) {
@@ -281,7 +308,8 @@ impl Coordinator {
         }
         let merged = Merged::of(logs, request.changes.limit as usize);
         if !merged.keys.is_empty() && !request.cursor.lists_next {
-            return self.read_changes(ctx, op, request, merged);
+            let lookahead = Lookahead::new(ctx.now, &request, merged);
+            return self.look_ahead(ctx, cluster_view, request, lookahead, false);
         }
         request.oldest = merged.advance(&mut request.cursor, 0);
         if request.cursor.listing.is_some() {
@@ -295,6 +323,31 @@ impl Coordinator {
             ctx.set_timer(request.due, Timer::Feed(op));
             self.feeds.requests.insert(op, request);
         }
+    }
+
+    /// Starts a feed at the ends of the logs. They have every change from here on, and a listing sees all before.
+    fn start_feed(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        mut request: Box<FeedRequest>,
+        logs: &[Polled],
+    ) {
+        if request.changes.from_now {
+            for (disk, end) in self.feeds.log_ends.known.values() {
+                request.cursor.advance(*disk, *end, Vec::new());
+            }
+        }
+        for log in logs {
+            request.cursor.note_page(log.disk, &log.page);
+            request.cursor.advance(log.disk, log.page.end, Vec::new());
+        }
+        if request.changes.from_now {
+            return request.reply(ctx, cluster_view, ChangesReply::default());
+        }
+        request.cursor.listing = Some(Default::default());
+        self.list(ctx, cluster_view, op, request);
     }
 
     /// Stops waiting for the pages of a member whose link has changed, because they may be lost.
@@ -316,7 +369,7 @@ impl Coordinator {
             // A request that begins a listing has no cursor to return, so it goes on if it can.
             let goes_on =
                 request.reset.is_some() && entry.is_some_and(|it| it.revision == request.entry.revision);
-            matches!(request.stage, Stage::Waiting | Stage::Polling { .. }) && !goes_on
+            matches!(request.stage, Stage::Waiting | Stage::Polling { lookahead: None, .. }) && !goes_on
         };
         for (op, mut request) in self.feeds.requests.extract_if(.., |_, request| is_released(request)) {
             ctx.clear_timer(request.due, Timer::Feed(op));

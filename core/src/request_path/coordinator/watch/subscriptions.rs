@@ -86,15 +86,17 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// Returns the subscription of a range, creating it under `id` if necessary. Returns `None` at the limit.
+    /// Returns the subscription of a range, creating it under `id` if necessary. Returns `None` at the limit, which
+    /// `reserve` raises.
     pub(super) fn open(
         &mut self,
         now: Millis,
         watched: &Watched,
         target: &Target,
         id: OpId,
+        reserve: usize,
     ) -> Option<&mut Subscription> {
-        if !self.all.contains_key(watched) && self.all.len() < SUBSCRIPTIONS_MAX {
+        if !self.all.contains_key(watched) && self.all.len() < SUBSCRIPTIONS_MAX + reserve {
             let (changes, numbers, parked, rechecks) = Default::default();
             let new = Subscription {
                 id,

@@ -21,7 +21,7 @@ fn put(cluster: &mut Cluster, sort_key: &str, value: &str) {
 }
 
 fn poll(cluster: &mut Cluster, node: usize, sort: &SortRange, cursor: &Bytes) -> ClientTicket {
-    let watch = Watch { sort: sort.clone(), cursor: cursor.clone(), wait_ms: 60_000, query: None };
+    let watch = Watch { sort: sort.clone(), cursor: cursor.clone(), wait_ms: 60_000, ..Watch::default() };
     cluster.send(node, Request::strict("k".into(), "p".into(), Level::Keyspace, Operation::Watch(watch)))
 }
 
@@ -210,7 +210,14 @@ fn finished_watches_make_room_without_disturbing_those_that_wait() {
     );
     let (mut subscriptions, key) = (Subscriptions::default(), |n: usize| Watched::Key(n.to_string().into()));
     for n in 0..=SUBSCRIPTIONS_MAX {
-        assert_eq!(subscriptions.open(Millis(0), &key(n), &target, OpId(1)).is_some(), n < SUBSCRIPTIONS_MAX);
+        assert_eq!(
+            subscriptions.open(Millis(0), &key(n), &target, OpId(1), 0).is_some(),
+            n < SUBSCRIPTIONS_MAX
+        );
+    }
+    for extra in 0..2 {
+        let opened = subscriptions.open(Millis(0), &key(SUBSCRIPTIONS_MAX + extra), &target, OpId(1), 1);
+        assert_eq!(opened.is_some(), extra == 0, "a reserve of one");
     }
     subscriptions.all.get_mut(&key(7)).unwrap().parked.insert(OpId(2));
     assert!(subscriptions.expire(Millis(6_000), Millis(6_000)).is_empty());
@@ -226,7 +233,7 @@ fn a_watch_is_told_after_another_of_its_slot_has_ended() {
     let mut subscriptions = Subscriptions::default();
     for (op, sort) in [(OpId(1), SortRange::only(b"a")), (OpId(2), SortRange::default())] {
         let watched = Watched::new(&target.storage_key, &sort);
-        subscriptions.open(Millis(0), &watched, &target, op).unwrap().parked.insert(op);
+        subscriptions.open(Millis(0), &watched, &target, op, 0).unwrap().parked.insert(op);
     }
     assert_eq!(subscriptions.remove(|it| it.id == OpId(1)), [OpId(1)]);
     assert_eq!(subscriptions.changed(&target.storage_key), [OpId(2)]);

@@ -269,6 +269,7 @@ pub(super) const ROUTES: &[Route] = &[
         params: &[
             KEYSPACE,
             changes::CURSOR,
+            changes::FROM_NOW,
             changes::SEGMENTS,
             changes::SEGMENT,
             keys::ITEM_QUERY,
