@@ -7,7 +7,7 @@
 use crate::{
     error::Error,
     health::Wait,
-    limiter::Ticket,
+    limiter::{Size, Ticket},
     link::Link,
     missing,
     retry::{self, RetryState, Step, WriteAttempts},
@@ -181,8 +181,24 @@ impl Client {
         request: &Request,
         sending: Sending,
     ) -> Result<(Outcome, u32), Error> {
-        let bytes = request.encoded_len();
-        let permits = self.shared.limiter.try_inline(bytes);
+        let is_read = matches!(request, Request::Get(_) | Request::Query(_));
+        let size = if is_read { Size::ReplyFrom(target.0) } else { Size::Bytes(request.encoded_len()) };
+        let result = self.send_in_turn(size, target, timeout, request, sending).await;
+        if is_read && let Ok((outcome, _)) = &result {
+            self.shared.limiter.replies.record(target.0, outcome.encoded_len());
+        }
+        result
+    }
+
+    async fn send_in_turn(
+        &self,
+        size: Size<&str>,
+        target: Target<'_>,
+        timeout: Duration,
+        request: &Request,
+        sending: Sending,
+    ) -> Result<(Outcome, u32), Error> {
+        let permits = self.shared.limiter.try_inline(&size);
         if permits.is_some() || self.urgent_attempt.is_some() {
             return self.send(target, timeout, request, sending).await;
         }
@@ -192,7 +208,7 @@ impl Client {
         let send = move |timeout| async move {
             Box::pin(client.send((&keyspace, &key), timeout, &request, sending)).await
         };
-        self.shared.limiter.spawn(bytes, timeout, self.is_timeout_explicit, send).await
+        self.shared.limiter.spawn(size, timeout, self.is_timeout_explicit, send).await
     }
 
     async fn send(
@@ -273,7 +289,7 @@ impl Client {
         let (client, patch) = (self.clone(), patch.clone());
         let send =
             move |timeout| async move { Box::pin(client.send_patch(timeout, &patch, sent_before)).await };
-        self.shared.limiter.spawn(bytes, timeout, self.is_timeout_explicit, send).await
+        self.shared.limiter.spawn(Size::Bytes(bytes), timeout, self.is_timeout_explicit, send).await
     }
 
     async fn send_patch(

@@ -38,18 +38,6 @@ pub(crate) struct Details {
 }
 
 impl Context {
-    /// Returns whether the keyspace is atomic. For a missing key, only this flag in the context's header tells.
-    pub(crate) fn is_atomic(&self) -> bool {
-        const ATOMIC_FLAG: u8 = 0x80;
-        let flags = match self.as_bytes() {
-            [1, flags, ..] => Some(flags),
-            // In format 2, a varint precedes the flags.
-            [2, rest @ ..] => rest.iter().skip_while(|byte| **byte >= 0x80).nth(1),
-            _ => None,
-        };
-        flags.is_some_and(|flags| flags & ATOMIC_FLAG != 0)
-    }
-
     pub(crate) fn new(token: Bytes, details: Details) -> Context {
         let has_details = details.base.is_some()
             || details.merge.is_some()

@@ -79,6 +79,7 @@ mod plugin_files;
 mod polling;
 mod reach;
 mod readiness;
+mod reply_sizes;
 mod retry;
 mod revision;
 mod routing;

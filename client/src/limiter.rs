@@ -4,7 +4,7 @@
 //! requests held all slots, that call would wait in vain. So only half of the slots go to requests that their callers
 //! poll, and all other requests run as tasks.
 
-use crate::{error::Error, retry::is_retryable};
+use crate::{error::Error, reply_sizes::ReplySizes, retry::is_retryable};
 use parking_lot::Mutex;
 use std::{
     pin::pin,
@@ -36,6 +36,13 @@ impl Ticket {
     }
 }
 
+/// What a request counts for.
+pub(crate) enum Size<K> {
+    Bytes(usize),
+    /// As much as recent replies from this keyspace.
+    ReplyFrom(K),
+}
+
 /// A semaphore whose waiters take their turns in order.
 pub(crate) struct Limiter {
     slots: Semaphore,
@@ -43,6 +50,9 @@ pub(crate) struct Limiter {
     /// The most slots that one request takes: as many as inline requests always leave.
     share_max: usize,
     waiting: Semaphore,
+    /// Held by the first waiter, so that each is weighed only in its turn.
+    front: tokio::sync::Mutex<()>,
+    pub(crate) replies: ReplySizes,
     answered_at: Mutex<Instant>,
 }
 
@@ -54,13 +64,15 @@ impl Limiter {
             inline_slots: Semaphore::new(slots / 2),
             share_max: slots.div_ceil(2),
             waiting: Semaphore::new(WAITING_MAX),
+            front: tokio::sync::Mutex::default(),
+            replies: ReplySizes::default(),
             answered_at: Mutex::new(Instant::now()),
         }
     }
 
     /// Returns the permits for a request that its caller polls, if they are free.
-    pub(crate) fn try_inline(&self, bytes: usize) -> Option<[SemaphorePermit<'_>; 2]> {
-        let slots = self.slots_for(bytes);
+    pub(crate) fn try_inline(&self, size: &Size<&str>) -> Option<[SemaphorePermit<'_>; 2]> {
+        let slots = self.slots_for(size);
         Some([self.inline_slots.try_acquire_many(slots).ok()?, self.slots.try_acquire_many(slots).ok()?])
     }
 
@@ -68,15 +80,19 @@ impl Limiter {
     /// returned future cancels it. `send` gets its timeout, less the wait if that `is_explicit`.
     pub(crate) async fn spawn<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
         self: &Arc<Self>,
-        bytes: usize,
+        size: Size<&str>,
         timeout: Duration,
         is_explicit: bool,
         send: impl FnOnce(Duration) -> F + Send + 'static,
     ) -> Result<T, Error> {
         let (limiter, began) = (Arc::clone(self), Instant::now());
+        let size = match size {
+            Size::Bytes(bytes) => Size::Bytes(bytes),
+            Size::ReplyFrom(keyspace) => Size::ReplyFrom(keyspace.to_owned()),
+        };
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let turn = limiter.wait(bytes, timeout);
+            let turn = limiter.wait(size, timeout);
             let (_slot, left) = if is_explicit {
                 let wait_max = timeout - timeout / TIMEOUT_PARTS;
                 match tokio::time::timeout(wait_max.saturating_sub(began.elapsed()), turn).await {
@@ -102,15 +118,22 @@ impl Limiter {
         }
     }
 
-    fn slots_for(&self, bytes: usize) -> u32 {
+    fn slots_for(&self, size: &Size<impl AsRef<str>>) -> u32 {
+        let bytes = match size {
+            Size::Bytes(bytes) => *bytes,
+            Size::ReplyFrom(keyspace) => self.replies.estimate(keyspace.as_ref()),
+        };
         (1 + bytes / SLOT_BYTES).min(self.share_max) as u32
     }
 
-    async fn wait(&self, bytes: usize, timeout: Duration) -> Result<SemaphorePermit<'_>, Error> {
+    async fn wait(&self, size: Size<String>, timeout: Duration) -> Result<SemaphorePermit<'_>, Error> {
         let Ok(_place) = self.waiting.try_acquire() else {
             return Err(Error::not_sent(&format!("{WAITING_MAX} requests are waiting")));
         };
-        let mut turn = pin!(self.slots.acquire_many(self.slots_for(bytes)));
+        let mut turn = pin!(async {
+            let _front = self.front.lock().await;
+            self.slots.acquire_many(self.slots_for(&size)).await
+        });
         let mut left = timeout;
         loop {
             if let Ok(slot) = tokio::time::timeout(left, &mut turn).await {
@@ -128,12 +151,25 @@ impl Limiter {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_read_weighs_as_much_as_earlier_replies() {
+        let limiter = Limiter::new(256);
+        for _ in 0..100 {
+            limiter.replies.record("large", 1_000_000);
+            limiter.replies.record("small", 100);
+        }
+        assert_eq!(
+            ["large", "small", "new"].map(|name| limiter.slots_for(&Size::ReplyFrom(name))),
+            [31, 1, 9]
+        );
+    }
+
     #[tokio::test]
     async fn only_an_explicit_timeout_includes_the_wait() {
         let limiter = Arc::new(Limiter::new(1));
         let send = |left| async move { Ok(left) };
-        assert!(limiter.spawn(0, Duration::ZERO, false, send).await.is_ok());
-        let late = limiter.spawn(0, Duration::ZERO, true, send).await;
+        assert!(limiter.spawn(Size::Bytes(0), Duration::ZERO, false, send).await.is_ok());
+        let late = limiter.spawn(Size::Bytes(0), Duration::ZERO, true, send).await;
         assert!(matches!(late, Err(Error::Unavailable { sent: false, .. })));
     }
 }

@@ -340,8 +340,29 @@ impl Scan {
             Outcome::Scan(reply) if !reply.next.is_empty() && reply.next == page => {
                 Err(Error::protocol("the scan made no progress: the next page token equals the current one"))
             }
-            Outcome::Scan(reply) => Ok(reply),
+            Outcome::Scan(reply) => {
+                let has_keys =
+                    !reply.items.is_empty() || reply.counts.as_ref().is_some_and(|counts| counts.keys > 0);
+                if !has_keys && page.is_empty() && reply.next.is_empty() {
+                    self.warn_of_prefix();
+                }
+                Ok(reply)
+            }
             _ => Err(Error::protocol("unexpected reply type for a scan")),
+        }
+    }
+
+    /// Warns if an empty partition looks like a prefix. It does so only once, because the caller may be right.
+    fn warn_of_prefix(&self) {
+        static WARNING: std::sync::Once = std::sync::Once::new();
+        let v1::ScanRequest { key, sort_from, sort_to, sort_prefix, .. } = &self.request;
+        if key.ends_with(b"/") && sort_from.is_empty() && sort_to.is_empty() && sort_prefix.is_empty() {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "a scan of a partition that ends in a slash found nothing; a partition is a whole key, \
+                     not a prefix, so store paths as a partition and a sort key"
+                );
+            });
         }
     }
 }

@@ -198,7 +198,7 @@ impl Entry {
         let Some(pending) = &uncertain.pending else { return Ok(()) };
         let keyspace = self.keyspace();
         // With a chosen request id, the next write is itself the retry. In an atomic keyspace, it is conditional.
-        if keyspace.has_request_id() || self.context.is_atomic() {
+        if keyspace.has_request_id() || self.is_atomic {
             return Ok(());
         }
         let resent = keyspace.send_write(&pending.request, Some(pending.first_sent)).await;

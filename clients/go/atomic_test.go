@@ -85,3 +85,12 @@ func TestABatchMarksItsRetries(t *testing.T) {
 		t.Errorf("retries: %v", got)
 	}
 }
+
+func TestOnlyAnAtomicWriteHasAFencingToken(t *testing.T) {
+	if token := must(FencingToken(&Written{Revision: []byte{1}})); token != "01" {
+		t.Fatal(token)
+	}
+	if _, err := FencingToken(&Written{}); !errors.Is(err, ErrInvalidArgument) {
+		t.Fatal(err)
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 
@@ -34,6 +33,7 @@ type Entry struct {
 	found         bool
 	base          []byte
 	mergesAtWrite bool
+	atomic        bool
 	uncertain     *UncertainError // the last write, until it is confirmed
 	turns         *limiter
 	mutex         *sync.Mutex // lets a conditional write read Context and base before its turn
@@ -45,6 +45,8 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
 		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
 		turns: newLimiter(1), mutex: new(sync.Mutex),
+		// A node of release 0.1.3 sends only the revision.
+		atomic: reply.GetAtomic() || len(reply.GetRevision()) > 0,
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -149,7 +151,7 @@ func (e *Entry) replace(ctx context.Context, send func(context.Context, Basis) (
 	e.mutex.Unlock()
 	return e.inTurn(ctx, func(ctx context.Context) (*Written, error) {
 		// A condition must refer to what the caller saw.
-		if isAtomic(seen) {
+		if e.atomic {
 			return send(ctx, Replacing(seen))
 		}
 		if err := e.settle(ctx); err != nil {
@@ -159,22 +161,10 @@ func (e *Entry) replace(ctx context.Context, send func(context.Context, Basis) (
 	})
 }
 
-// isAtomic reports whether the keyspace is atomic. For a missing key, only this flag in the context's header tells.
-func isAtomic(causalContext []byte) bool {
-	const atomicFlag = 0x80
-	header := bytes.NewReader(causalContext)
-	format, _ := header.ReadByte()
-	if format == 2 {
-		_, _ = binary.ReadUvarint(header) // the id of the signing key
-	}
-	flags, _ := header.ReadByte()
-	return (format == 1 || format == 2) && flags&atomicFlag != 0
-}
-
 func (e *Entry) inTurn(ctx context.Context, send func(context.Context) (*Written, error)) (_ *Written, err error) {
 	ctx, cancel := e.keyspace.client.withExplicitTimeout(ctx)
 	defer cancel()
-	turn, refusal := e.turns.enter(ctx, e.keyspace.client.timeout, 0)
+	turn, refusal := e.turns.enter(ctx, e.keyspace.client.timeout, weight{})
 	if refusal != nil {
 		return nil, refusal
 	}

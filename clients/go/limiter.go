@@ -21,10 +21,18 @@ type limiter struct {
 	free       int
 	waiting    list.List // of *turn
 	answeredAt time.Time
+	replies    replySizes
+}
+
+// weight is what a request counts for.
+type weight struct {
+	bytes     int
+	replyFrom string // for a read, its keyspace
 }
 
 // turn is one request's claim on a limiter.
 type turn struct {
+	size  weight
 	slots int
 	place *list.Element // nil once it has its slots
 	ready chan struct{}
@@ -32,10 +40,10 @@ type turn struct {
 
 func newLimiter(slots int) *limiter { return &limiter{free: slots} }
 
-// enter waits for the turn of a request of size bytes until ctx ends. If ctx has no deadline, it also fails once no
+// enter waits for the turn of a request until ctx ends. If ctx has no deadline, it also fails once no
 // earlier request has had a final answer for timeout.
-func (l *limiter) enter(ctx context.Context, timeout time.Duration, size int) (*turn, *Error) {
-	t, err := l.claim(1 + size/slotBytes)
+func (l *limiter) enter(ctx context.Context, timeout time.Duration, size weight) (*turn, *Error) {
+	t, err := l.claim(size)
 	if err != nil || t.ready == nil {
 		return t, err
 	}
@@ -66,13 +74,22 @@ func (l *limiter) enter(ctx context.Context, timeout time.Duration, size int) (*
 	return nil, err
 }
 
-func (l *limiter) claim(slots int) (*turn, *Error) {
+// grant weighs a request in its turn, when more is known about the size of its reply.
+func (l *limiter) grant(t *turn) {
+	if t.size.replyFrom != "" {
+		t.size.bytes = l.replies.estimate(t.size.replyFrom)
+	}
+	t.slots = 1 + t.size.bytes/slotBytes
+	l.free -= t.slots
+}
+
+func (l *limiter) claim(size weight) (*turn, *Error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	t := &turn{slots: slots}
+	t := &turn{size: size}
 	switch {
 	case l.free > 0:
-		l.free -= slots
+		l.grant(t)
 	case l.waiting.Len() >= maxWaiting:
 		return nil, errorf(ErrUnavailable, "not sent, because %d requests are waiting", maxWaiting)
 	default:
@@ -95,7 +112,7 @@ func (l *limiter) leave(t *turn, err error) {
 	l.free += t.slots
 	for l.waiting.Len() > 0 && l.free > 0 {
 		next := l.waiting.Remove(l.waiting.Front()).(*turn)
-		l.free -= next.slots
+		l.grant(next)
 		next.place = nil
 		close(next.ready)
 	}

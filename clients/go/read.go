@@ -29,7 +29,15 @@ func (k *Keyspace) get(ctx context.Context, key string, want pb.Want) (*Entry, e
 	g := k.newGet(key, want)
 	ctx, cancel := k.client.withExplicitTimeout(ctx)
 	defer cancel()
-	return g.finish(ctx, k.run(ctx, reading, key, 0, writeEffect{}, g.send))
+	err := k.run(ctx, reading, key, weight{replyFrom: k.name}, writeEffect{}, g.send)
+	if err == nil {
+		size := 0
+		for _, sibling := range g.reply.GetSiblings() {
+			size += len(sibling.GetValue())
+		}
+		k.client.limiter.replies.record(k.name, size)
+	}
+	return g.finish(ctx, err)
 }
 
 // get is one get, alone or in a batch.
@@ -136,12 +144,13 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	ctx, cancel := k.client.withExplicitTimeout(ctx)
 	defer cancel()
 	var reply *pb.QueryReply
-	err := k.run(ctx, reading, key, 0, writeEffect{}, func(a attempt) (err *Error) {
+	err := k.run(ctx, reading, key, weight{replyFrom: k.name}, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = pipelined(a, a.node.kv.Query, message, (*pb.PipelineReply).GetQuery)
 		return err
 	})
 	if err == nil {
+		k.client.limiter.replies.record(k.name, len(reply.GetResult()))
 		reply = checkMissing(ctx, k, key, reply, func(a attempt) (*pb.QueryReply, *Error) {
 			message.Read, message.TimeoutMs = onePrimary, a.timeoutMs()
 			return unary(a, a.node.kv.Query, message)

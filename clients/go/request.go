@@ -60,7 +60,7 @@ func (c *Client) newRequest(ctx context.Context, mode mode, key string) *request
 }
 
 // run sends a request for one key in its turn. effect is what earlier calls may have done with the same write.
-func (k *Keyspace) run(ctx context.Context, mode mode, key string, size int, effect writeEffect, send func(attempt) *Error) (err *Error) {
+func (k *Keyspace) run(ctx context.Context, mode mode, key string, size weight, effect writeEffect, send func(attempt) *Error) (err *Error) {
 	ctx, cancel := k.client.withExplicitTimeout(ctx)
 	defer cancel()
 	if k.urgentAttempt == 0 {

@@ -6,7 +6,15 @@ import "encoding/hex"
 // has a greater one, even after a delete, so compare them with <. It is empty in other keyspaces.
 type Revision string
 
-// RevisionOf returns the revision of a write.
+// FencingToken returns the revision of a write, or fails with [ErrInvalidArgument] if its keyspace is not atomic.
+func FencingToken(written *Written) (Revision, error) {
+	if len(written.GetRevision()) == 0 {
+		return "", errorf(ErrInvalidArgument, "only a write to an atomic keyspace has a fencing token")
+	}
+	return RevisionOf(written), nil
+}
+
+// RevisionOf returns the revision of a write. Prefer [FencingToken], because two empty revisions compare as equal.
 func RevisionOf(written *Written) Revision { return toRevision(written.GetRevision()) }
 
 func toRevision(wire []byte) Revision { return Revision(hex.EncodeToString(wire)) }

@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
+	"strings"
+	"sync"
 
 	pb "merganser.example/merganser/merganserv1"
 )
@@ -60,6 +63,12 @@ func (k *Keyspace) Keys(ctx context.Context, keys Range) iter.Seq2[string, error
 	return scan(ctx, k, keys, pb.ScanRequest_SHOW_KEYS, func(key string, _ *pb.ScanItem) (string, error) { return key, nil })
 }
 
+// warnOfPrefix warns only once, because such a partition may really be empty.
+var warnOfPrefix = sync.OnceFunc(func() {
+	slog.Warn("a scan of a partition that ends in a slash found nothing; a partition is a whole key, not a prefix, " +
+		"so store paths as a partition and a sort key")
+})
+
 func scan[T any](ctx context.Context, k *Keyspace, keys Range, show pb.ScanRequest_Show, convert func(string, *pb.ScanItem) (T, error)) iter.Seq2[T, error] {
 	items := paged(func(page []byte) ([]*pb.ScanItem, []byte, error) {
 		message := &pb.ScanRequest{
@@ -76,6 +85,10 @@ func scan[T any](ctx context.Context, k *Keyspace, keys Range, show pb.ScanReque
 			reply, err = unary(a, a.node.kv.Scan, message)
 			return err
 		})
+		isEmpty := err == nil && len(page) == 0 && len(reply.GetItems()) == 0 && len(reply.GetNext()) == 0
+		if isEmpty && strings.HasSuffix(keys.Partition, "/") && keys.Prefix+keys.From+keys.To == "" {
+			warnOfPrefix()
+		}
 		return reply.GetItems(), reply.GetNext(), err.orNil()
 	})
 	return func(yield func(T, error) bool) {

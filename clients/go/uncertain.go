@@ -35,7 +35,7 @@ func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 	ctx, cancel := u.write.keyspace.client.withExplicitTimeout(ctx)
 	defer cancel()
 	if entry := u.write.entry; entry != nil {
-		turn, refusal := entry.turns.enter(ctx, u.write.keyspace.client.timeout, 0)
+		turn, refusal := entry.turns.enter(ctx, u.write.keyspace.client.timeout, weight{})
 		if refusal != nil {
 			effect := u.effect()
 			return u.write.finish(effect.outcome(refusal))
@@ -47,7 +47,7 @@ func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 
 func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
-	return w.finish(w.keyspace.run(ctx, writing, w.key, w.size, u.effect(), w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, weight{bytes: w.size}, u.effect(), w.send))
 }
 
 func (u *UncertainError) effect() writeEffect {
@@ -66,7 +66,7 @@ func (u *UncertainError) Applied(ctx context.Context) (bool, error) {
 		message.Write = &pb.OutcomeRequest_Dot{Dot: u.Dot}
 	}
 	var reply *pb.OutcomeReply
-	err := k.run(ctx, reading, key, 0, writeEffect{}, func(a attempt) (err *Error) {
+	err := k.run(ctx, reading, key, weight{}, writeEffect{}, func(a attempt) (err *Error) {
 		message.TimeoutMs = a.timeoutMs()
 		reply, err = unary(a, a.node.kv.GetOutcome, message)
 		return err

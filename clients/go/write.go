@@ -146,7 +146,7 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 	if w.invalid != nil {
 		return nil, w.invalid
 	}
-	return w.finish(w.keyspace.run(ctx, writing, w.key, w.size, writeEffect{}, w.send))
+	return w.finish(w.keyspace.run(ctx, writing, w.key, weight{bytes: w.size}, writeEffect{}, w.send))
 }
 
 func (w *write) send(a attempt) *Error {

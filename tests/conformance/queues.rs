@@ -5,6 +5,7 @@ use crate::{
     script::{Answer, Script, found},
 };
 use anyhow::{Result, ensure};
+use merganser_proto::v1::GetReply;
 use serde_json::json;
 
 fn ada() -> Key {
@@ -34,11 +35,12 @@ pub(crate) async fn an_entry_confirms_its_last_write(driver: &mut Driver, script
         same!(script.exactly::<3>()?[2].put()?.value, "5");
     }
 
-    // With the context of an atomic keyspace, nothing is retried.
-    for context in [vec![1_u8, 0x80], vec![2, 0x81, 1, 0x80]] {
-        let mut missing = found(&[], "");
-        missing.context = context.into();
-        script.answer([Answer::Get(missing), Answer::failure("lost_reply")]);
+    // In an atomic keyspace, nothing is retried. A node of release 0.1.3 marks one only with a revision.
+    for read in [
+        GetReply { atomic: true, ..found(&[], "read") },
+        GetReply { revision: vec![1; 16].into(), ..found(&["5"], "read") },
+    ] {
+        script.answer([Answer::Get(read), Answer::failure("lost_reply")]);
         driver.ok(ada().get()).await?;
         same!(driver.code(ada().put("6", "entry")).await?, "uncertain");
         driver.ok(ada().put("7", "entry")).await?;

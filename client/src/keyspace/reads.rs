@@ -141,6 +141,8 @@ impl Keyspace {
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
             merges_at_write: reply.merges_at_write,
+            // A node of release 0.1.3 sends only the revision.
+            is_atomic: reply.atomic || !reply.revision.is_empty(),
             uncertain: None,
         })
     }

@@ -74,3 +74,9 @@ def test_a_lease_through_an_outage_and_a_suspend(db, node, done, monkeypatch):
         suspended.setattr("merganser._lease.time", lambda: time.time() + 3600)
         assert not lease.held
     done(lease.release())
+
+
+def test_only_an_atomic_write_has_a_fencing_token():
+    assert merganser.fencing_token(kv.WriteReply(revision=NEW)) == NEW
+    with pytest.raises(merganser.InvalidArgument, match="atomic"):
+        merganser.fencing_token(kv.WriteReply())

@@ -317,3 +317,21 @@ def test_loopback_bypasses_the_proxy(node):
         variables = {"https_proxy": f"http://127.0.0.1:{proxy.getsockname()[1]}", "no_proxy": ""}
         subprocess.run([sys.executable, "-c", program, node.address], env=os.environ | variables, check=True)
     assert len(node.requests["Get"]) == 1
+
+
+def test_an_edit_in_place_must_not_return_a_part(db, node, done):
+    node.replies["Get"] = [found(b'{"cards":[{"id":1}]}')] * 3
+    node.replies["Put"] = [kv.WriteReply(context=b"put")]
+    board = db.keyspace("k").document("a")
+    for edit in (lambda old: old["cards"].pop(), lambda old: old.setdefault("owner", {})):
+        with pytest.raises(merganser.InvalidArgument, match="not a part"):
+            done(board.update(edit))
+    assert done(board.update(lambda old: old["cards"][0])) == {"id": 1}
+
+
+def test_a_scan_warns_once_of_a_prefix(db, node, done, caplog):
+    merganser._scan._warn_of_prefix.cache_clear()
+    node.replies["Scan"] = [kv.ScanReply()] * 3
+    for partition, warnings in ("/cfg", 0), ("/cfg/", 1), ("/cfg/", 1):
+        assert not done(db.keyspace("k").scan(partition).page()).items
+        assert caplog.text.count("not a prefix") == warnings

@@ -4,6 +4,7 @@ import pytest
 
 import merganser
 from merganser._limiter import Limiter
+from merganser.v1 import kv_pb2 as kv
 
 
 def test_turns_follow_sizes_and_skip_cancelled_requests():
@@ -18,7 +19,7 @@ def test_turns_follow_sizes_and_skip_cancelled_requests():
         async def small():
             events.append("small")
 
-        runs = [limiter.run(large, 60, size=1 << 20), limiter.run(small, 60), limiter.run(small, 60)]
+        runs = [limiter.run(large, 60, size=lambda: 1 << 20), limiter.run(small, 60), limiter.run(small, 60)]
         tasks = [asyncio.create_task(run) for run in runs]
         await asyncio.wait(tasks)
         assert events == ["large", "small"]
@@ -56,3 +57,12 @@ def test_an_explicit_timeout_includes_the_queue(node):
         await db.close()
 
     asyncio.run(main())
+
+
+def test_a_read_weighs_as_much_as_earlier_replies(db, node, done):
+    node.replies["Get"] = [kv.GetReply(state=kv.STATE_FOUND, siblings=[kv.Sibling(value=bytes(1 << 20))])]
+    node.replies["Get"].append(kv.GetReply())
+    for name in "large", "small":
+        done(db.keyspace(name).get("a"))
+    estimate = db._cluster._process().limiter.replies.estimate
+    assert estimate("small") < estimate("new") < estimate("large")

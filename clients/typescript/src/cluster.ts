@@ -20,6 +20,7 @@ import { Limiter } from "./limiter.js";
 import type { Attempt, Link } from "./link.js";
 import type { ReadReply } from "./missing.js";
 import { Observed } from "./observed.js";
+import { ReplySizes } from "./reply-sizes.js";
 import type { CallOptions } from "./options.js";
 import { isPluginTimeout, mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 import { type Placed, Router } from "./routing.js";
@@ -61,13 +62,14 @@ export interface Request<T> {
   readonly failed?: FailedAttempt;
   /** The key whose primaries are tried first. */
   readonly target?: Placed;
-  /** The size of what it writes. */
-  readonly bytes?: number;
+  /** The size of what it writes, or is expected to read. */
+  readonly bytes?: () => number;
   send(link: Link, attempt: Attempt, isRetry: boolean): Promise<T>;
 }
 
 export class Cluster {
   readonly observed = new Observed();
+  readonly replySizes = new ReplySizes();
   readonly limits: Limits;
   readonly #nodes: Nodes;
   readonly #router: Router | undefined;

@@ -157,9 +157,13 @@ export class JsonDocument<T = Json> extends Handle {
         return { resolution: keepNumbers(entry.values.join(" "), stringifyJson(resolved)) };
       }
       const given = entry.json();
+      const formerParts = partsOf(given);
       document = await edit(given as T | undefined);
-      // `(board) => board.todo.push(card)` would otherwise replace the board with a number.
-      const isByproduct = kindOf(document) !== kindOf(given) && !isDeepStrictEqual(given, entry.json());
+      // `(board) => board.todo.push(card)` would otherwise replace the board with a number, and `pop()` with a card.
+      const isByproduct =
+        document !== given &&
+        (kindOf(document) !== kindOf(given) || formerParts.has(document) || partsOf(given).has(document)) &&
+        !isDeepStrictEqual(given, entry.json());
       if (document === undefined || isByproduct) throw new InvalidArgument("`edit` must return the edited document");
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
@@ -177,5 +181,19 @@ export class JsonDocument<T = Json> extends Handle {
 }
 
 function kindOf(value: unknown): string {
+  if (value === null) return "null";
   return Array.isArray(value) ? "array" : typeof value;
+}
+
+/** Returns a document and all objects and arrays in it. */
+function partsOf(document: unknown): Set<unknown> {
+  const parts = new Set([document]);
+  // The loop also visits the parts that it adds.
+  for (const part of parts) {
+    if (typeof part !== "object" || part === null) continue;
+    for (const inner of Object.values(part)) {
+      if (typeof inner === "object" && inner !== null) parts.add(inner);
+    }
+  }
+  return parts;
 }

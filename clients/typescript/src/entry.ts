@@ -13,8 +13,6 @@ import { type Revision, toRevision, type Written } from "./results.js";
 import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
 
-const ATOMIC_FLAG = 0x80;
-
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
 export interface SavedEntry {
   keyspace: string;
@@ -25,6 +23,8 @@ export interface SavedEntry {
   values: (string | null)[];
   acceptsBase: boolean;
   revision?: Revision;
+  /** Set for a key without a value in an atomic keyspace. */
+  atomic?: boolean;
 }
 
 /**
@@ -38,6 +38,7 @@ export class Entry {
   /** Empty if the key has no sort key. */
   readonly sortKey: Buffer;
   readonly #store: Store;
+  readonly #isAtomic: boolean;
   #reply: wire.GetReply;
   /** A copy of the value that was read or put, because the caller may edit the original in place. */
   #base: Buffer | undefined;
@@ -50,6 +51,8 @@ export class Entry {
     this.key = key;
     this.sortKey = sortKey;
     this.#store = store;
+    // A node of release 0.1.3 sends only the revision.
+    this.#isAtomic = reply.atomic || reply.revision.length > 0;
     this.#reply = reply;
     const base = reply.acceptsBase ? this.values.at(0) : undefined;
     this.#base = base && Buffer.from(base);
@@ -184,6 +187,7 @@ export class Entry {
       values: values.map((value) => value?.toString("base64") ?? null),
       acceptsBase: this.acceptsBase,
       ...(this.revision && { revision: this.revision }),
+      ...(this.#isAtomic && !this.revision && { atomic: true }),
     };
   }
 
@@ -198,6 +202,7 @@ export class Entry {
       siblings,
       context: fromText(saved.context),
       acceptsBase: saved.acceptsBase,
+      atomic: saved.atomic,
       revision: fromText(saved.revision ?? "", "hex"),
     });
     return new Entry(store, toKey([fromText(saved.key), fromText(saved.sortKey)]), reply);
@@ -230,7 +235,7 @@ export class Entry {
   /** Builds and sends a write once the entry holds the result of the previous one. */
   #afterPrevious(options: WriteOptions, build: () => requests.Write): Promise<Written> {
     // A condition must refer to what the caller saw.
-    if (isAtomic(this.context)) return this.#writeInTurn(build(), options);
+    if (this.#isAtomic) return this.#writeInTurn(build(), options);
     return this.#inTurn(options, async (limits) => {
       if (this.#uncertain) await this.#settle(this.#uncertain, withTimeLeft(options, limits));
       return this.#write(build(), withTimeLeft(options, limits));
@@ -277,15 +282,6 @@ export class Entry {
       throw error;
     }
   }
-}
-
-/** For a missing key, only this flag in the context's header tells that the keyspace is atomic. */
-function isAtomic(context: Buffer): boolean {
-  const format = context.at(0);
-  if (format !== 1 && format !== 2) return false;
-  // In format 2, a varint precedes the flags.
-  const before = format === 1 ? 0 : context.findIndex((byte, index) => index > 0 && byte < 0x80);
-  return ((context.at(before + 1) ?? 0) & ATOMIC_FLAG) !== 0;
 }
 
 function withTimeLeft(options: WriteOptions, { isExplicit, deadline }: Attempt): WriteOptions {

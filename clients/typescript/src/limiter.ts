@@ -23,13 +23,18 @@ export class Limiter {
   }
 
   /** Calls `send` in its turn. Unless the deadline is explicit, it is later by the time that it has waited. */
-  async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>, bytes = 0): Promise<T> {
-    const slots = 1 + Math.floor(bytes / SLOT_BYTES);
-    if (this.#free > 0) {
+  async run<T>(limits: Attempt, send: (limits: Attempt) => Promise<T>, bytes = (): number => 0): Promise<T> {
+    let slots = 0;
+    // A request is weighed in its turn, when more is known about the size of its reply.
+    const grant = (): void => {
+      slots = 1 + Math.floor(bytes() / SLOT_BYTES);
       this.#free -= slots;
+    };
+    if (this.#free > 0) {
+      grant();
     } else {
       const timeoutMs = Math.max(1, Math.ceil(limits.deadline - performance.now()));
-      await this.#wait(slots, limits.isExplicit ? Math.ceil(timeoutMs * WAIT_SHARE) : timeoutMs, limits);
+      await this.#wait(grant, limits.isExplicit ? Math.ceil(timeoutMs * WAIT_SHARE) : timeoutMs, limits);
       if (!limits.isExplicit) limits = { ...limits, deadline: performance.now() + timeoutMs };
     }
     try {
@@ -46,7 +51,7 @@ export class Limiter {
   }
 
   /** Fails after `timeoutMs`. Unless that is explicit, each final answer to an earlier request restarts it. */
-  #wait(slots: number, timeoutMs: number, { signal, isExplicit }: Attempt): Promise<void> {
+  #wait(grant: () => void, timeoutMs: number, { signal, isExplicit }: Attempt): Promise<void> {
     if (signal?.aborted) throw abortError(signal);
     if (this.#waiting.size >= WAITING_MAX) {
       throw new Unavailable(`not sent, because ${WAITING_MAX} requests are waiting`, false);
@@ -59,7 +64,7 @@ export class Limiter {
         if (error) {
           reject(error);
         } else {
-          this.#free -= slots;
+          grant();
           resolve();
         }
       };

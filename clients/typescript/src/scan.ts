@@ -93,8 +93,29 @@ function requestOf(
 }
 
 function replies(store: Store, request: wire.ScanRequest, options: ScanOptions): AsyncGenerator<wire.ScanReply> {
-  return paged(request.page, (page) =>
-    store.read<wire.ScanRequest, wire.ScanReply>(wire.KvService.scan, { ...request, page }, options),
+  return paged(request.page, async (page) => {
+    const reply = await store.read<wire.ScanRequest, wire.ScanReply>(
+      wire.KvService.scan,
+      { ...request, page },
+      options,
+    );
+    const parts = [request.sortFrom, request.sortTo, request.sortPrefix, page, reply.items, reply.next];
+    const isEmptyPartition = parts.every(({ length }) => length === 0);
+    if (isEmptyPartition && request.key.toString().endsWith("/")) warnOfPrefix();
+    return reply;
+  });
+}
+
+let hasWarnedOfPrefix = false;
+
+/** Warns only once, because such a partition may really be empty. */
+function warnOfPrefix(): void {
+  if (hasWarnedOfPrefix) return;
+  hasWarnedOfPrefix = true;
+  process.emitWarning(
+    "a scan of a partition that ends in a slash found nothing; a partition is a whole key, not a prefix, " +
+      "so store paths as a partition and a sort key",
+    "MerganserWarning",
   );
 }
 

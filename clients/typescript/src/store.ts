@@ -85,11 +85,13 @@ export class Store {
     method: Method<Request, Reply>,
     request: Request,
     options: CallOptions,
+    bytes?: () => number,
   ): Promise<Reply> {
     return this.cluster.run({
       kind: "read",
       limits: this.cluster.begin(options),
       target: request,
+      bytes,
       send: (link, attempt) => link.call(method, { ...request, timeoutMs: nodeTimeoutMs(attempt) }, attempt),
     });
   }
@@ -120,7 +122,10 @@ export class Store {
       throw fromProblem(wire.Problem.create({ unresolved: { cause: wire.Unresolved_Cause.CAUSE_TIMED_OUT } }));
     };
     try {
-      const reply = await this.cluster.run({ kind: "read", limits, failed, target: request, send });
+      const bytes = (): number => this.cluster.replySizes.estimate(this.name);
+      const reply = await this.cluster.run({ kind: "read", limits, failed, target: request, bytes, send });
+      const valueBytes = reply.siblings.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+      this.cluster.replySizes.record(this.name, valueBytes);
       return await this.checkMissing(request, reply, limits);
     } catch (error) {
       if (!unmerged || limits.signal?.aborted) throw error;
@@ -163,7 +168,9 @@ export class Store {
       timeoutMs: 0,
     };
     const limits = this.cluster.begin(options);
-    let reply = await this.#inSession(request, this.read(wire.KvService.query, request, options));
+    const bytes = (): number => this.cluster.replySizes.estimate(this.name);
+    let reply = await this.#inSession(request, this.read(wire.KvService.query, request, options, bytes));
+    this.cluster.replySizes.record(this.name, reply.result.length);
     if (isDoubtful(reply)) {
       const send = (link: Link, attempt: Attempt) =>
         link.call(wire.KvService.query, { ...request, read: ONE_PRIMARY, timeoutMs: nodeTimeoutMs(attempt) }, attempt);
@@ -241,7 +248,7 @@ export class Store {
         earlier,
         failed,
         target: targetOf(write),
-        bytes: payloadBytes(write),
+        bytes: () => payloadBytes(write),
         send,
       });
       const written = this.recordWrite(write, reply);

@@ -76,7 +76,12 @@ export class YjsRemote {
 
   /** `doc` may be empty, or hold edits from any time and source. Quorums and timeouts are those of `keyspace`. */
   constructor(keyspace: Keyspace, key: Key, doc: Y.Doc, options: YjsRemoteOptions) {
-    if (!(doc instanceof Y.Doc)) throw new InvalidArgument("`doc` must be a Y.Doc; is `yjs` loaded twice?");
+    if (!(doc instanceof Y.Doc)) {
+      throw new InvalidArgument(
+        "`doc` must be a Y.Doc; is `yjs` loaded twice? If a library such as y-websocket's server loads it with " +
+          "`require`, load `merganser/yjs` with `require` too",
+      );
+    }
     if (typeof options?.onError !== "function") throw new InvalidArgument("the option `onError` is required");
     const parts = toKey(key);
     this.doc = doc;

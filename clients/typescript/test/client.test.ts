@@ -233,3 +233,33 @@ test("an edit in place must return the document", async (t) => {
     ["3"],
   );
 });
+
+test("an edit in place must not return a part", async (t) => {
+  const puts: wire.PutRequest[] = [];
+  const db = await scripted(t, { get: () => found(['{"cards":[{"id":1}]}']), put: recording(puts) });
+  type Board = { cards: object[]; owner?: object | null };
+  const board = db.keyspace("boards").document<unknown>("ada");
+  const update = (edit: (old: Board) => unknown) => board.update((old) => edit(old as Board));
+  const edits: ((old: Board) => unknown)[] = [
+    (old) => old.cards.pop(),
+    (old) => (old.owner = { name: "Ada" }),
+    (old) => (old.owner = null),
+    (old) => Object.assign(old.cards[0], { done: true }),
+  ];
+  for (const edit of edits) await assert.rejects(update(edit), /must return the edited document/);
+  await update((old) => old.cards[0]);
+  await update((old) => ({ ...old, last: old.cards.pop() }));
+  assert.deepEqual(
+    puts.map(({ value }) => String(value)),
+    ['{"id":1}', '{"cards":[],"last":{"id":1}}'],
+  );
+});
+
+test("a scan warns once of a partition that looks like a prefix", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  const db = await scripted(t, { scan: () => wire.ScanReply.create() });
+  for (const partition of ["/cfg", "/cfg/", "/cfg/"]) {
+    for await (const entry of db.keyspace("config").scan(partition)) assert.fail(String(entry.key));
+    assert.equal(warn.mock.callCount(), partition === "/cfg" ? 0 : 1);
+  }
+});

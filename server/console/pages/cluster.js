@@ -162,7 +162,7 @@ async function hints() {
   return table(
     ["For", "Writes", "Size", "Oldest", "Dropped"],
     rows,
-    empty("No hints", "No writes are waiting for an unreachable node."),
+    empty("No hints", "No hints are waiting for an unreachable node. Atomic writes leave none."),
   );
 }
 

@@ -21,7 +21,7 @@ from merganser._entry import Entry
 from merganser._events import Interrupted, Removed, Reset, Synced, WatchEvent
 from merganser._feed import Checkpoint, Feed, FeedEvent, ListingDone
 from merganser._keyspace import Keyspace
-from merganser._lease import Lease
+from merganser._lease import Lease, fencing_token
 from merganser._scan import Page, Scan
 from merganser._scope import KeyspaceOptions, Outcome, Quorum
 from merganser._settings import ConnectOptions, Duration, Settings, Tls
@@ -142,6 +142,7 @@ __all__ = [
     "WriteReply",
     "aio",
     "connect",
+    "fencing_token",
 ]
 
 

@@ -29,7 +29,7 @@ from merganser._retry import (
 from merganser._routing import Router
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
-from merganser.v1.kv_pb2 import PutRequest, WriteReply
+from merganser.v1.kv_pb2 import GetReply, GetRequest, PutRequest, QueryReply, QueryRequest, WriteReply
 
 T = TypeVar("T")
 
@@ -292,7 +292,15 @@ class Cluster:
 
         if request is None or is_urgent:
             return await send()
-        return await self._process().limiter.run(send, timeout, request.ByteSize(), explicit_deadline)
+        limiter, keyspace = self._process().limiter, request.keyspace
+        if not isinstance(request, (GetRequest, QueryRequest)):
+            return await limiter.run(send, timeout, request.ByteSize, explicit_deadline)
+        reply = await limiter.run(
+            send, timeout, lambda: limiter.replies.estimate(keyspace), explicit_deadline
+        )
+        if isinstance(reply, (GetReply, QueryReply)):
+            limiter.replies.record(keyspace, reply.ByteSize())
+        return reply
 
     async def _try_in_turn(
         self,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from time import monotonic
 
@@ -15,9 +14,6 @@ from merganser._retry import is_retryable
 from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
-
-# A context's format, in format 2 a varint, and then flags with the highest bit set.
-_ATOMIC_HEADER = re.compile(rb"(\x01|\x02[\x80-\xff]*[\x00-\x7f])[\x80-\xff]")
 
 
 class Entry(Handle[Mode]):
@@ -34,6 +30,8 @@ class Entry(Handle[Mode]):
         self._key = key
         self._turns = Limiter(1, blocking=self._blocking)
         self._writes_begun = 0
+        # A node of release 0.1.3 sends only the revision.
+        self._is_atomic = reply.atomic or bool(reply.revision)
         self._set(reply)
 
     @property
@@ -129,7 +127,7 @@ class Entry(Handle[Mode]):
         data = value_bytes("value", value)
         deadline = self._scope.deadline()
         checked = None
-        if if_unchanged or self._is_atomic():
+        if if_unchanged or self._is_atomic:
             checked = self._put_request(data, if_unchanged, ttl, content_type, request_id)
 
         async def send() -> kv.WriteReply:
@@ -150,7 +148,7 @@ class Entry(Handle[Mode]):
         Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
         """
         seen, deadline = self.context, self._scope.deadline()
-        is_conditional = if_unchanged or self._is_atomic()
+        is_conditional = if_unchanged or self._is_atomic
 
         async def send() -> kv.WriteReply | None:
             if not is_conditional:
@@ -195,10 +193,6 @@ class Entry(Handle[Mode]):
         self._reply = reply
         self._merge: kv.WriteMerge | None = None
         self._uncertain: PendingWrite | None = None
-
-    def _is_atomic(self) -> bool:
-        """For a missing key, only a flag in the context's header tells that the keyspace is atomic."""
-        return _ATOMIC_HEADER.match(self.context) is not None
 
     async def _settle(self, request_id: bytes | None, deadline: float | None) -> None:
         """Retries an uncertain write, because the next one can replace it only with its context."""

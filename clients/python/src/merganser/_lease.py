@@ -194,3 +194,13 @@ async def acquire(
             if not may_pass or monotonic() >= deadline:
                 raise
         await scope.cluster.pause(_POLL_INTERVAL * (1 + jitter()) / 2)
+
+
+def fencing_token(reply: kv.WriteReply) -> bytes:
+    """Returns a write's revision. Raises `InvalidArgument` if its keyspace is not atomic.
+
+    `reply.revision` is empty there, so a comparison of two would let both writers pass.
+    """
+    if not reply.revision:
+        raise invalid("keyspace", "only a write to an atomic keyspace has a fencing token")
+    return reply.revision

@@ -6,11 +6,13 @@ import asyncio
 import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from time import monotonic
 from typing import TypeVar
 
 from merganser import errors
 from merganser._flag import Flag
+from merganser._reply_sizes import ReplySizes
 from merganser._retry import is_retryable
 
 T = TypeVar("T")
@@ -21,6 +23,12 @@ _SLOT_BYTES = 32 << 10
 _ANSWER_SHARE = 0.1
 
 
+@dataclass(slots=True)
+class _Claim:
+    size: Callable[[], int]
+    slots: int = 0
+
+
 class Limiter:
     """A semaphore whose waiters take their turns in order."""
 
@@ -28,18 +36,23 @@ class Limiter:
         self._blocking = blocking
         self._lock = threading.RLock()  # The garbage collector can end an abandoned request at any time.
         self._free = slots
-        self._waiting: OrderedDict[Flag, int] = OrderedDict()
+        self._waiting: OrderedDict[Flag, _Claim] = OrderedDict()
         self._answered_at = 0.0
+        self.replies = ReplySizes()
 
     async def run(
-        self, send: Callable[[], Awaitable[T]], timeout: float, size: int = 0, deadline: float | None = None
+        self,
+        send: Callable[[], Awaitable[T]],
+        timeout: float,
+        size: Callable[[], int] = lambda: 0,
+        deadline: float | None = None,
     ) -> T:
         """Calls `send` in its turn, unless no earlier request gets a final answer for `timeout` seconds.
 
-        With a `deadline`, it instead gives up shortly before that.
+        With a `deadline`, it instead gives up shortly before that. `size` is asked when the turn comes.
         """
-        slots = 1 + size // _SLOT_BYTES
-        turn = self._enter(slots)
+        claim = _Claim(size)
+        turn = self._enter(claim)
         try:
             if not self._blocking:
                 # Starting the other tasks of a burst can take seconds, which the default timeout omits.
@@ -59,17 +72,21 @@ class Limiter:
                 self._answered_at = monotonic()
             raise
         finally:
-            self._leave(turn, slots)
+            self._leave(turn, claim)
 
-    def _enter(self, slots: int) -> Flag | None:
+    def _grant(self, claim: _Claim) -> None:
+        claim.slots = 1 + claim.size() // _SLOT_BYTES
+        self._free -= claim.slots
+
+    def _enter(self, claim: _Claim) -> Flag | None:
         with self._lock:
             if self._free > 0:
-                self._free -= slots
+                self._grant(claim)
                 return None
             if len(self._waiting) >= _WAITING_MAX:
                 raise errors.Unavailable(f"not sent, because {_WAITING_MAX} requests are waiting", sent=False)
             turn = Flag(blocking=self._blocking)
-            self._waiting[turn] = slots
+            self._waiting[turn] = claim
             return turn
 
     async def _wait(self, turn: Flag, timeout: float) -> None:
@@ -79,13 +96,13 @@ class Limiter:
             if left <= 0:
                 raise errors.Unavailable("not sent, because earlier requests got no answer", sent=False)
 
-    def _leave(self, turn: Flag | None, slots: int) -> None:
+    def _leave(self, turn: Flag | None, claim: _Claim) -> None:
         with self._lock:
             if turn is not None and not turn.is_set:
                 del self._waiting[turn]
                 return
-            self._free += slots
+            self._free += claim.slots
             while self._waiting and self._free > 0:
-                following, needed = self._waiting.popitem(last=False)
-                self._free -= needed
+                following, next_claim = self._waiting.popitem(last=False)
+                self._grant(next_claim)
                 following.set()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Generic
 
 from merganser import errors
@@ -68,6 +70,9 @@ class Scan(Handle[Mode]):
         reply = await self._scope.read(_SCAN, request)
         if token and reply.next == token:
             raise protocol_error("the scan made no progress: the next page token equals the current one")
+        has_range = request.sort_from or request.sort_to or request.sort_prefix
+        if request.key.endswith(b"/") and not (has_range or token or reply.items or reply.next):
+            _warn_of_prefix()
         # Compare the page with the session before recording its contexts there.
         outdated = self._outdated_in_session(reply)
         items = {(item.key, item.sort_key): self._item(item) for item in reply.items}
@@ -105,6 +110,15 @@ class Scan(Handle[Mode]):
             if page.sort_from <= key[1] and (not page.sort_to or key[1] < page.sort_to)
             if session.known(key) != [shown.get(key[1])]
         ]
+
+
+@cache
+def _warn_of_prefix() -> None:
+    """Warns only once, because such a partition may really be empty."""
+    logging.getLogger("merganser").warning(
+        "a scan of a partition that ends in a slash found nothing; a partition is a whole key, not a prefix, "
+        "so store paths as a partition and a sort key"
+    )
 
 
 def _entries(page: Page[Mode]) -> Iterator[Entry[Mode]]:

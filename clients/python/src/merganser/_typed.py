@@ -166,9 +166,13 @@ class Document(_View[Mode]):
         async def edit(entry: Entry[Any]) -> str:
             nonlocal document
             numbers, value = Numbers(), entry.value
-            document = await call_change(
-                self._scope, change, {} if value is None else _document(value, numbers.parse)
-            )
+            given = {} if value is None else _document(value, numbers.parse)
+            former_parts = _parts_of(given)
+            document = await call_change(self._scope, change, given)
+            # `lambda board: board["todo"].pop()` would otherwise replace the board with a card.
+            is_part = document is not given and id(document) in former_parts | _parts_of(given)
+            if is_part and given != _document(value or b"{}"):
+                raise invalid("change", "it must return the edited document, not a part of it")
             return _text_of("change", document, numbers)
 
         async def resolve(choose: Change[list[dict[str, Any]], dict[str, Any]], entry: Entry[Any]) -> str:
@@ -197,6 +201,18 @@ def _addition(amount: int) -> str:
     if not isinstance(amount, int) or not -(1 << 63) <= amount < 1 << 63:
         raise invalid("amount", "it must be a whole number of 64 bits")
     return f"{amount:+d}"
+
+
+def _parts_of(document: object) -> dict[int, object]:
+    """Returns a document and all dictionaries and lists in it, by their `id`."""
+    parts: dict[int, object] = {}
+    unvisited = [document]
+    while unvisited:
+        part = unvisited.pop()
+        if isinstance(part, dict | list) and id(part) not in parts:
+            parts[id(part)] = part
+            unvisited.extend(part.values() if isinstance(part, dict) else part)
+    return parts
 
 
 def _text_of(function: str, document: object, numbers: Numbers) -> str:
