@@ -331,7 +331,7 @@ impl World {
                 let running_ms = (until_us - process.begun_us) / 1000;
                 let is_stub = self.is_stub(client);
                 request.until = (!is_stub).then_some(Uptime { boot_id: target_boot_id, running_ms });
-                if self.faults_enabled && !self.healthy && !is_stub && request.operation.is_write() {
+                if self.faults_enabled && self.options.calm == 0 && !is_stub && request.operation.is_write() {
                     self.vary_deadlines(&mut request, ticket, until_us);
                 }
                 // Only `until` protects against a delay in the network (api.md, "Writes without `until`").
