@@ -176,12 +176,10 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn context_token(&self, target: &Target, context: &Context) -> Bytes {
         let signer = self.metadata_service.token_signer();
         if self.merges_at_write(&target.entry) {
-            let written_at =
-                context.written_at.filter(|_| self.metadata_service.catalog().protocol() >= Protocol::V9);
             return signer.sign(
                 target.entry.id,
                 &target.key,
-                &Context { merges_at_write: true, written_at, ..context.clone() },
+                &Context { merges_at_write: true, ..context.clone() },
             );
         }
         signer.sign(target.entry.id, &target.key, context)

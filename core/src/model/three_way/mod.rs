@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 const INNER_CALLS_MAX: usize = 64;
 /// Once this many bytes of earlier values have been restored for one read, further bases are lost.
 const RESTORED_BYTES_MAX: usize = 32 << 20;
+const AWAITS_WRITES: &str = "a version builds on writes that have not arrived, as during a network partition";
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
 /// If the keyspace merges at write, the result is usually a single [`Base::Replay`] instead.
@@ -31,8 +32,11 @@ pub(crate) fn bases(
     mutant: Option<Mutant>,
 ) -> Vec<Base> {
     if settings.merge_at_write {
-        if resends::may_lack_a_copy(state) && !mutant!(mutant, JoinsUnreceivedAttempt) {
-            return vec![Base::Lost; shown.len().saturating_sub(1)];
+        let must_wait = (resends::may_lack_a_copy(state) && !mutant!(mutant, JoinsUnreceivedAttempt))
+            || (state.awaits_original() && !mutant!(mutant, AwaitsCollectedWrites));
+        if must_wait {
+            // A plugin may merge without a base, so it gets a replay that cannot start.
+            return vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost] }];
         }
         if let Some(replay) = replay::plan(state, shown, mutant) {
             return vec![replay];
@@ -97,7 +101,7 @@ impl Search<'_> {
         let sides = if repeated.is_empty() { &[][..] } else { &[left, right] };
         for side in sides {
             let mut shared = common.clone();
-            for write in resends::requests(self.state) {
+            for write in self.state.requests() {
                 if repeated.contains(&write.dot) && side.dots.contains(write.dot) {
                     shared.dots.join(&write.span());
                 }
@@ -178,6 +182,9 @@ pub fn fold<E>(
     merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
 ) -> Result<PluginAnswer, E> {
     if let [Base::Replay { siblings, bases }] = bases {
+        if siblings.is_empty() {
+            return Ok(PluginAnswer::Unresolved(AWAITS_WRITES.into()));
+        }
         return fold(siblings, bases, merge);
     }
     let Some((first, others)) = siblings.split_first() else { return Ok(PluginAnswer::Delete) };

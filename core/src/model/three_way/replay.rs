@@ -10,7 +10,7 @@ use super::steps::{self, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, EditId, Era, Past, Siblings, Version};
+use crate::model::version::{Ancestor, EditId, Era, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
@@ -37,9 +37,19 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
         && !awaits_merge(state, &pasts)
         && !mutant!(mutant, SuccessorNeedsBase)
     {
-        // A delete keeps no base. The document that follows it can still be joined as a concurrent creation.
-        pasts.iter_mut().for_each(Past::begin_at_creation);
+        // A delete keeps no base. The document that follows it can still be joined as a concurrent creation. The delete
+        // that has seen the most stays in force if possible, so that a stale put does not bring its base back.
+        let deepest =
+            (0..state.values().count()).max_by_key(|index| pasts[*index].deleted().map(Lineage::depth))?;
+        let kept = pasts[deepest].deleted().cloned();
+        for past in pasts.iter_mut().filter(|past| past.deleted() != kept.as_ref()) {
+            past.begin_at_creation();
+        }
         found = steps::find(state, &pasts, mutant);
+        if found.is_none() {
+            pasts.iter_mut().for_each(Past::begin_at_creation);
+            found = steps::find(state, &pasts, mutant);
+        }
     }
     let (start, steps) = found?;
 

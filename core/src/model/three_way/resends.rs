@@ -24,7 +24,7 @@ impl Resends {
     /// merges at read.
     pub(super) fn with_attempts(&self, state: &Siblings, mutant: Option<Mutant>) -> Resends {
         let mut all = self.0.clone();
-        let writes = requests(state).filter(|_| !mutant!(mutant, ReplaysResends));
+        let writes = state.requests().filter(|_| !mutant!(mutant, ReplaysResends));
         for attempts in repeated(writes.map(|write| (write.mark.request(), write.dot)).collect()) {
             match all.iter_mut().find(|copies| copies.iter().any(|dot| attempts.contains(dot))) {
                 Some(copies) => copies.extend(attempts),
@@ -32,6 +32,10 @@ impl Resends {
             }
         }
         Resends(all)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Returns the copies of the edits that both sides have, but not their base.
@@ -62,11 +66,6 @@ impl Resends {
         }
         unjoined
     }
-}
-
-/// Returns the writes whose requests the state's versions list.
-pub(super) fn requests(state: &Siblings) -> impl Iterator<Item = StoredRequest> {
-    state.iter().chain(state.hidden()).flat_map(|(_, version)| version.requests())
 }
 
 /// Returns whether a join must wait for writes that a client has built on, but that have not arrived. That is so if

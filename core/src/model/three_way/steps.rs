@@ -6,7 +6,7 @@
 //! - A step spans no join. Two joins can choose different winners, and that difference is nobody's edit.
 //! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
 
-use super::{Place, Resends, resends};
+use super::{Place, Resends};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::version::{Ancestor, DotSet, Era, Lineage, Past, Siblings};
@@ -39,7 +39,8 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> 
     // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
     if state.iter().any(|(_, version)| version.lists_requests()) {
         let may_span_joins = mutant!(mutant, StepSpansJoin);
-        if !copies.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
+        // An attempt that is already joined still counts, because its value may be kept as a step.
+        if !attempts.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
             let ordered = Rules { resends: &attempts, postponed: &copies, ..basic };
             preferred.extend([Rules { may_span_joins, ..ordered }, ordered]);
         }
@@ -78,7 +79,7 @@ impl<'a> Kept<'a> {
         }
         let count = state.values().count();
         let chains = (0..count).map(|version| chain(pasts, version, count)).collect();
-        let abandoned = resends::requests(state).filter(|write| state.seen().contains(write.mark.dot()));
+        let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
         Kept { pasts, by_lineage, chains, abandoned, deleted: deleted_merges(state) }
     }

@@ -65,9 +65,6 @@ pub struct Context {
     /// The version into which the client's last write was merged. Its next read must include that version, but its
     /// next write must not replace it unmerged.
     pub requires: Option<Dot>,
-    /// If the keyspace merged at write, when the client's document was last written, since protocol 9. A token has it
-    /// in the place of `stamp`.
-    pub written_at: Option<Stamp>,
     /// Whether the keyspace merged at write. It only informs clients.
     pub merges_at_write: bool,
     /// Whether the keyspace is atomic, so that a dot is a revision. It only informs clients.
@@ -89,18 +86,15 @@ impl Context {
         let mut seen = state.seen();
         let parent = match (state, shown) {
             (KeyState::Causal(siblings), Some(shown)) if !state.is_empty() => {
-                let lineage = Lineage::of_siblings(siblings);
-                if lineage.era.is_some() || siblings.len() > 1 {
-                    // The next write must replace the awaited versions that its lineage will not hide, as in a new era.
-                    seen.join(&siblings.awaited().minus(&lineage.dots));
-                }
-                Some(Box::new(Parent { lineage, shown }))
+                // The client may later replace a version with a write whose lineage is another, as after a merge or
+                // in a new era. That write must also replace the versions that this one would have hidden.
+                seen.join(&siblings.awaited());
+                Some(Box::new(Parent { lineage: Lineage::of_siblings(siblings), shown }))
             }
             _ => None,
         };
         let saw_deleted = !state.is_empty() && !state.is_live(now);
-        let written_at = parent.is_some().then(|| state.stamp());
-        Context { parent, saw_deleted, written_at, ..Context::of(&seen, state) }
+        Context { parent, saw_deleted, ..Context::of(&seen, state) }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
@@ -309,8 +303,7 @@ impl SigningKey {
         context: &Context,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
-        let stamp = if context.merges_at_write { context.written_at } else { context.stamp };
-        let parent = context.parent.as_deref();
+        let (stamp, parent) = (context.stamp, context.parent.as_deref());
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
@@ -403,8 +396,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let merges_at_write = flags & MERGES_AT_WRITE != 0;
     Ok(Context {
         seen,
-        stamp: stamp.filter(|_| !merges_at_write),
-        written_at: stamp.filter(|_| merges_at_write),
+        stamp,
         parent,
         saw_deleted: flags & SAW_DELETED != 0,
         requires,

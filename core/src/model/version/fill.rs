@@ -16,8 +16,6 @@ use crate::base::id::Dot;
 /// A context stays exact unless filling saves more than this many spans. A filled context can remove a version
 /// from a replica before the write that replaced it arrives there (docs/decisions/causal-contexts.md).
 const EXTRA_SPANS_MAX: usize = 8;
-/// The same, while a version hides others. Removing it early would show those, so more spans are tolerated.
-const EXTRA_SPANS_WHILE_HIDING_MAX: usize = 128;
 
 /// Returns `client` with the dots that are dead in `state`, if that is much shorter. It never adds a live
 /// version that the client has not seen (P1, P5).
@@ -28,6 +26,10 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     if client.spans().len() <= EXTRA_SPANS_MAX {
         return client.clone();
     }
+    // On another replica, a dead version may be all that hides these, so it must not be removed early.
+    if !state.awaited().is_empty() || !state.redundant_dots().is_empty() {
+        return client.clone();
+    }
     let mut live = DotSet::new();
     for (dot, _) in state.iter() {
         live.join(&DotSet::only(*dot));
@@ -35,9 +37,7 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     // The dot of a first attempt would remove it from a replica that lacks the retry, and the write would be lost.
     let mut filled = state.seen().minus(&live).without(&[FIRST_ATTEMPTS]);
     filled.join(client);
-    let is_hiding = !state.awaited().is_empty() || !state.redundant_dots().is_empty();
-    let extra_spans_max = if is_hiding { EXTRA_SPANS_WHILE_HIDING_MAX } else { EXTRA_SPANS_MAX };
-    if filled.spans().len() + extra_spans_max < client.spans().len() { filled } else { client.clone() }
+    if filled.spans().len() + EXTRA_SPANS_MAX < client.spans().len() { filled } else { client.clone() }
 }
 
 /// Returns at most `spans_max` spans of `seen`, preferring those that cover live versions. That is safe

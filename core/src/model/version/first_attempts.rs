@@ -46,11 +46,12 @@ impl RequestMark {
         self.with_rank(0).with_context(0)
     }
 
-    /// Returns the dot that stands for the versions with this mark.
+    /// Returns the dot that stands for this attempt. It does not depend on the context, which an HTTP write with
+    /// `If-Match: *` takes anew for each attempt.
     pub fn dot(&self) -> Dot {
         // The shifts leave room to add one, because a counter is never zero.
         let before = match self.rank() {
-            Some(rank) => ((xxh3_64(&self.with_rank(0).0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
+            Some(rank) => ((xxh3_64(&self.request().0) >> (RANK_BITS + 2)) << RANK_BITS) + u64::from(rank),
             None => xxh3_64(&self.0) >> 2,
         };
         Dot { actor: FIRST_ATTEMPTS, counter: before + 1 }
@@ -130,8 +131,10 @@ impl Siblings {
         let has_retries = self.seen().last(FIRST_ATTEMPTS) > 0;
         let mut replaced = Vec::new();
         for (dot, version) in self.iter() {
+            // If an attempt with another context is live, that may be what replaced the listed one.
             let is_listed =
-                self.done().iter().any(|done| done.dot != *dot && version.duplicates(done.request));
+                self.done().iter().any(|done| done.dot != *dot && version.duplicates(done.request))
+                    && self.live_attempts(version).all(|mark| version.duplicates(mark));
             if is_listed
                 || (has_retries && self.seen().covers_first_attempt(version) && !self.has_live_retry(version))
             {
@@ -143,9 +146,13 @@ impl Siblings {
 
     /// Returns whether the latest known attempt of this version's request is live.
     fn has_live_retry(&self, version: &Version) -> bool {
-        let request = version.request.map(|mark| mark.with_rank(0));
-        let mut marks = self.iter().filter_map(|(_, live)| live.request);
-        marks.any(|mark| Some(mark.with_rank(0)) == request && !self.seen().contains(mark.dot()))
+        self.live_attempts(version).any(|mark| !self.seen().contains(mark.dot()))
+    }
+
+    /// Returns the marks of the live attempts of this version's request, including its own.
+    fn live_attempts(&self, version: &Version) -> impl Iterator<Item = RequestMark> {
+        let request = version.request.map(RequestMark::request);
+        self.iter().filter_map(|(_, live)| live.request).filter(move |mark| Some(mark.request()) == request)
     }
 }
 

@@ -27,6 +27,7 @@ mod first_attempts;
 pub mod fragments;
 mod lineage;
 mod mark;
+mod original;
 mod part;
 mod past;
 mod redundant;

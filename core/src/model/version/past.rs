@@ -143,10 +143,14 @@ impl Past {
         self.values[index].clone()
     }
 
+    /// Returns the lineage of the delete after which the document was created, if there was one.
+    pub(crate) fn deleted(&self) -> Option<&Lineage> {
+        Some(&self.ancestors[delete_before_all(self.ancestors.iter())?].lineage)
+    }
+
     /// If the document was created after a delete, makes its lineages begin there, as if the key had been new.
     pub(crate) fn begin_at_creation(&mut self) {
-        let Some(index) = delete_before_all(self.ancestors.iter()) else { return };
-        let deleted = self.ancestors[index].lineage.clone();
+        let Some(deleted) = self.deleted().cloned() else { return };
         for ancestor in &mut self.ancestors {
             ancestor.lineage = Lineage { era: None, dots: ancestor.lineage.dots.minus(&deleted.dots) };
         }

@@ -8,7 +8,7 @@
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
 //! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
 
-use super::{Lineage, RequestMark, Siblings, StoredRequest, Version};
+use super::{Lineage, RequestMark, Siblings, Version};
 use crate::base::id::Dot;
 use std::collections::BTreeSet;
 
@@ -41,11 +41,6 @@ impl Siblings {
             }));
         }
         redundant
-    }
-
-    /// Returns the writes that any version lists. A hidden one may be the only one that lists a write of the others.
-    pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
-        self.iter().flat_map(|(_, version)| version.requests())
     }
 
     /// Returns whether one of these versions descends from an attempt of the request with this mark.

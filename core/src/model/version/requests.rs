@@ -96,6 +96,11 @@ impl Version {
         self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).any(|requests| requests.defers_era)
     }
 
+    /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.
+    pub(crate) fn unreceived(&self) -> Option<&DotSet> {
+        Some(&self.ancestry.as_ref()?.requests.as_ref()?.unreceived).filter(|dots| !dots.is_empty())
+    }
+
     /// Returns the newest writes of clients in the version's lineage, beginning with its own.
     pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
         self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).flat_map(Requests::iter)
@@ -103,14 +108,27 @@ impl Version {
 }
 
 impl Siblings {
+    /// Returns the writes that any version lists. A hidden one may be the only one that lists a write of the others.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+        self.iter().chain(self.hidden()).flat_map(|(_, version)| version.requests())
+    }
+
     /// Returns the writes that a version descends from, and whose own versions have yet to arrive.
     pub(crate) fn awaited(&self) -> DotSet {
+        if self.iter().all(|(_, version)| version.unreceived().is_none()) {
+            return DotSet::new();
+        }
         self.seen_or_inherited().minus(&self.received())
     }
 
     /// Returns the writes that are not awaited. The context alone lacks those of retired actors.
     pub(crate) fn received(&self) -> DotSet {
-        let mut received = self.seen().clone();
+        DotSet::union([self.seen(), &self.received_by_versions()].into_iter())
+    }
+
+    /// Returns the writes that some version descends from, and that its coordinator had.
+    pub(crate) fn received_by_versions(&self) -> DotSet {
+        let mut received = DotSet::new();
         for ancestry in self.iter().chain(self.hidden()).filter_map(|(_, version)| version.ancestry.as_ref())
         {
             match &ancestry.requests {

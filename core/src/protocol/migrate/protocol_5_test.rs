@@ -52,10 +52,7 @@ fn a_token_has_its_lineage_and_the_hash_of_its_value() {
     let context = signer.verify_and_decode(KeyspaceEntry::id_of("k"), b"key", &fixture("token")).unwrap();
     assert_eq!(
         context,
-        Context {
-            written_at: None,
-            ..Context::of_state(&state(), crate::base::id::Millis(0), Some(Shown::of(Some(b"shown"))))
-        }
+        Context::of_state(&state(), crate::base::id::Millis(0), Some(Shown::of(Some(b"shown"))))
     );
 }
 

@@ -74,7 +74,27 @@ impl Reads {
                 }
                 Want::Resolved
             }
-            Goal::WriteBack => Want::Resolved,
+            Goal::WriteBack { ref gone } => {
+                let missing = match &*read.live() {
+                    KeyState::Causal(live)
+                        if read.target.entry.settings.merge_at_write
+                            && !mutant!(ctx, AwaitsCollectedWrites) =>
+                    {
+                        live.missing_original()
+                    }
+                    _ => None,
+                };
+                if let (Some(original), KeyState::Causal(all)) = (missing, &read.merged) {
+                    if !original.writes.within(gone) {
+                        let Some(read) = self.finish(ctx, op) else { return };
+                        return self
+                            .actions
+                            .push(Action::Search(read.into_pre_read_result(), original.writes));
+                    }
+                    read.merged = KeyState::Causal(all.with_deleted(&original));
+                }
+                Want::Resolved
+            }
         };
         let shown = view::view(&read.target, &read.live(), want);
         let mut call = match shown {
@@ -85,7 +105,7 @@ impl Reads {
             read.awaits = Awaits::Join;
         }
         // A resolution that will be stored never comes from the cache (R3).
-        if read.goal != Goal::WriteBack {
+        if !matches!(read.goal, Goal::WriteBack { .. }) {
             let id = view_cache::call_id(&read.target, &read.live(), &call);
             if let Some(answer) = id.as_ref().and_then(|id| self.view_cache.get(id)) {
                 ctx.counters.view_hits += 1;
@@ -170,7 +190,7 @@ impl Reads {
                 PluginAnswer::Value(state) => self.query(ctx, op, state),
                 other => self.fail(ctx, op, unresolved(other)),
             },
-            (Goal::WriteBack, _) => {
+            (Goal::WriteBack { .. }, _) => {
                 let Some(read) = self.finish(ctx, op) else { return };
                 let (has_log, read) =
                     (read.target.entry.settings.conflict_log_ms.is_some(), read.into_pre_read_result());
@@ -229,7 +249,7 @@ impl Reads {
                 }
             }
             // There is no conflict left to resolve.
-            Goal::WriteBack | Goal::PreRead { .. } | Goal::Outcome(_) => drop(self.finish(ctx, op)),
+            Goal::WriteBack { .. } | Goal::PreRead { .. } | Goal::Outcome(_) => drop(self.finish(ctx, op)),
         }
     }
 
@@ -262,7 +282,7 @@ impl Reads {
         }
         debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
         if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {
-            self.actions.push(Action::Conflict(read.target.clone(), read.merged.stamp()));
+            self.actions.push(Action::Conflict(read.target.clone(), read.merged.in_conflict_since()));
         }
         let shown = read.target.if_ancestors(|| view.shown());
         let View { presence, mut siblings, resolution } = view;

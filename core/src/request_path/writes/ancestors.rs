@@ -21,9 +21,9 @@ use crate::base::mutant::mutant;
 use crate::cluster::membership::{MemberState, Membership};
 use crate::model::catalog::Protocol;
 use crate::model::version::{
-    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Lineage, PAST_ENTRIES_MAX, Parent,
-    Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit, StoredRequest, Version,
-    delete_before_all,
+    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Era, FIRST_ATTEMPTS, Lineage,
+    PAST_ENTRIES_MAX, Parent, Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit,
+    StoredRequest, Version, delete_before_all,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
@@ -230,12 +230,42 @@ impl Write {
             unreceived =
                 unreceived.minus(&if is_healed { state.seen_or_inherited() } else { state.received() });
         }
+        if self.target.entry.settings.merge_at_write
+            && !matches!(self.change, Change::Put { receipt: Some(_), .. })
+        {
+            unreceived.join(&self.unknown_original(siblings, read, is_healed));
+        }
         unreceived
+    }
+
+    /// Returns the writes of the client's document that may have been deleted (see `model::version::original`). The
+    /// key's context can cover those although no version has them, so it does not count here.
+    fn unknown_original(&self, siblings: &Siblings, read: &Lineage, is_healed: bool) -> DotSet {
+        let mut original = read.dots.clone();
+        if let Some(Era::Submitted { merge, .. }) = read.era {
+            original.join(&self.seen().without(&[FIRST_ATTEMPTS]));
+            original.join(&DotSet::only(merge));
+        }
+        let mut received = siblings.received_by_versions();
+        if let Some(inputs) = &self.inputs {
+            received.join(&inputs.received_by_versions());
+        }
+        if original.intersection(&received).is_empty() {
+            return original;
+        }
+        // Beside a successor, only a write-back may give them up, because it has to leave their content out.
+        if is_healed && !siblings.awaits_original() {
+            return DotSet::new();
+        }
+        let earlier = siblings.iter().filter(|(dot, _)| read.dots.contains(*dot));
+        let inherited = DotSet::union(earlier.filter_map(|(_, version)| version.unreceived()));
+        // Any one of them shows that the document exists.
+        if inherited.intersection(&received).is_empty() { inherited } else { DotSet::new() }
     }
 
     /// Returns whether all nodes that may hold the key are reachable, and its primaries have been for long enough to
     /// have exchanged their writes.
-    fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
+    pub(super) fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
         let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
         let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
         scope.iter().all(|node| cluster_view.is_reachable(*node))
@@ -301,7 +331,13 @@ pub(super) fn replaced_by(
     }
     match lineage {
         Some(lineage) if version.receipt.is_none() && !mutant!(ctx, ReplacesUnreceived) => {
-            Some(replaced.as_ref().unwrap_or(seen).minus(&lineage.minus(siblings.seen())))
+            let mut replaced = replaced.as_ref().unwrap_or(seen).minus(&lineage.minus(siblings.seen()));
+            // Nor does it replace what it does not inherit, while a sibling goes on hiding that.
+            let unseen = Vec::from_iter(siblings.iter().filter(|(dot, _)| !replaced.contains(*dot)));
+            for (dot, sibling) in unseen.into_iter().filter(|(_, sibling)| sibling.lists_requests()) {
+                replaced = replaced.minus(&Lineage::of_version(*dot, sibling).dots.minus(lineage));
+            }
+            Some(replaced)
         }
         _ => replaced,
     }

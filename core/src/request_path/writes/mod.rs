@@ -17,10 +17,13 @@ mod ancestors;
 mod ancestors_test;
 mod change;
 mod condition;
+#[cfg(test)]
+mod document_scene;
 mod driver;
 #[cfg(test)]
 mod expiry_test;
 mod flows;
+mod full_reads;
 mod issue;
 #[cfg(test)]
 mod lattice_test;

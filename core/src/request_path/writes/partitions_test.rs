@@ -1,271 +1,17 @@
 //! Scenario tests of documents across network partitions: retries, editors that change sides, and collected keys.
-//!
-//! A document is a list of fields, such as `status=paid title=a`. Each scenario runs with the three nodes in every
-//! order, because the order of the actors decides how versions are joined.
 
-use crate::base::id::RequestId;
+use super::document_scene::*;
 use crate::base::mutant::Mutant;
-use crate::model::catalog::{DeleteSemantics, Policy, Settings};
+use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
-use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSibling};
-use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request, Want};
+use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Want};
 use crate::model::storage_key;
-use crate::model::three_way::fold;
-use crate::model::version::{Context, KeyState, Lineage, codec};
-use crate::protocol::event::Event;
+use crate::model::version::{KeyState, Lineage, codec};
 use crate::protocol::message::Message;
 use crate::protocol::message::tombstone_gc::TombstoneGcMessage;
-use crate::scenario::{Cluster, MockReply, named, values};
-use bytes::Bytes;
+use crate::scenario::{MockReply, values};
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use std::collections::BTreeMap;
-use std::convert::Infallible;
-
-const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
-/// What a deleted key reads as.
-const GONE: &str = "";
-
-fn fields(document: &[u8]) -> BTreeMap<&str, &str> {
-    str::from_utf8(document).unwrap().split(' ').filter_map(|field| field.split_once('=')).collect()
-}
-
-/// Sets the fields of `patch`, and removes those for which it has no value.
-fn patched(document: &[u8], patch: &[u8]) -> String {
-    let mut all = fields(document);
-    all.extend(fields(patch));
-    all.retain(|_, value| !value.is_empty());
-    Vec::from_iter(all.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
-}
-
-/// Merges fields as `json-merge` does: the later change wins, but a removal loses against an edit.
-fn merge(base: Base, left: &PluginSibling, right: &PluginSibling) -> Result<PluginAnswer, Infallible> {
-    let base = match base {
-        Base::Value { value, .. } => value,
-        Base::None => Bytes::new(),
-        _ => return Ok(PluginAnswer::Unresolved("lost".into())),
-    };
-    let (left, right) = (left.content.as_ref().unwrap(), right.content.as_ref().unwrap());
-    let (before, other, after) = (fields(&base), fields(left), fields(right));
-    let mut changes = Vec::new();
-    for name in before.keys().chain(after.keys()) {
-        if after.get(name) != before.get(name)
-            && (after.contains_key(name) || other.get(name) == before.get(name))
-        {
-            changes.push(format!("{name}={}", after.get(name).unwrap_or(&"")));
-        }
-    }
-    let value = patched(left, changes.join(" ").as_bytes()).into();
-    Ok(PluginAnswer::Keep { value, content_type: None, report: Some(Box::default()) })
-}
-
-fn plugin(call: &PluginCall) -> Option<MockReply> {
-    Some(MockReply::Answer(match call {
-        PluginCall::Resolve { siblings, bases, .. } => fold(siblings, bases, &mut merge).unwrap(),
-        PluginCall::Patch { document, patch, .. } => {
-            PluginAnswer::Value(patched(document.as_deref().unwrap_or_default(), patch).into())
-        }
-        _ => return None,
-    }))
-}
-
-fn merge_at_write() -> Settings {
-    Settings { merge_at_write: true, ..merge_at_read() }
-}
-
-fn merge_at_read() -> Settings {
-    Settings {
-        ancestors: 4,
-        write_back_delay_ms: None,
-        ..Settings::new(Policy::Resolver(named("three-way")))
-    }
-}
-
-/// What a client has read or saved.
-#[derive(Clone)]
-struct Editor {
-    document: String,
-    context: Bytes,
-}
-
-struct Scene {
-    cluster: Cluster,
-    requests: u128,
-}
-
-impl Scene {
-    fn new(settings: &Settings, mutant: Option<Mutant>) -> Scene {
-        let mut cluster = Cluster::new(3);
-        cluster.keyspace_with("k", settings.clone());
-        cluster.plugin_override = plugin;
-        cluster.set_mutant(mutant);
-        Scene { cluster, requests: 0 }
-    }
-
-    /// Stores a document on all nodes, and then cuts every link.
-    fn split_at(&mut self, document: &str) -> Editor {
-        let create = self.put(document, Basis::Blind, None, None);
-        self.send(0, &create);
-        self.set_links(false);
-        self.read(0)
-    }
-
-    fn set_links(&mut self, up: bool) {
-        self.cluster.blocked_links.clear();
-        for node in 0..3 {
-            if !up {
-                self.cluster.isolate(node);
-            }
-            self.cluster.link(node, (node + 1) % 3, up);
-        }
-        self.cluster.run();
-    }
-
-    fn cut_off(&mut self, node: usize) {
-        self.cluster.isolate(node);
-        for other in [1, 2] {
-            self.cluster.link(node, (node + other) % 3, false);
-        }
-        self.cluster.run();
-    }
-
-    /// Restores all links, and returns the values that all nodes then show.
-    fn heal(&mut self) -> String {
-        self.set_links(true);
-        self.cluster.run_for(1_000);
-        let [first, others @ ..] =
-            [0, 1, 2].map(|node| values(&self.cluster.get(node, Level::All)).join(" | "));
-        assert!(others.iter().all(|other| *other == first), "{first} and {others:?}");
-        first
-    }
-
-    fn stored(&self, node: usize) -> Option<KeyState> {
-        let record =
-            self.cluster.disks[node].iter().find(|(key, _)| storage_key::parse_object(key).is_some());
-        Some(codec::state(record?.1).unwrap())
-    }
-
-    /// Lets one node receive the state of another, although their link is down.
-    fn deliver(&mut self, from: usize, to: usize) {
-        self.receive(to, &self.stored(from).unwrap());
-    }
-
-    fn receive(&mut self, to: usize, state: &KeyState) {
-        let mut keys = self.cluster.disks.iter().flat_map(|disk| disk.keys());
-        let (keyspace, key) = keys.find_map(storage_key::parse_object).unwrap();
-        let record = codec::record(state);
-        let plan = self.cluster.nodes[to].metadata().layout.plan;
-        let message = Message::Replicate { plan, op: None, keyspace, key, record };
-        // A node ignores the messages of a peer to which it has no link.
-        self.cluster.queue.push_back((to, Event::Message { from: self.cluster.id(to), message }));
-        self.cluster.run();
-    }
-
-    fn read(&mut self, node: usize) -> Editor {
-        let reply = self.cluster.get(node, Level::One);
-        Editor { document: values(&reply).join(" | "), context: reply.context }
-    }
-
-    fn request_id(&mut self) -> RequestId {
-        self.requests += 1;
-        RequestId(self.requests.to_be_bytes())
-    }
-
-    fn put(
-        &mut self,
-        value: &str,
-        basis: Basis,
-        base: Option<Bytes>,
-        patch: Option<PatchFormat>,
-    ) -> Operation {
-        let (value, merge) = (value.to_owned().into(), MergeOptions { patch, ..MergeOptions::default() });
-        Operation::Put {
-            value,
-            content_type: None,
-            basis,
-            request_id: self.request_id(),
-            ttl_ms: None,
-            base,
-            merge,
-        }
-    }
-
-    fn edit(&mut self, editor: &Editor, change: &str) -> Operation {
-        let base = Context::names_value(&editor.context).then(|| editor.document.clone().into());
-        let value = patched(editor.document.as_bytes(), change.as_bytes());
-        self.put(&value, Basis::Context(editor.context.clone()), base, None)
-    }
-
-    fn patch(&mut self, change: &str) -> Operation {
-        self.put(change, Basis::Unsaid, None, Some(PatchFormat::MergePatch))
-    }
-
-    fn attempt(&mut self, node: usize, operation: &Operation, retry_of_ms_ago: Option<u64>) -> Bytes {
-        self.cluster.advance(3);
-        let request = Request::strict("k".into(), self.cluster.key.clone(), Level::One, operation.clone());
-        match self.cluster.call(node, Request { retry_of_ms_ago, ..request }) {
-            Outcome::Wrote(reply) => reply.context,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn send(&mut self, node: usize, operation: &Operation) -> Bytes {
-        self.attempt(node, operation, None)
-    }
-
-    fn retry(&mut self, node: usize, operation: &Operation) {
-        self.attempt(node, operation, Some(50));
-    }
-
-    /// Saves a change without reading first.
-    fn save(&mut self, node: usize, editor: &mut Editor, change: &str) {
-        let put = self.edit(editor, change);
-        editor.context = self.send(node, &put);
-        editor.document = patched(editor.document.as_bytes(), change.as_bytes());
-    }
-
-    fn update(&mut self, node: usize, change: &str) {
-        let mut editor = self.read(node);
-        self.save(node, &mut editor, change);
-    }
-
-    /// Counts a field up to `count`, so that earlier values leave the history.
-    fn count(&mut self, node: usize, field: &str, count: usize) {
-        for number in 1..=count {
-            self.update(node, &format!("{field}={number}"));
-        }
-    }
-
-    fn delete(&mut self, node: usize) -> Operation {
-        let basis = Basis::Context(self.read(node).context);
-        let delete = Operation::Delete { basis, request_id: self.request_id() };
-        self.send(node, &delete);
-        delete
-    }
-
-    fn await_collection(&mut self) {
-        self.cluster.run_for(20_000);
-        assert_eq!([0, 1, 2].map(|node| self.stored(node)), [None, None, None]);
-    }
-}
-
-/// Checks what a scenario reads as once it has healed, and that each mutant changes that.
-#[track_caller]
-fn check(settings: Settings, expected: &str, mutants: &[Mutant], scenario: impl Fn(&mut Scene, [usize; 3])) {
-    let run = |order, mutant| {
-        let mut scene = Scene::new(&settings, mutant);
-        scenario(&mut scene, order);
-        scene.heal()
-    };
-    for order in ORDERS {
-        assert_eq!(run(order, None), expected, "with the nodes {order:?}");
-    }
-    for mutant in mutants {
-        assert!(
-            ORDERS.iter().any(|order| run(*order, Some(*mutant)) != expected),
-            "{mutant:?} is not caught"
-        );
-    }
-}
 
 /// Sends each change to one node, and retries it at another.
 fn retry_elsewhere(scene: &mut Scene, [cut_off, other, _]: [usize; 3], changes: &[&str]) {
@@ -524,6 +270,22 @@ fn attempt_stays_out_of_a_successor() {
 }
 
 #[test]
+fn joined_attempt_stays_out_of_a_successor() {
+    check(merge_at_write(), "a=1 b=1 id=2", &[Mutant::ReplaysFirstAttempt], |scene, [a, b, _]| {
+        scene.set_links(false);
+        let create = scene.put("tea=1", Basis::Blind, None, None);
+        scene.send(a, &create);
+        scene.retry(b, &create);
+        scene.delete(b);
+        scene.update(b, "id=2");
+        let mut ada = scene.read(b);
+        scene.deliver(a, b);
+        scene.update(b, "b=1");
+        scene.save(a, &mut ada, "a=1");
+    });
+}
+
+#[test]
 fn editor_changes_sides() {
     check(merge_at_write(), "a=1 b=1 ben=1 c=1 id=1", &[Mutant::ReplacesUnreceived], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
@@ -567,6 +329,42 @@ fn editor_brings_a_first_attempt_before_its_retry() {
         scene.save(b, &mut ben, "tea=");
         scene.retry(b, &put);
     });
+}
+
+#[test]
+fn editor_brings_a_patch_before_its_retry() {
+    for (was_stored, expected) in [(true, "ben=1 cy=1 id=1"), (false, "ben=1 cy=1 id=1 tea=1")] {
+        check(merge_at_write(), expected, &[], |scene, [a, b, _]| {
+            scene.split_at("id=1");
+            scene.update(a, "cy=1");
+            let patch = scene.patch("tea=1");
+            if was_stored {
+                scene.send(a, &patch);
+            }
+            let mut ben = scene.read(a);
+            scene.save(b, &mut ben, "ben=1 tea=");
+            let request = Request::strict("k".into(), scene.cluster.key.clone(), Level::One, patch.clone());
+            let refused = scene.cluster.call(b, Request { retry_of_ms_ago: Some(50), ..request });
+            assert!(matches!(refused, Outcome::Failed(Problem::Stale { .. })), "{refused:?}");
+            let other = scene.patch("id=1");
+            scene.send(b, &other);
+            scene.retry(a, &patch);
+        });
+    }
+}
+
+#[test]
+fn merged_editor_uncovers_nothing() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    let mut ada = scene.split_at("id=1");
+    scene.save(0, &mut ada, "ada=1");
+    scene.save(1, &mut ada, "ada=2");
+    let mut ben = scene.read(1);
+    scene.update(1, "cy=1");
+    scene.save(1, &mut ben, "ben=1");
+    scene.save(0, &mut ben, "ben=2");
+    assert_eq!(scene.read(0).document, "ada=2 ben=2 id=1");
+    assert_eq!(scene.heal(), "ada=2 ben=2 cy=1 id=1");
 }
 
 #[test]
@@ -689,8 +487,8 @@ fn edit_beside_a_delete_is_joined() {
 #[test]
 fn stale_put_copies_nothing_into_a_successor() {
     // After restarts, no node remembers the old writes, and another actor creates the key.
-    for (restarts, loses_node) in [(false, false), (true, false), (true, true)] {
-        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, c]| {
+    for restarts in [false, true] {
+        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
             scene.update(a, "item=old title=old");
             let mut ada = scene.read(a);
             scene.delete(b);
@@ -699,14 +497,68 @@ fn stale_put_copies_nothing_into_a_successor() {
                 scene.cluster.boot(node);
                 scene.cluster.run_for(3_000);
             }
-            if loses_node {
-                scene.cluster.run_for(5_000);
-                scene.cut_off(c);
-            }
             scene.update(b, "title=new");
             scene.save(a, &mut ada, "note=1");
         });
     }
+}
+
+#[test]
+fn stale_put_waits_for_a_search_of_all_nodes() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    for (restarts, has_successor, was_merged) in
+        [(true, true, false), (true, false, false), (false, false, false), (true, true, true)]
+    {
+        check(settings.clone(), "note=9 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+            scene.update(a, "item=old title=old");
+            let mut ada = scene.read(a);
+            if was_merged {
+                scene.update(a, "ben=1");
+                scene.save(a, &mut ada, "ada=1");
+            }
+            scene.delete(b);
+            scene.await_collection();
+            for node in (0..3).filter(|_| restarts) {
+                scene.cluster.boot(node);
+                scene.cluster.run_for(3_000);
+            }
+            scene.cut_off(a);
+            scene.update(b, "title=new");
+            if has_successor {
+                scene.deliver(b, a);
+            }
+            scene.save(a, &mut ada, "note=1");
+            scene.save(a, &mut ada, "note=2");
+            scene.set_links(true);
+            scene.cluster.get(b, Level::All);
+            // She saves more often than the delay of a write-back.
+            for note in 3..=9 {
+                scene.cluster.run_for(700);
+                scene.save(a, &mut ada, &format!("note={note}"));
+            }
+        });
+    }
+}
+
+#[test]
+fn stale_put_copies_nothing_into_two_successors() {
+    check(merge_at_write(), "b=1 c=1 note=1", &[], |scene, [a, b, c]| {
+        scene.split_at("id=1");
+        scene.count(b, "n", 9);
+        let mut ada = scene.read(b);
+        for (node, creation) in [(b, "b=1"), (c, "c=1")] {
+            scene.delete(node);
+            scene.update(node, creation);
+        }
+        scene.deliver(b, a);
+        scene.deliver(c, a);
+        scene.cluster.plugin_override = |call| match call {
+            PluginCall::Resolve { .. } => Some(MockReply::Answer(PluginAnswer::Unresolved("busy".into()))),
+            _ => None,
+        };
+        scene.save(a, &mut ada, "note=1");
+        scene.cluster.plugin_override = plugin;
+    });
 }
 
 #[test]

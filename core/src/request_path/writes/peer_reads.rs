@@ -1,8 +1,8 @@
-//! Reads a lattice key from single peers, for probes and full reads. Neither has a quorum that `reads` could track.
+//! Reads a key from single peers, for probes and full reads. Neither has a quorum that `reads` could track.
 
 use crate::base::id::{NodeId, OpId};
 use crate::model::target::Target;
-use crate::model::version::{Digest, KeyState, Kind, codec};
+use crate::model::version::{Digest, KeyState, codec};
 use crate::protocol::message::{Message, ReadAnswer};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
@@ -29,10 +29,10 @@ pub(super) fn ask(
     ctx.send(node, read);
 }
 
-/// Returns the state in a reply, if it has one that is a well-formed lattice.
-pub(super) fn state_in(answer: &ReadAnswer) -> Option<KeyState> {
+/// Returns the state in a reply, if it has one that is well-formed and of the key's kind.
+pub(super) fn state_in(answer: &ReadAnswer, target: &Target) -> Option<KeyState> {
     let (ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record))) = answer else {
         return None;
     };
-    codec::state(record).ok().filter(|state| state.kind() == Kind::Lattice)
+    codec::state(record).ok().filter(|state| state.kind() == target.entry.settings.policy.kind())
 }

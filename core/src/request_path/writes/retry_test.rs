@@ -291,6 +291,19 @@ fn a_retry_with_a_newer_context_survives() {
 }
 
 #[test]
+fn a_retry_with_another_context_covers_its_attempt() {
+    let mut cluster = isolated_nodes();
+    let mut request = blind_put(Level::One, "v1", ID);
+    context_of(send(&mut cluster, 0, request.clone()));
+    let Operation::Put { basis, .. } = &mut request.operation else { panic!() };
+    *basis = context_of(send(&mut cluster, 1, blind_put(Level::One, "other", RequestId([99; 16]))));
+    let retried = context_of(send(&mut cluster, 1, Request { retry_of_ms_ago: Some(5), ..request }));
+    cluster.wrote(1, Level::One, "v2", retried);
+    heal(&mut cluster);
+    assert_eq!(values(&cluster.get(2, Level::All)), ["v2"]);
+}
+
+#[test]
 fn a_retry_succeeds_after_a_retirement() {
     let mut cluster = begin(&Policy::Siblings);
     let first = cluster.get(0, Level::All).siblings[0].dots[0];

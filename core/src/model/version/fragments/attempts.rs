@@ -16,6 +16,10 @@ pub const LATEST_WRITES_MAX: usize = 64;
 /// How many of each actor's latest retries a key remembers, however many other writes follow them.
 pub const RETRIES_MAX: usize = 1_024;
 
+/// The request of an entry that stands for a span of writes which a delete has removed before they arrived. Its
+/// `expires_at` is the time of that delete.
+const UNRECEIVED: u64 = 0;
+
 /// An attempt of a client's write that was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredAttempt {
@@ -32,6 +36,20 @@ pub struct StoredAttempt {
     pub is_retry: bool,
     /// Whether the write is an operation that was applied without a read quorum. The reply to a retry repeats that.
     pub missed_read_quorum: bool,
+}
+
+impl StoredAttempt {
+    /// Returns whether the entry stands for deleted writes whose requests are not known yet.
+    pub fn is_unreceived(&self) -> bool {
+        self.request == UNRECEIVED
+    }
+
+    /// Returns whether this is such an entry, and its delete has removed `attempt` before that expired.
+    fn has_deleted(&self, attempt: &StoredAttempt) -> bool {
+        !attempt.is_unreceived()
+            && DotSet::single(self.dot, self.previous).contains(attempt.dot)
+            && (attempt.expires_at.is_none() || attempt.expires_at > self.expires_at)
+    }
 }
 
 impl Fragments {
@@ -54,17 +72,41 @@ impl Fragments {
 
     /// Remembers the request of a write that the state covers.
     pub fn remember(&mut self, attempt: StoredAttempt) {
-        self.join_attempts(&[attempt]);
+        self.join_attempts(&[attempt], &[]);
+        self.normalize();
+    }
+
+    /// Remembers that a delete at this time has removed writes that had not arrived. `removed` cannot show that,
+    /// because it also has the writes that have expired, or that were concurrent with a reset.
+    pub fn remember_unreceived(&mut self, deleted: &DotSet, at: Millis) {
+        let entries = Vec::from_iter(deleted.spans().iter().map(|span| StoredAttempt {
+            dot: Dot { actor: span.actor, counter: span.upto },
+            previous: span.after,
+            request: UNRECEIVED,
+            expires_at: Some(at),
+            is_retry: true,
+            missed_read_quorum: false,
+        }));
+        self.join_attempts(&entries, &[]);
         self.normalize();
     }
 
     /// Adds attempts, removes those that a delete has made obsolete, and then forgets the oldest beyond the limits.
     /// The caller must normalize the state.
-    pub(super) fn join_attempts(&mut self, others: &[StoredAttempt]) {
+    ///
+    /// Of the attempts from a lower epoch, only those that a delete has seen are added. The others must not remove a
+    /// retry that came after it.
+    pub(super) fn join_attempts(&mut self, others: &[StoredAttempt], of_lower_epoch: &[StoredAttempt]) {
         self.attempts.extend_from_slice(others);
-        self.attempts.sort_by_key(|attempt| attempt.dot);
+        for deleted in Vec::from_iter(self.attempts.iter().copied().filter(StoredAttempt::is_unreceived)) {
+            self.attempts.extend(of_lower_epoch.iter().filter(|attempt| deleted.has_deleted(attempt)));
+            for attempt in self.attempts.iter_mut().filter(|attempt| deleted.has_deleted(attempt)) {
+                attempt.expires_at = None;
+            }
+        }
+        self.attempts.sort_by_key(|attempt| (attempt.dot, attempt.is_unreceived(), attempt.previous));
         self.attempts.dedup_by(|later, earlier| {
-            if later.dot == earlier.dot {
+            if (later.dot, later.request) == (earlier.dot, earlier.request) {
                 earlier.is_retry |= later.is_retry;
                 earlier.expires_at = later_expiry(earlier.expires_at, later.expires_at);
             }
@@ -78,7 +120,7 @@ impl Fragments {
     pub(super) fn note_deleted_attempts(&mut self, context: &DotSet, now: Millis) {
         let live = DotSet::union(self.live_at(now).iter().map(|fragment| &fragment.claim));
         for attempt in &mut self.attempts {
-            if context.contains(attempt.dot) && live.contains(attempt.dot) {
+            if context.contains(attempt.dot) && live.contains(attempt.dot) && !attempt.is_unreceived() {
                 attempt.expires_at = None;
             }
         }

@@ -38,7 +38,9 @@ fn retry() -> Fragments {
 }
 
 fn deleted(mut state: Fragments, context: &DotSet, reset: bool) -> Fragments {
+    let unreceived = context.minus(&state.seen());
     state.delete(context, Dot { actor: ActorId(9), counter: 1 }, 0, Stamp::default(), reset);
+    state.remember_unreceived(&unreceived, Millis(0));
     state
 }
 
@@ -79,6 +81,12 @@ fn a_retry_after_a_reset_survives() {
 }
 
 #[test]
+fn a_reset_removes_the_retry_of_what_it_saw() {
+    let reset = deleted(Fragments::default(), &first().seen(), true);
+    assert!(merged(&first(), &written(reset, 2, REQUEST, true)).is_empty());
+}
+
+#[test]
 fn expiry_spares_the_other_attempt() {
     let expiring = |actor, at| {
         let attempt = next(&Fragments::default(), actor, REQUEST);
@@ -91,6 +99,8 @@ fn expiry_spares_the_other_attempt() {
     assert_eq!(merged(&early.all_expired(), &late).len(), 1);
     early.advance_to(Stamp { millis: 100, logical: 0 });
     assert!(merged(&early, &late).iter().eq(late.iter()));
+    // A delete saw the attempt in time, but meets it only after its expiry.
+    assert!(merged(&early, &deleted(late, &early.seen(), false)).is_empty());
 }
 
 #[test]

@@ -216,21 +216,21 @@ impl Fragments {
     /// Merges `other` into this state. If equal claims have different bytes, the local ones are kept.
     pub fn sync(&mut self, other: &Fragments) {
         let (mine, theirs) = (self.seen(), other.seen());
+        let mut of_lower_epoch = Vec::new();
         if other.epoch > self.epoch {
             self.fragments.clone_from(&other.fragments);
-            self.attempts.clear();
+            of_lower_epoch = std::mem::take(&mut self.attempts);
             self.removed.join(&mine);
             self.epoch = other.epoch;
         } else if other.epoch == self.epoch {
             self.fragments.extend(other.fragments.iter().cloned());
         } else {
             self.removed.join(&theirs);
+            of_lower_epoch.clone_from(&other.attempts);
         }
         self.removed.join(&other.removed);
         self.stamp = self.stamp.max(other.stamp);
-        // The attempts of a lower epoch are forgotten. The delete had not seen them, so they must not remove a retry
-        // that came after it.
-        self.join_attempts(if other.epoch == self.epoch { &other.attempts } else { &[] });
+        self.join_attempts(if other.epoch == self.epoch { &other.attempts } else { &[] }, &of_lower_epoch);
         self.normalize();
     }
 

@@ -215,9 +215,7 @@ impl Write {
         let stamp = is_register.then_some(applied_write.issued.stamp);
         let saw_deleted = matches!(self.request, Some(Request { operation: Operation::Delete { .. }, .. }));
         let (parent, requires) = (applied_write.parent.clone(), applied_write.requires);
-        let written_at = Some(applied_write.issued.stamp);
-        let context =
-            Context { seen, stamp, parent, saw_deleted, requires, written_at, ..Context::default() };
+        let context = Context { seen, stamp, parent, saw_deleted, requires, ..Context::default() };
         cluster_view.context_token(&self.target, &context)
     }
 

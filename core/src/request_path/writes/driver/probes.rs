@@ -99,7 +99,7 @@ impl Writes {
                 continue;
             }
             if *op == read
-                && let Some(state) = state_in(answer)
+                && let Some(state) = state_in(answer, &write.target)
             {
                 let (target, destination) = (write.target.clone(), write.destination(ctx.config.node));
                 self.actions.push(Action::Learn { target, destination, state });

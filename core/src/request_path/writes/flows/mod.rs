@@ -90,7 +90,7 @@ pub(super) enum Commit<Next> {
 #[derive(Default)]
 pub(crate) struct Shared {
     last_dots: LastDots,
-    pub(super) full_reads: lattice::FullReads,
+    pub(super) full_reads: super::full_reads::FullReads,
     pub(super) local_registers: LocalRegisters,
     pub(super) turns: Turns,
     pub(crate) shown_values: ShownValues,

@@ -25,7 +25,7 @@ use crate::model::catalog::Policy;
 use crate::model::plugin::PluginAnswer;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::{Context, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
+use crate::model::version::{Context, DotSet, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Admitted, PreReadResult};
 use crate::request_path::class::FlowKind;
@@ -44,7 +44,8 @@ const TRIPPED_MAX: usize = 10_000;
 /// The minimum cooldown after an attempt, which otherwise equals the key's write-back delay. It prevents a
 /// busy loop when a resolution cannot be stored, for example on a full disk or without a majority.
 const COOLDOWN_MS_MIN: u64 = 100;
-/// The recheck interval while an earlier primary is unreachable but not known to be down.
+/// The recheck interval while an earlier primary is unreachable but not known to be down, or while a
+/// missing document is being looked for.
 const DOUBT_MS: u64 = 500;
 /// How long write-backs wait while client load is high.
 const YIELD_MS: u64 = 50;
@@ -261,6 +262,24 @@ impl Write {
 }
 
 impl Writes {
+    /// Looks for the `missing` writes on all nodes, and schedules the key's write-back again.
+    pub(crate) fn search_before_write_back(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        read: &PreReadResult,
+        missing: DotSet,
+    ) {
+        self.shared.full_reads.search(ctx, cluster_view, &read.target, &read.state, missing);
+        self.write_backs.cooldowns.insert(read.target.storage_key.clone(), ctx.now.after(DOUBT_MS));
+        self.write_backs.conflict_seen(ctx, cluster_view, &read.target, read.state.in_conflict_since());
+    }
+
+    /// Returns the writes of a key that such a search has found on no other node.
+    pub(crate) fn not_found(&self, target: &Target) -> DotSet {
+        self.shared.full_reads.not_found(target)
+    }
+
     /// Stores the resolver's result for the siblings that the owner's read found.
     pub(crate) fn store_resolution(
         &mut self,

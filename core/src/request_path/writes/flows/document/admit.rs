@@ -48,7 +48,8 @@ impl Document {
         // No node has a document that was deleted and collected, so a patch's tests fail instead of waiting for it.
         let patches_collected =
             cx.write.is_patch() && is_unrelated && self.has_searched && siblings.is_empty();
-        let must_wait = (is_behind && !patches_collected) || cx.write.may_be_among_awaited(siblings);
+        let must_wait = (is_behind && !patches_collected)
+            || (cx.write.may_be_among_awaited(siblings) && !cx.write.is_connected(cx.ctx, cx.cluster_view));
         let work = Work::new(cx.ctx, cx.write, state, wall, must_wait);
         let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
@@ -106,11 +107,10 @@ impl Write {
     }
 
     /// Returns whether this is a retry whose earlier attempt may be in the document without its id, because another
-    /// client built on it and brought it here. A merge would then apply it twice. A patch cannot wait as a sibling,
-    /// and must not be refused.
+    /// client built on it and brought it here. A merge would then apply it twice. A put waits as a sibling. A patch without
+    /// a context fails as `Stale` instead, because a sibling would make all later patches fail.
     fn may_be_among_awaited(&self, siblings: &Siblings) -> bool {
         self.is_retry()
-            && !self.is_patch()
             && !siblings
                 .awaited()
                 .within(&self.parent().map(|it| it.lineage.dots.clone()).unwrap_or_default())

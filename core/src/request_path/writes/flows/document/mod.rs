@@ -30,7 +30,7 @@ use stages::{Merger, Next, Work};
 pub(crate) struct Document {
     /// What the client had seen. A merge replaces the write's own context.
     client_seen: DotSet,
-    /// Whether enough nodes have been read to find the client's writes, if they still exist.
+    /// Whether all nodes have been read that could have the client's writes.
     has_searched: bool,
     stage: Stage,
 }
@@ -70,7 +70,7 @@ impl Document {
             cx.write.edit = edit_id(cx);
         }
         if let Input::Read(read) = input {
-            self.has_searched = successor::is_conclusive(cx, read);
+            self.has_searched = read.quorum.is_ok() && cx.silent_nodes(read).is_empty();
         }
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
             (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),

@@ -11,14 +11,12 @@
 //! A new operation is stored only once its query has been answered, so a bad query changes nothing, and the answer
 //! shows no later operation. A retry queries the value that contains the first attempt, as it is now.
 
-mod full_reads;
 mod missing;
 mod operation;
 mod read;
 #[cfg(test)]
 mod retries_test;
 
-pub(crate) use full_reads::FullReads;
 pub(crate) use operation::{release_dot, value_of};
 
 use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Read, Step, Write, seen_after};
@@ -138,6 +136,9 @@ pub(super) fn commit(
             let reset = delete_wins && !fragments.is_of_unjoined(&seen);
             let widened = issuer.gc_markers.widened(&write.target.storage_key, &seen);
             fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
+            if keeps_marks(&issuer.cluster_view()) {
+                fragments.remember_unreceived(&seen.minus(&known), Millis(stamp.millis));
+            }
             None
         }
     };
@@ -145,6 +146,11 @@ pub(super) fn commit(
     let applied_write = AppliedWrite::new(issued, seen_after(ctx, seen, &known, issued), fragments.len());
     draft.changed(None);
     Ok(Commit::Done(applied_write))
+}
+
+fn keeps_marks(cluster_view: &ClusterView) -> bool {
+    cluster_view.metadata_service.catalog().protocol() >= Protocol::V9
+        && !mutant!(cluster_view.config, LatticeKeepsNoMarks)
 }
 
 /// Completes the reply to a retry whose earlier attempt is in the draft.
@@ -183,9 +189,7 @@ impl Write {
         expires_at: Option<Millis>,
     ) {
         let Some(attempt) = self.attempt.filter(|attempt| !attempt.id.is_assigned()) else { return };
-        if cluster_view.metadata_service.catalog().protocol() < Protocol::V9
-            || mutant!(cluster_view.config, LatticeKeepsNoMarks)
-        {
+        if !keeps_marks(cluster_view) {
             return;
         }
         fragments.remember(StoredAttempt {

@@ -1,8 +1,8 @@
-//! Decides when a replicated type may forget the ids of old operations.
+//! Reads *all* copies of a key in the background, and merges them into the local one. That proves that no write is
+//! stored where this node cannot see it, which two decisions need:
 //!
-//! An id is needed for as long as another attempt of its operation may be stored where this node cannot see it. So a
-//! coordinator now and then reads *all* copies of a key, in the background, and merges them into its own. The next
-//! operation then has `may_forget`.
+//! - A replicated type may forget the ids of old operations. The operation after a full read has `may_forget`.
+//! - A write-back may take a missing document for deleted (see `model::version::original`).
 //!
 //! The fallback replicas are read before the primaries. A hint is dropped only once its primary has it, so it cannot
 //! slip between the two steps.
@@ -10,7 +10,7 @@
 use crate::base::id::{Dot, Millis, NodeId, OpId};
 use crate::base::ring::PlanVersion;
 use crate::model::target::Target;
-use crate::model::version::{Digest, DotSet, Fragments};
+use crate::model::version::{Digest, DotSet, Fragments, KeyState};
 use crate::protocol::message::ReadAnswer;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::Action;
@@ -45,6 +45,8 @@ struct FullRead {
     digest: Digest,
     /// What the copies have seen.
     seen: DotSet,
+    /// The writes of a missing document, as far as no copy has had them.
+    missing: DotSet,
     /// The nodes that were asked and have not answered. A read for which one never does is replaced by the next.
     awaited: Vec<NodeId>,
     /// The other primaries, while the fallback replicas are being read.
@@ -82,15 +84,55 @@ impl FullReads {
         if !xxh3_64(&dot.counter.to_le_bytes()).is_multiple_of(STARTS_ONE_IN) {
             return;
         }
-        let former = self.by_storage_key.get(&target.storage_key).map(|op| &self.reads[op]);
-        if former.is_some_and(|read| ctx.now.since(read.started_at) < PERIOD_MS) {
-            return;
+        let is_recent = |read: &FullRead| ctx.now.since(read.started_at) < PERIOD_MS;
+        if draft.destination == Destination::Object && !self.latest(target).is_some_and(is_recent) {
+            self.start(ctx, cluster_view, target, state, DotSet::new());
         }
+    }
+
+    /// Starts a full read that looks for the `missing` writes, unless one may still finish.
+    pub(super) fn search(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        target: &Target,
+        state: &KeyState,
+        missing: DotSet,
+    ) {
+        let is_running = |read: &FullRead| {
+            !read.awaited.is_empty() && ctx.now.since(read.started_at) < ctx.config.timeout_ms
+        };
+        if !self.latest(target).is_some_and(is_running) {
+            self.start(ctx, cluster_view, target, state, missing);
+        }
+    }
+
+    /// Returns the writes that the key's latest search has found on no other node.
+    pub(super) fn not_found(&self, target: &Target) -> DotSet {
+        self.latest(target)
+            .filter(|read| read.awaited.is_empty())
+            .map(|read| read.missing.clone())
+            .unwrap_or_default()
+    }
+
+    fn latest(&self, target: &Target) -> Option<&FullRead> {
+        self.by_storage_key.get(&target.storage_key).map(|op| &self.reads[op])
+    }
+
+    /// Starts a full read, if it can succeed.
+    fn start(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        target: &Target,
+        state: &KeyState,
+        missing: DotSet,
+    ) {
         let replica_map = cluster_view.replica_map(target);
         let scope = replica_map.scope(target.token);
         let is_moving = replica_map.other_primaries(target.token).is_some();
         let are_all_reachable = scope.iter().all(|node| cluster_view.is_reachable(*node));
-        if draft.destination != Destination::Object || is_moving || !are_all_reachable {
+        if is_moving || !are_all_reachable {
             return;
         }
         let others = scope.into_iter().filter(|node| *node != ctx.config.node);
@@ -102,6 +144,7 @@ impl FullReads {
             written_at: Millis(state.stamp().millis),
             digest: state.digest(),
             seen: state.seen(),
+            missing,
             awaited: Vec::new(),
             unasked: primaries,
             is_used: false,
@@ -146,13 +189,16 @@ impl FullReads {
         }
         let state = match answer {
             ReadAnswer::Same | ReadAnswer::State(None) => None,
-            ReadAnswer::State(Some(_)) => Some(state_in(answer)?),
+            ReadAnswer::State(Some(_)) => Some(state_in(answer, &read.target)?),
             ReadAnswer::Rebuilding(_) | ReadAnswer::Refused(_) => return None,
         };
         read.awaited.retain(|node| *node != from);
         read.ask_primaries_if_due(ctx, cluster_view, op);
         let state = state?;
         read.seen.join(&state.seen());
+        if let KeyState::Causal(live) = &*state.live_at(cluster_view.membership.wall_time(ctx.now)) {
+            read.missing = read.missing.minus(&live.received_by_versions());
+        }
         Some(Action::Learn { target: read.target.clone(), destination: Destination::Object, state })
     }
 

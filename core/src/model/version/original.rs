@@ -1,0 +1,102 @@
+//! Recognizes an edit whose original document is missing, beside a document that may be its successor (R23).
+//!
+//! Ada saves a copy whose writes her coordinator has never seen, and the key holds an unrelated document. Her original
+//! may be on the other side of a network partition, and the two were then created concurrently. Or it was deleted and
+//! garbage collected, and only her own change belongs in the successor. The versions are not joined until the original
+//! arrives, or a write-back has found that no node has it. See `docs/decisions/merging-at-write.md`.
+
+use super::{DotSet, Era, KeyState, Lineage, Past, Siblings, Stamp, Version};
+use crate::base::id::Dot;
+
+/// A document that versions descend from, and of which the state has no write.
+pub(crate) struct MissingOriginal {
+    pub(crate) writes: DotSet,
+    /// A version of the document that may have replaced it.
+    successor: Option<Dot>,
+}
+
+impl Siblings {
+    /// Returns the original that some of several versions lack, if there is one.
+    pub(crate) fn missing_original(&self) -> Option<MissingOriginal> {
+        if self.len() < 2 || self.values().all(|(_, version)| version.unreceived().is_none()) {
+            return None;
+        }
+        let received = self.received_by_versions();
+        let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
+        for (dot, version) in self.values() {
+            let past = Past::of(*dot, version);
+            let missing = original_of(version, &past, &received);
+            if missing.is_empty() {
+                complete.push((*dot, past));
+            } else {
+                writes.join(&missing);
+                edits.push(past);
+            }
+        }
+        // An ancestor that is hidden takes no part in the join.
+        complete.retain(|(dot, _)| self.visible().any(|(visible, _)| visible == dot));
+        let successor = complete.iter().find(|(_, other)| edits.iter().any(|edit| may_succeed(other, edit)));
+        (!writes.is_empty()).then(|| MissingOriginal { writes, successor: successor.map(|(dot, _)| *dot) })
+    }
+
+    /// Returns whether the versions must not be joined until it is known what became of an original.
+    pub(crate) fn awaits_original(&self) -> bool {
+        self.missing_original().is_some_and(|original| original.successor.is_some())
+    }
+
+    /// Returns the state that a join would have had if the tombstone of the original had not been collected.
+    pub(crate) fn with_deleted(&self, original: &MissingOriginal) -> Siblings {
+        let mut versions = Vec::from_iter(self.iter().cloned());
+        for (dot, version) in &mut versions {
+            let Some(ancestry) = &mut version.ancestry else { continue };
+            if original.successor == Some(*dot) {
+                ancestry.lineage.dots.join(&original.writes);
+            }
+            if let Some(requests) = &mut ancestry.requests {
+                requests.unreceived = requests.unreceived.minus(&original.writes);
+            }
+        }
+        self.with_versions(versions)
+    }
+}
+
+impl KeyState {
+    /// Returns the time from which the delay of a write-back counts. Further writes do not postpone one for which
+    /// readers wait.
+    pub(crate) fn in_conflict_since(&self) -> Stamp {
+        match self {
+            KeyState::Causal(siblings) if siblings.awaits_original() => Stamp::default(),
+            _ => self.stamp(),
+        }
+    }
+}
+
+/// Returns the writes of the values that a version builds on, and of which no write has been `received`.
+fn original_of(version: &Version, past: &Past, received: &DotSet) -> DotSet {
+    let Some(unreceived) = version.unreceived() else { return DotSet::new() };
+    if let Some(Era::Submitted { merge, .. }) = past.ancestors()[0].lineage.era
+        && unreceived.contains(merge)
+        && unreceived.intersection(received).is_empty()
+    {
+        return DotSet::only(merge);
+    }
+    let values =
+        past.ancestors().iter().filter(|kept| kept.has_value && is_apart_from(&kept.lineage, received));
+    DotSet::union(values.map(|kept| &kept.lineage.dots))
+}
+
+/// Returns whether `other` may have replaced the original of `edit`. A document that was created after the edit is
+/// concurrent with it instead, but an edit that follows a merge cannot be joined as a creation.
+fn may_succeed(other: &Past, edit: &Past) -> bool {
+    let lineage = &edit.ancestors()[0].lineage;
+    let is_older = edit.edits.iter().next().is_some_and(|first| {
+        other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
+            || other.edits.may_have_evicted(first.at)
+    });
+    is_apart_from(&other.ancestors()[0].lineage, &lineage.dots) && (is_older || lineage.follows_merge())
+}
+
+/// Returns whether a value descends from none of these writes.
+fn is_apart_from(lineage: &Lineage, writes: &DotSet) -> bool {
+    lineage.era.is_none() && lineage.dots.intersection(writes).is_empty()
+}
