@@ -63,7 +63,7 @@ impl Writer {
     }
 
     /// Creates a writer without a magic, for a part of a state.
-    pub(crate) fn part(capacity: usize) -> Writer {
+    pub fn part(capacity: usize) -> Writer {
         Writer(Vec::with_capacity(capacity))
     }
 
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Creates a reader without a magic, for a part of a state.
-    pub(crate) fn part(bytes: &'a [u8]) -> Reader<'a> {
+    pub fn part(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 

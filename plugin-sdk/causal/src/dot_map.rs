@@ -57,6 +57,14 @@ pub trait Payload<'a>: Ord + Sized {
     fn is_outranked(&self) -> bool {
         false
     }
+    /// Records the dots of the earlier writes that this retry has outranked, so that its removal can take them too.
+    fn set_predecessors(&mut self, dots: Vec<(u64, u64)>) {
+        let _ = dots;
+    }
+    /// Returns the dots that [`Payload::set_predecessors`] has recorded.
+    fn predecessors(&self) -> &[(u64, u64)] {
+        &[]
+    }
 }
 
 /// The live writes of an entry, by dot.

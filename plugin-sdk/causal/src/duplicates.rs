@@ -61,11 +61,6 @@ impl Duplicates {
         self.ids.contains_key(&dot)
     }
 
-    /// Returns whether two dots are equal, or are attempts of one operation.
-    pub(crate) fn is_same_operation(&self, dot: (u64, u64), other: (u64, u64)) -> bool {
-        dot == other || self.ids.get(&dot).is_some_and(|id| self.ids.get(&other) == Some(id))
-    }
-
     /// Returns the duplicates among one name's writes that must not win, because a retry has outranked one of their
     /// attempts. If every operation is outranked, as when two have seen each other, all may win.
     pub(crate) fn outranked<'a>(&self, writes: &Writes<impl Payload<'a>>) -> Vec<(u64, u64)> {

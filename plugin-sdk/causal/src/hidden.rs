@@ -62,38 +62,27 @@ impl<'h> Filter<'h> {
             }
         })?;
         if !hidden.is_empty() && hidden.len() < count {
-            let outranked = self.outranked_by(&hidden, &entry.writes()?);
-            live_attempts.retain(|dot| !outranked.contains(dot));
-            hidden.extend(outranked);
+            add_predecessors(&mut hidden, &entry.writes()?);
+            live_attempts.retain(|dot| !hidden.contains(dot));
         }
         hidden.extend(
             live_attempts.iter().filter(|dot| self.duplicates.has_lost_attempt(**dot, &live_attempts)),
         );
         Ok(hidden)
     }
+}
 
-    /// Returns the writes that the `removed` ones have outranked instead of replacing them. A deferred removal does
-    /// not name those, so it would uncover an earlier value.
-    ///
-    /// A mark does not tell which retry made it. So a write stays if another operation that ranks above it stays.
-    fn outranked_by<'a>(&self, removed: &[(u64, u64)], writes: &Writes<impl Payload<'a>>) -> Vec<(u64, u64)> {
-        let highest_removed = removed.iter().filter_map(|dot| writes.get(dot)).max();
-        let (mut outranked, mut current) = (Vec::new(), Vec::new());
-        for (&dot, write) in writes {
-            if removed.iter().any(|&other| self.duplicates.is_same_operation(dot, other)) {
-                continue;
-            }
-            if !write.is_outranked() {
-                current.push(dot);
-            } else if Some(write) < highest_removed {
-                outranked.push(dot);
+/// Adds the writes that the `removed` ones have outranked instead of replacing them. A deferred removal does not name
+/// those, so it would uncover an earlier value.
+fn add_predecessors<'a>(removed: &mut Vec<(u64, u64)>, writes: &Writes<impl Payload<'a>>) {
+    let mut unvisited = removed.clone();
+    while let Some(dot) = unvisited.pop() {
+        for earlier in writes.get(&dot).into_iter().flat_map(Payload::predecessors) {
+            if !removed.contains(earlier) {
+                removed.push(*earlier);
+                unvisited.push(*earlier);
             }
         }
-        outranked.retain(|dot| {
-            let mut above = current.iter().filter(|other| writes[other] > writes[dot]);
-            above.all(|other| self.duplicates.is_same_operation(*dot, *other))
-        });
-        outranked
     }
 }
 

@@ -68,6 +68,11 @@ impl<'a> Observed<'a> {
                 kept_bytes += earlier.size();
             }
         }
+        // The others follow from these, so a series of retries stores one dot each.
+        seen.retain(|dot| writes.contains_key(dot));
+        let is_latest =
+            |dot: &(u64, u64)| seen.iter().all(|later| !writes[later].predecessors().contains(dot));
+        retry.set_predecessors(seen.iter().copied().filter(is_latest).collect());
     }
 
     /// Drops the writes that a removal takes. Fails rather than leave one that the client may have seen.

@@ -27,6 +27,8 @@ const FIRST_MAGIC: &[u8; 4] = b"MLM1";
 const NAME_BYTES_MAX: usize = 256;
 /// The latest valid timestamp, in the year 10889.
 const MILLIS_MAX: u128 = 1 << 48;
+/// Where the number of a write's predecessors is encoded, above its logical time and its rank.
+const PREDECESSORS_SHIFT: u32 = u32::BITS + 2;
 
 /// The plugin.
 pub struct LwwMap;
@@ -39,6 +41,15 @@ struct Write<'a> {
     rank: Rank,
     /// JSON text.
     text: Cow<'a, str>,
+    /// The dots of the latest writes that this one has outranked. They are encoded in one string with the text, so
+    /// that skipping a write costs no more.
+    predecessors: Vec<(u64, u64)>,
+}
+
+impl<'a> Write<'a> {
+    fn new(millis: u64, logical: u32, text: Cow<'a, str>) -> Write<'a> {
+        Write { millis, logical, rank: Rank::Current, text, predecessors: Vec::new() }
+    }
 }
 
 /// What retries have done to a write. It is encoded above the 32 bits of the logical time.
@@ -57,13 +68,20 @@ impl<'a> Payload<'a> for Write<'a> {
     fn read(reader: &mut Reader<'a>) -> Result<Write<'a>, Rejection> {
         let millis = reader.number(MILLIS_MAX)? as u64;
         let logical = reader.number64()?;
-        let rank = match logical >> u32::BITS {
+        let rank = match (logical % (1 << PREDECESSORS_SHIFT)) >> u32::BITS {
             0 => Rank::Current,
             1 => Rank::Outranked,
             2 => Rank::Emptied,
             _ => return Err(Rejection::malformed("number is out of range")),
         };
-        Ok(Write { millis, logical: logical as u32, rank, text: reader.text()?.into() })
+        let mut content = Reader::part(reader.bytes()?);
+        let mut predecessors = Vec::new();
+        for _ in 0..logical >> PREDECESSORS_SHIFT {
+            predecessors.push((content.number64()?, content.number64()?));
+        }
+        let text =
+            std::str::from_utf8(content.rest()).map_err(|_| Rejection::malformed("text is not UTF-8"))?;
+        Ok(Write { millis, logical: logical as u32, rank, text: text.into(), predecessors })
     }
 
     #[inline(always)]
@@ -75,8 +93,17 @@ impl<'a> Payload<'a> for Write<'a> {
 
     fn write(&self, writer: &mut Writer) {
         writer.number64(self.millis);
-        writer.number64((self.rank as u64) << u32::BITS | u64::from(self.logical));
-        writer.bytes(self.text.as_bytes());
+        let count = (self.predecessors.len() as u64) << PREDECESSORS_SHIFT;
+        writer.number64(count | (self.rank as u64) << u32::BITS | u64::from(self.logical));
+        if self.predecessors.is_empty() {
+            return writer.bytes(self.text.as_bytes());
+        }
+        let mut dots = Writer::part(0);
+        for &(actor, counter) in &self.predecessors {
+            dots.number64(actor);
+            dots.number64(counter);
+        }
+        writer.bytes(&[&dots.finish(), self.text.as_bytes()].concat());
     }
 
     fn size(&self) -> usize {
@@ -97,6 +124,14 @@ impl<'a> Payload<'a> for Write<'a> {
 
     fn is_outranked(&self) -> bool {
         self.rank != Rank::Current
+    }
+
+    fn set_predecessors(&mut self, dots: Vec<(u64, u64)>) {
+        self.predecessors = dots;
+    }
+
+    fn predecessors(&self) -> &[(u64, u64)] {
+        &self.predecessors
     }
 }
 
@@ -121,10 +156,7 @@ fn current(state: &[u8]) -> Result<Cow<'_, [u8]>, Rejection> {
         let millis = reader.number(MILLIS_MAX)? as u64;
         let (dot, text) = ((reader.number64()?, reader.number64()?), reader.text()?);
         if !text.is_empty() {
-            fields.insert(
-                name,
-                Writes::from([(dot, Write { millis, logical: 0, rank: Rank::Current, text: text.into() })]),
-            );
+            fields.insert(name, Writes::from([(dot, Write::new(millis, 0, text.into()))]));
         }
     }
     reader.finish()?;
@@ -183,8 +215,7 @@ fn verb<'a>(json: &mut Json<'_>, at: Stamp) -> Result<Change<Write<'a>>, Rejecti
     let change = match verb.as_str() {
         "set" => {
             let (millis, logical) = (at.millis.min(MILLIS_MAX as u64), at.logical);
-            let write =
-                |(name, text)| (name, Write { millis, logical, rank: Rank::Current, text: Cow::Owned(text) });
+            let write = |(name, text)| (name, Write::new(millis, logical, Cow::Owned(text)));
             Change::Write(json.fields(0)?.into_iter().map(write).collect())
         }
         "remove" if json.takes(b'[') => {

@@ -209,6 +209,24 @@ fn a_deferred_removal_uncovers_no_earlier_value() {
 }
 
 #[test]
+fn removing_a_concurrent_write_uncovers_nothing() {
+    check::<LwwMap>(&[("", "{}")], |left, right| {
+        let [mut earlier, mut concurrent] = [3, 4].map(Node::<LwwMap>::new);
+        earlier.apply(1, r#"{"set":{"a":1}}"#, first());
+        left.join(&earlier.state);
+        left.apply(2, r#"{"set":{"a":2}}"#, retry());
+        right.apply(3, r#"{"remove":"a"}"#, left.followed());
+        concurrent.minute = 9;
+        concurrent.apply(4, r#"{"set":{"a":4}}"#, first());
+        right.join(&left.state);
+        right.join(&concurrent.state);
+        right.work(1);
+        concurrent.apply(5, r#"{"remove":"a"}"#, first());
+        left.join(&concurrent.state);
+    });
+}
+
+#[test]
 fn a_deferred_removal_spares_crossing_attempts() {
     let body = r#"{"set":{"a":1}}"#;
     check::<LwwMap>(&[("a", "1")], |left, right| {
