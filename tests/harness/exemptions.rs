@@ -86,8 +86,6 @@ pub enum Exemption {
     MarkEvicted,
     /// P4: a lattice key forgot an attempt that was collected or retired.
     MarkCollected,
-    /// P4: under `delete-wins`, the coordinator of a delete lacked an attempt that its client had seen.
-    MarkBeforeReset,
     /// P4: an addition to a set was stored twice, and its retry did not say that it was one.
     AdditionRetryUnmarked,
     /// plugins.md, "Built-in plugins": a removal is refused, because its context cannot tell what it saw.
@@ -102,8 +100,14 @@ pub enum Exemption {
     StepNotKept,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
+    /// documents.md, "When readers get siblings": a client has built on an edit that was then lost with a disk.
+    BaseLostWithDisk,
     /// documents.md, "When readers get siblings": two clients resolved the same siblings without a condition.
     ResolvedTwice,
+    /// ancestors.md, "Eras": a client's resolution began an era, which a concurrent write lacks.
+    ResolutionBeganEra,
+    /// P2: a patch was retried while its document had an edit whose request had not arrived.
+    RetriedPatchInDoubt,
 }
 
 thread_local! {

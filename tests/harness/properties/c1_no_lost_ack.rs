@@ -140,7 +140,14 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
     if first.removed.contains(ack.dot) {
         // The write may have been stored in one batch with a delete, or with a peer's higher epoch, which drops its mark.
         let has_met_reset = first.epoch > 0 && first.attempts().iter().all(|attempt| attempt.dot != ack.dot);
-        return has_met_reset
+        // An earlier live write of its actor shows that its coordinator had that epoch already.
+        let knew_epoch = !ack.sloppy
+            && !history.collected.contains_key(&write.key)
+            && states.iter().any(|state| {
+                let last_live = state.seen().minus(&state.removed).last(ack.dot.actor);
+                state.epoch == first.epoch && (1..ack.dot.counter).contains(&last_live)
+            });
+        return (has_met_reset && !knew_epoch)
             || deletes(history, write.key)
                 .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
     }

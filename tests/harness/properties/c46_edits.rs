@@ -126,6 +126,11 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
     let ledger = &history.ledger;
     // A put that is concurrent with a delete brings back what the delete had seen, or part of it.
     let is_kept = |edit: &EditId| !ledger.deleted.contains(edit);
+    // A table by edit id, because every edit of every base is looked up.
+    let mut has = vec![false; history.ops.len() + 1];
+    for id in shown.tally.keys().filter(|id| shown.has(**id) && ledger.edits.contains_key(id)) {
+        has[*id as usize] = true;
+    }
     for (id, count) in shown.tally.iter().filter(|(id, _)| is_kept(id)) {
         let Some(edit) = ledger.edits.get(id) else {
             return violated("C9", format!("{shown:?} has edit {id}, which no client made"));
@@ -133,7 +138,9 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         if *count > 1 && !may_apply_twice(history, *id) {
             return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
         }
-        if let Some(missing) = edit.base.tally.keys().find(|older| is_kept(older) && !shown.has(**older)) {
+        if let Some(missing) =
+            edit.base.tally.keys().find(|older| has.get(**older as usize) != Some(&true) && is_kept(older))
+        {
             return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
         }
         let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
@@ -213,7 +220,8 @@ pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], live: &[Dot]
             || ledger.is_replaced(edit, is_present)
             || ledger.patched_over.contains(&edit)
             || ledger.logged.contains(&edit)
-            || ledger.stored.iter().any(|it| live.contains(&it.dot) && it.document.shows(edit));
+            || (shown.len() > 1
+                && ledger.stored.iter().any(|it| live.contains(&it.dot) && it.document.shows(edit)));
         if !is_accounted_for {
             return violated("C46", format!("edit {edit} was discarded in silence; the key has {shown:?}"));
         }

@@ -11,14 +11,14 @@ use merganser_core::model::version::fragments::{LATEST_WRITES_MAX, StoredAttempt
 use merganser_core::model::version::{Fragments, KeyState, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The attempts that any state of a key has remembered, each with the epoch of the first such state.
-pub type Attempts = BTreeMap<Dot, (StoredAttempt, u64)>;
+/// The attempts that any state of a key has remembered.
+pub type Attempts = BTreeMap<Dot, StoredAttempt>;
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) {
     let KeyState::Lattice(fragments) = state else { return };
     let attempts = history.lattice_attempts.entry(key).or_default();
-    for attempt in fragments.attempts() {
-        attempts.entry(attempt.dot).or_insert((*attempt, fragments.epoch));
+    for attempt in fragments.attempts().iter().filter(|attempt| !attempt.is_unreceived()) {
+        attempts.entry(attempt.dot).or_insert(*attempt);
     }
 }
 
@@ -60,13 +60,14 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
 /// Returns whether a write that is not removed has another attempt, and the key was allowed to forget one of the two.
 fn has_forgotten_duplicate(history: &History, key: KeyIndex, state: &Fragments) -> bool {
     let Some(attempts) = history.lattice_attempts.get(&key) else { return false };
-    let is_remembered = |dot: Dot| state.attempts().iter().any(|attempt| attempt.dot == dot);
+    let is_remembered =
+        |dot: Dot| state.attempts().iter().any(|attempt| attempt.dot == dot && !attempt.is_unreceived());
     let is_evicted = |attempt: &StoredAttempt| {
         let later = attempts.keys().filter(|dot| dot.actor == attempt.dot.actor && **dot > attempt.dot);
         !attempt.is_retry && later.count() >= LATEST_WRITES_MAX
     };
-    for (live, _) in attempts.values().filter(|(attempt, _)| !state.removed.contains(attempt.dot)) {
-        for (other, epoch) in attempts.values() {
+    for live in attempts.values().filter(|attempt| !state.removed.contains(attempt.dot)) {
+        for other in attempts.values() {
             let are_remembered = is_remembered(live.dot) && is_remembered(other.dot);
             if other.request != live.request || other.dot == live.dot || are_remembered {
                 continue;
@@ -77,7 +78,6 @@ fn has_forgotten_duplicate(history: &History, key: KeyIndex, state: &Fragments) 
                     other.dot,
                     Stamp::default(),
                 ))
-                || Exemption::MarkBeforeReset.applies_if(*epoch < state.epoch)
             {
                 return true;
             }

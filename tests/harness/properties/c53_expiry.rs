@@ -132,10 +132,11 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
         if lifetimes.dots.contains_key(&ack.dot)
             && fragments.removed.contains(ack.dot)
             && !lifetimes.may_have_expired(ack.dot)
-            && !history
-                .ops
-                .iter()
-                .any(|op| op.what == What::Delete && op.seen.ids.contains(&History::write_id(ack.op)))
+            && !history.ops.iter().any(|op| {
+                op.what == What::Delete
+                    && !op.was_refused()
+                    && op.seen.ids.contains(&History::write_id(ack.op))
+            })
         {
             return violated("C53", format!("op {} ({}) is removed before it expires", ack.op, ack.dot));
         }

@@ -9,7 +9,7 @@ use crate::document::{Document, EditId};
 use crate::exemptions::Exemption;
 use crate::history::{History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{Context, DotSet, Stamp};
+use merganser_core::model::version::{Context, DotSet, Era, KeyState, Lineage, Stamp};
 use std::collections::BTreeSet;
 
 /// A client's delete of a document.
@@ -149,6 +149,7 @@ fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Optio
                     && !delete.covered.contains(write.dot)
                     && (Some(write.dot) != own || write.edit.is_some_and(was_sent))
                     && !is_stale_put
+                    && write.edit.is_none_or(|id| shown.has(id) || history.ledger.deleted.contains(&id))
             };
             if !history
                 .ledger
@@ -203,8 +204,9 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
                 && !seen.any(|retry| is_abandoned(history, copy, retry))
         };
         // An edit that was stored twice takes effect at either place, unless one is an abandoned first attempt.
-        let has_other_place = write.duplicates(history).any(|other| !is_abandoned(history, other, write))
-            || ledger.stored.iter().any(is_unseen_copy);
+        let has_other_place = write.duplicates(history).any(|other| {
+            !(is_abandoned(history, other, write) || (other.document.has(*old) && other.document.shows(edit)))
+        }) || ledger.stored.iter().any(is_unseen_copy);
         if !Exemption::StoredTwice.applies_if(has_other_place) && !may_span_join(history, shown, edit) {
             let name = history.name(write.dot);
             return violated(
@@ -240,19 +242,40 @@ fn is_abandoned(history: &History, attempt: &Stored, retry: &Stored) -> bool {
     attempt.is_first_attempt_of(retry) && !history.ledger.stored.iter().any(builds_on_it)
 }
 
-/// Checks a key whose versions `live` cannot be joined although all replicas have them.
-pub fn on_unresolved_at_end(history: &History, key: KeyIndex, live: &[Dot]) -> Check {
+/// Checks a key whose versions cannot be joined although all replicas have them.
+pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) -> Check {
+    let KeyState::Causal(siblings) = state else { return Ok(()) };
+    let (live, seen) = (state.live_dots(), siblings.seen());
+    let has_new_era = |write: &Stored| {
+        let mut lineages = siblings.iter().map(|(dot, version)| Lineage::of_version(*dot, version));
+        lineages.any(|lineage| lineage.dots.contains(write.dot) && matches!(lineage.era, Some(Era::Hash(_))))
+    };
     let ledger = &history.ledger;
     let versions = Vec::from_iter(ledger.stored.iter().filter(|write| live.contains(&write.dot)));
     for write in ledger.stored.iter().filter(|write| write.key == key) {
         let Some(edit) = write.edit.map(|edit| &ledger.edits[&edit]) else { continue };
+        let is_built_on =
+            versions.iter().any(|version| write.edit.is_some_and(|id| version.document.has(id)));
+        if Exemption::BaseLostWithDisk.applies_if(is_built_on && is_lost(history, write, seen)) {
+            return Ok(());
+        }
         // Only a write that some of the versions have and others lack needs to be joined.
         let holders = versions.iter().filter(|version| version.lineage.contains(write.dot)).count();
         if holders == 0 || holders == versions.len() {
             continue;
         }
+        let lacks_base = write.edit.is_some_and(|id| ledger.without_parent.contains(&id));
+        let is_concurrent_resolution = |other: &Stored| {
+            other.key == key
+                && other.edit.is_some_and(|id| ledger.edits[&id].resolves_siblings)
+                && !other.lineage.contains(write.dot)
+                && !write.lineage.contains(other.dot)
+        };
         if Exemption::BaseNotSent.applies_if(edit.is_of_stub)
-            || Exemption::ResolvedTwice.applies_if(edit.resolves_siblings)
+            || Exemption::ResolvedTwice.applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
+            || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && has_new_era(write))
+            // A client that has merged siblings has no single value to send as its base.
+            || Exemption::BaseNotSent.applies_if(lacks_base)
             || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
         {
             return Ok(());
@@ -260,4 +283,12 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, live: &[Dot]) -> C
     }
     let names = Vec::from_iter(live.iter().map(|dot| history.name(*dot)));
     violated("C57", format!("key {key} stays unresolved, with the versions {names:?}"))
+}
+
+/// Returns whether the replicas have not `seen` a write, and a disk was lost after it was stored.
+fn is_lost(history: &History, write: &Stored, seen: &DotSet) -> bool {
+    let key = &history.keys[write.key];
+    !seen.contains(write.dot)
+        && !history.was_collected(write.key, write.dot, Stamp::default())
+        && history.issued_us(write.dot).is_some_and(|at_us| history.losses.copies_lost_since(key, at_us) > 0)
 }

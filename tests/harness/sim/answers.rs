@@ -222,6 +222,12 @@ impl World {
         facts.acknowledged = true;
         facts.dots.push(reply.dot);
         let mut seen = facts.seen.clone();
+        let facts = &self.history.ops[op];
+        if self.history.is_document(key) {
+            // A put into a successor gives up the collected document, which can no longer become its sibling.
+            seen.dots
+                .retain(|dot| context.seen.contains(*dot) || !self.history.was_collected(key, *dot, stamp));
+        }
         if policy != Policy::Lww {
             c5_no_false_concurrency::on_context(op, &seen.dots, &context.seen)?;
         }

@@ -388,6 +388,18 @@ impl World {
         self.history.ledger.unreceived.extend(unreceived);
     }
 
+    /// Returns whether an attempt is the retry of a patch, and a client has brought an edit of its document to a node
+    /// that had not received it.
+    pub(super) fn is_patch_in_doubt(&self, attempt: usize) -> bool {
+        let (Attempt { entry, request, .. }, ledger) = (&self.attempts[attempt], &self.history.ledger);
+        matches!(&request.operation, Operation::Put { merge, .. } if merge.patch.is_some())
+            && request.retry_of_ms_ago.is_some()
+            && ledger
+                .sent
+                .iter()
+                .any(|(op, edit)| self.history.ops[*op].key == entry.key && ledger.unreceived.contains(edit))
+    }
+
     /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
     fn stored_at(&self, node: usize, key: KeyIndex) -> (Vec<Document>, DotSet) {
         let object = &self.history.keys[key].storage_key;
@@ -480,11 +492,12 @@ impl World {
             if self.history.is_document(key) {
                 let shown = self.read_document(key)?;
                 self.run_for(LOGGED_US_MAX)?;
-                let live = self.final_state(key).joined.live_at(END).live_dots();
+                let state = self.final_state(key).joined;
+                let live = state.live_at(END).live_dots();
                 c46_edits::at_end(&self.history, key, &shown, &live)?;
                 if shown.len() > 1 {
                     self.trace_versions(key);
-                    c57_nothing_returns::on_unresolved_at_end(&self.history, key, &live)?;
+                    c57_nothing_returns::on_unresolved_at_end(&self.history, key, &state.live_at(END))?;
                 }
             }
         }

@@ -79,6 +79,8 @@ pub(super) struct Machine {
     last_actor: Option<ActorId>,
     /// Whether the machine runs the previous release.
     pub(super) is_older: bool,
+    /// The protocol of that release.
+    pub(super) older_protocol: Protocol,
     /// Whether the machine is not a member. It runs nothing until it is invited.
     pub(super) is_outside: bool,
     /// The metadata version of the last invitation.
@@ -214,6 +216,7 @@ impl Machine {
             durable_writes: DurableWrites::default(),
             last_actor: None,
             is_older: false,
+            older_protocol: Protocol::OLDEST,
             is_outside: false,
             invited_at: None,
             was_declared_lost: false,
@@ -222,7 +225,7 @@ impl Machine {
 
     /// Returns the protocol version of the machine's release.
     pub(super) fn protocol(&self) -> Protocol {
-        if self.is_older { Protocol::OLDEST } else { Protocol::NEWEST }
+        if self.is_older { self.older_protocol } else { Protocol::NEWEST }
     }
 
     /// Returns how far the wall clock is ahead of the true time.

@@ -137,6 +137,8 @@ options! {
     /// A cluster-wide change: 1 for a rolling upgrade, 2 for a rotation of the context signing key, 0 for
     /// none.
     upgrade,
+    /// 1 if that upgrade starts from protocol 8, and 0 if from the oldest.
+    from_protocol_8,
     /// The mean time between two scans; 0 disables them.
     list_period_us,
     /// The share of writes that are conditional.
@@ -255,6 +257,8 @@ impl Options {
             options.watchers = if rng.chance(200) { rng.between(1, 3) } else { 0 };
             options.conflict_log = u64::from(rng.chance(200));
             options.value_files = u64::from(rng.chance(500));
+        } else {
+            options.from_protocol_8 = rng.below(2);
         }
         options
     }

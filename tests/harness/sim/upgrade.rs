@@ -53,14 +53,17 @@ impl Upgrade {
 
 /// Sets up the releases or the signing key with which the cluster starts.
 pub(super) fn begins_with(options: &Options, catalog: &mut Catalog, machines: &mut Machines) {
-    match options.upgrade {
-        1 => (0..machines.len()).for_each(|node| machines[node].is_older = true),
-        _ => {
-            let revision = Revision { counter: 1, stamp: Stamp::default(), node: NodeId(1) };
-            let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
-            catalog.cluster_settings =
-                Some(ClusterSettings { revision, protocol: Protocol::NEWEST, context_keys });
+    let mut protocol = Protocol::NEWEST;
+    if options.upgrade == 1 {
+        protocol = if options.from_protocol_8 == 1 { Protocol::V8 } else { Protocol::OLDEST };
+        for node in 0..machines.len() {
+            (machines[node].is_older, machines[node].older_protocol) = (true, protocol);
         }
+    }
+    if protocol > Protocol::OLDEST {
+        let revision = Revision { counter: 1, stamp: Stamp::default(), node: NodeId(1) };
+        let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
+        catalog.cluster_settings = Some(ClusterSettings { revision, protocol, context_keys });
     }
 }
 

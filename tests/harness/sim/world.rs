@@ -40,7 +40,7 @@ use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
 use merganser_core::base::ring::{RingNode, TokenFunction};
-use merganser_core::model::catalog::ContextKey;
+use merganser_core::model::catalog::{ContextKey, Protocol};
 use merganser_core::model::chunk::DiskUse;
 use merganser_core::model::config::{Config, Member};
 use merganser_core::model::layout::{Layout, Metadata};
@@ -228,7 +228,12 @@ impl World {
         let members: Vec<Member> = machines.inside().map(|machine| member(machine, 1.0)).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
         // A cluster on the older release has not chosen its first decree yet, so it lists no disks.
-        layout.disks.extend(machines.inside().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
+        layout.disks.extend(
+            machines
+                .inside()
+                .filter(|it| it.protocol() > Protocol::OLDEST)
+                .map(|it| (it.id, DiskId(it.id.0))),
+        );
         let first = Metadata::first(layout, catalog);
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
