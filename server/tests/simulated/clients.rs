@@ -32,7 +32,7 @@ fn a_value_put_by_the_client_is_read_at_every_node() {
 }
 
 #[test]
-fn no_read_takes_longer_than_a_second_while_a_node_hangs_and_no_write_longer_than_its_limit() {
+fn no_request_takes_a_second_while_a_node_hangs() {
     run_scenario(
         2,
         |_| {},
@@ -46,7 +46,7 @@ fn no_read_takes_longer_than_a_second_while_a_node_hangs_and_no_write_longer_tha
                 let (answered, [write, read]) = client.await??;
                 println!("client {number}: {answered} requests, the slowest took {write:?} and {read:?}");
                 assert!(read <= Duration::from_secs(1), "client {number}: a read took {read:?}");
-                assert!(write <= Duration::from_millis(3_500), "client {number}: a write took {write:?}");
+                assert!(write <= Duration::from_secs(1), "client {number}: a write took {write:?}");
                 assert!(answered > 1_000, "client {number}: {answered} requests in {:?}", elapsed() - began);
             }
             heal();
