@@ -4,10 +4,12 @@
 use crate::{
     client_api,
     dev::Dev,
+    fixture::Cluster,
     release::{Recording, Release, program, releases_dir},
     releases::{release_0_1_0, release_0_1_1, release_0_1_2, release_0_1_3},
 };
 use merganser_client::Client;
+use serde_json::{Value, json};
 use std::{fs, time::Duration};
 
 /// Declares the Rust sources of a release.
@@ -60,41 +62,56 @@ fn released_programs_are_compiled_into_this_test() {
     }
 }
 
+async fn run_examples(release: &str, addresses: &[String]) {
+    let builder = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
+    let client = builder.connect(addresses).await.unwrap();
+    macro_rules! run {
+        ($release:ident, $target:expr, $merged:ident) => {{
+            $release::examples::quickstart::run($target).await.unwrap();
+            assert_eq!($release::examples::siblings::run($target).await.unwrap(), "ada, ben, cleo");
+            let carts = $release::examples::shopping_cart::run($target).await.unwrap();
+            assert_eq!((&*carts.set, &*carts.$merged), (r#"["eggs","tea"]"#, r#"{"milk":2,"tea":2}"#));
+        }};
+    }
+    match release {
+        "0.1.0" => run!(release_0_1_0, addresses, settled),
+        "0.1.1" => run!(release_0_1_1, &client, settled),
+        "0.1.2" => run!(release_0_1_2, &client, resolved),
+        "0.1.3" => run!(release_0_1_3, &client, resolved),
+        _ => panic!("add the examples of {release}"),
+    }
+}
+
 #[tokio::test]
 async fn released_examples_run() {
     if merganser_long_tests::skipped() {
         return;
     }
-    const CARTS: (&str, &str) = (r#"["eggs","tea"]"#, r#"{"milk":2,"tea":2}"#);
+    for release in Release::all() {
+        let dev = Dev::start(program());
+        run_examples(&release.name, &dev.addresses("client")).await;
+    }
+}
 
-    let dev = Dev::start(program());
-    let addresses = dev.addresses("client");
-    release_0_1_0::examples::quickstart::run(&addresses).await.unwrap();
-    assert_eq!(release_0_1_0::examples::siblings::run(&addresses).await.unwrap(), "ada, ben, cleo");
-    let carts = release_0_1_0::examples::shopping_cart::run(&addresses).await.unwrap();
-    assert_eq!((&*carts.set, &*carts.settled), CARTS);
-
-    let dev = Dev::start(program());
-    let client = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
-    let client = client.connect(dev.addresses("client")).await.unwrap();
-    release_0_1_1::examples::quickstart::run(&client).await.unwrap();
-    assert_eq!(release_0_1_1::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
-    let carts = release_0_1_1::examples::shopping_cart::run(&client).await.unwrap();
-    assert_eq!((&*carts.set, &*carts.settled), CARTS);
-
-    let dev = Dev::start(program());
-    let client = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
-    let client = client.connect(dev.addresses("client")).await.unwrap();
-    release_0_1_2::examples::quickstart::run(&client).await.unwrap();
-    assert_eq!(release_0_1_2::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
-    let carts = release_0_1_2::examples::shopping_cart::run(&client).await.unwrap();
-    assert_eq!((&*carts.set, &*carts.resolved), CARTS);
-
-    let dev = Dev::start(program());
-    let client = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
-    let client = client.connect(dev.addresses("client")).await.unwrap();
-    release_0_1_3::examples::quickstart::run(&client).await.unwrap();
-    assert_eq!(release_0_1_3::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
-    let carts = release_0_1_3::examples::shopping_cart::run(&client).await.unwrap();
-    assert_eq!((&*carts.set, &*carts.resolved), CARTS);
+#[tokio::test]
+async fn released_examples_run_after_an_upgrade() {
+    if merganser_long_tests::skipped_unless_exhaustive() {
+        return;
+    }
+    for release in Release::all() {
+        println!("release {}", release.name);
+        let mut cluster = Cluster::unpack(&release.name, "data.tar.gz");
+        cluster.start();
+        cluster.wait_until_connected();
+        // The examples' set gets the module that the fixture's set has kept.
+        let sets: Value = serde_json::from_slice(&cluster.write(0, "keyspace show sets")).unwrap();
+        let policy = sets["policy"].as_str().unwrap();
+        cluster.write(0, &format!("keyspace create cart-sets --policy {policy}"));
+        cluster.wait_for(0, "keyspace show cart-sets", "a compiled plugin", |shown| {
+            shown["waiting"] == json!([])
+        });
+        run_examples(&release.name, &cluster.addresses()).await;
+        cluster.write(0, "cluster finalize");
+        run_examples(&release.name, &cluster.addresses()).await;
+    }
 }
