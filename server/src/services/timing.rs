@@ -5,7 +5,7 @@
 //! it may have arrived ([`Pauses`]).
 
 use crate::base::config::Config;
-use merganser_core::base::uptime::{HEARTBEAT_MS, Pauses, Uptime};
+use merganser_core::base::uptime::{HEARTBEAT_MS, Pauses, UNTIL_AHEAD_MS_MAX, Uptime};
 use merganser_core::model::request::{Changes, Operation, Request, WATCH_WAIT_MS_MAX, Watch};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -14,9 +14,6 @@ use tokio::time::Instant;
 
 /// A fifth of a call's deadline is left for the network, and at most this much.
 const MARGIN_MS_MAX: u64 = 200;
-/// The longest possible timeout. An `until` further ahead is a client error, such as two numbers concatenated
-/// as text.
-const UNTIL_AHEAD_MS_MAX: u64 = 3_600_000;
 /// The time allowed for a request body of any size.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Each multiple of this size adds one second, so the largest batch gets about 4 minutes.

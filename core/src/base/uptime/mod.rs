@@ -26,6 +26,9 @@ use bytes::{BufMut, BytesMut};
 
 /// Two clocks are assumed to drift apart by at most one millisecond in this many.
 pub(crate) const DRIFT_ONE_IN: u64 = 1_000;
+/// The longest possible timeout. An `until` further ahead is a client error, such as two numbers concatenated
+/// as text.
+pub const UNTIL_AHEAD_MS_MAX: u64 = 3_600_000;
 /// How long an uptime report can outrank later ones. It is limited because a machine may have been frozen
 /// together with its clocks.
 const REPORT_VALID_MS: u64 = 10_000;

@@ -163,7 +163,13 @@ fn a_forwarded_write_says_until_when_in_the_time_of_the_node_that_it_goes_to() {
 #[test]
 fn another_members_deadlines_hold() {
     // How far `until` and `store_by_ms` are ahead, and whether the write is late.
-    let rows = [(-1, None, true), (900, Some(-1), true), (900, Some(50), false), (50, None, false)];
+    let rows = [
+        (-1, None, true),
+        (50_000_000, None, true),
+        (900, Some(-1), true),
+        (900, Some(50), false),
+        (50, None, false),
+    ];
     // Each node has another uptime.
     for other in [0, 2] {
         let mut cluster = Cluster::new(3);

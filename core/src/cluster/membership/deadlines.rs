@@ -6,7 +6,7 @@
 use super::Membership;
 use crate::base::id::{Millis, NodeId};
 use crate::base::mutant::mutant;
-use crate::base::uptime::Uptime;
+use crate::base::uptime::{UNTIL_AHEAD_MS_MAX, Uptime};
 use crate::model::request::{Problem, Request};
 
 impl Membership {
@@ -51,7 +51,10 @@ impl Membership {
         let own_ms = if deadline.boot_id == self.boot_id() {
             Some(deadline.running_ms)
         } else {
-            self.other_boots.convert(deadline)
+            // The server replaces an absurd deadline only on this node's own clock.
+            self.other_boots
+                .convert(deadline)
+                .filter(|own_ms| *own_ms <= self.running_ms + UNTIL_AHEAD_MS_MAX)
         };
         own_ms.filter(|own_ms| *own_ms >= self.running_ms).ok_or(Problem::Late)
     }
