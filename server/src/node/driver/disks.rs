@@ -4,6 +4,7 @@
 
 use super::stalls::Pending;
 use super::{Driver, Link};
+use crate::node::inbox::Input;
 use merganser_core::base::id::{Millis, NodeId};
 use merganser_core::model::chunk::DiskUse;
 use merganser_proto::internal::v1::{Messages, StorageReport, frame};
@@ -27,6 +28,22 @@ pub(super) struct Disks {
 }
 
 impl Disks {
+    /// Records the work that an iteration's inputs complete. This comes before the disk is judged, because the event
+    /// loop itself may have kept them waiting.
+    pub(super) fn note_finished(&mut self, now: Millis, inputs: &[Input]) {
+        for input in inputs {
+            match input {
+                Input::Committed { tickets, .. } => {
+                    for ticket in tickets {
+                        self.writes.finish(now, *ticket);
+                    }
+                }
+                Input::ReadDone { ticket, .. } => self.reads.finish(now, *ticket),
+                _ => {}
+            }
+        }
+    }
+
     pub(super) fn is_stalled(&self, now: Millis) -> bool {
         self.writes.is_stalled(now) || self.reads.is_stalled(now)
     }
@@ -103,4 +120,25 @@ impl Driver {
 
 fn send(link: &Link, report: StorageReport) {
     link.outbox.push_first(frame::Frame::Messages(Messages { storage: Some(report), ..Messages::default() }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use merganser_core::base::id::Ticket;
+
+    #[test]
+    fn a_disk_whose_results_wait_is_not_stalled() {
+        let mut disks = Disks::default();
+        disks.writes.begin(Millis(0), Ticket(1));
+        disks.writes.begin(Millis(0), Ticket(2));
+        disks.reads.begin(Millis(0), Ticket(3));
+        let inputs = [
+            Input::Committed { tickets: vec![Ticket(1)], result: Ok(()) },
+            Input::ReadDone { ticket: Ticket(3), result: Ok(None) },
+        ];
+        disks.note_finished(Millis(1_000), &inputs);
+        assert!(!disks.is_stalled(Millis(1_000)));
+        assert!(disks.is_stalled(Millis(2_000)));
+    }
 }

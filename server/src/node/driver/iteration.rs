@@ -143,16 +143,8 @@ impl Driver {
                     self.handle(now, Event::Message { from, message });
                 }
             }
-            Input::Committed { tickets, result } => {
-                for ticket in &tickets {
-                    self.state.disks.writes.finish(now, *ticket);
-                }
-                self.handle(now, Event::WritesDone { tickets, result });
-            }
-            Input::ReadDone { ticket, result } => {
-                self.state.disks.reads.finish(now, ticket);
-                self.handle(now, Event::ReadDone { ticket, result });
-            }
+            Input::Committed { tickets, result } => self.handle(now, Event::WritesDone { tickets, result }),
+            Input::ReadDone { ticket, result } => self.handle(now, Event::ReadDone { ticket, result }),
             Input::ScanDone { ticket, result } => self.handle(now, Event::ScanDone { ticket, result }),
             Input::Exported { ticket, result } => self.handle(now, Event::Exported { ticket, result }),
             Input::ChunkStaged { from, boot_id, placed, survey, verdict } => {

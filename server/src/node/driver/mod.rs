@@ -171,6 +171,7 @@ impl Driver {
             let timer_due = self.node.next_deadline().is_some_and(|deadline| deadline <= now);
             self.metrics.driver_turns.add(1);
             self.metrics.driver_events.add(batch.len() as u64);
+            self.state.disks.note_finished(now, &batch);
             self.watch_disk(now);
             for input in batch.drain(..) {
                 self.handle_input(now, input);
