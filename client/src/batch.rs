@@ -263,19 +263,22 @@ impl Keyspace {
         for (index, request, outcome) in results.into_iter().flatten() {
             match outcome {
                 Err(error) if retry::is_retryable(&error) || is_reply_too_large(&error) => {
-                    again.push((index, request, error));
+                    again.push((index, request, Err(error)));
                 }
-                Ok(outcome) if missing::is_doubtful(&outcome) => {
-                    let key = key_of(Some(&request));
-                    let checked =
-                        Box::pin(self.client().ask_primary((self.name(), &key), &request, deadline)).await;
-                    outcomes[index] = Some(Ok(checked.unwrap_or(outcome)));
-                }
+                Ok(outcome) if missing::is_doubtful(&outcome) => again.push((index, request, Ok(outcome))),
                 outcome => outcomes[index] = Some(outcome),
             }
         }
         let again = again.into_iter().map(|(index, request, first)| async move {
-            (index, self.retry_item(&request, first, deadline).await)
+            match first {
+                Err(error) => (index, self.retry_item(&request, error, deadline).await),
+                Ok(doubtful) => {
+                    let key = key_of(Some(&request));
+                    let checked =
+                        Box::pin(self.client().ask_primary((self.name(), &key), &request, deadline)).await;
+                    (index, Ok(checked.unwrap_or(doubtful)))
+                }
+            }
         });
         let mut again = stream::iter(again).buffer_unordered(SINGLE_IN_FLIGHT);
         while let Some((index, outcome)) = again.next().await {

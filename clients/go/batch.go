@@ -44,6 +44,9 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 		}
 		return distribute(part, reply.GetItems(), func(i int, reply *pb.GetReply) { gets[i].reply = reply })
 	})
+	// The checks of all missing keys share one timeout.
+	ctx, cancel := withDefaultTimeout(ctx, k.client.timeout)
+	defer cancel()
 	results := make([]Result[*Entry], len(keys))
 	for i, g := range gets {
 		results[i].Value, results[i].Err = g.finish(ctx, items[i].err)

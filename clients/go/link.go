@@ -79,6 +79,10 @@ func (a attempt) until(mayFailOver bool) (*pb.Moment, *Error) {
 	if storeBy, ok := a.monitor.storeBy(mayFailOver && reading.heedsStoreBy); ok {
 		until.StoreByMs = reading.uptimeAt(storeBy)
 	}
+	// If the monitor has just left, the write has no early deadline, and gRPC might send it despite the cancellation.
+	if a.ctx.Err() != nil {
+		return nil, errorf(ErrUnavailable, "no response: %v", context.Cause(a.ctx))
+	}
 	return until, nil
 }
 

@@ -5,6 +5,7 @@ package merganser
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -28,9 +29,9 @@ func isDoubtful(reply readReply) bool {
 
 // checkMissing repeats a doubtful read at each node until one reaches a primary, and returns the better reply. It
 // leaves half of the time for a write that may follow.
-func checkMissing[R readReply](ctx context.Context, k *Keyspace, key string, reply R, send func(attempt) (R, *Error)) R {
+func checkMissing[R readReply](ctx context.Context, k *Keyspace, key string, reply R, send func(attempt) (R, *Error)) (R, *Error) {
 	if !isDoubtful(reply) {
-		return reply
+		return reply, nil
 	}
 	r := k.newRequest(ctx, reading, key)
 	r.deadline = r.deadline.Add(-time.Until(r.deadline) / 2)
@@ -46,8 +47,12 @@ func checkMissing[R readReply](ctx context.Context, k *Keyspace, key string, rep
 		if err == nil && checked.GetAcks() != nil {
 			// One primary is less than the quorum that the caller asked for.
 			checked.GetAcks().Sloppy = true
-			return checked
+			return checked, nil
+		}
+		if err != nil && (errors.Is(ctx.Err(), context.Canceled) || k.client.closed.Load()) {
+			err.cause = ctx.Err()
+			return reply, err
 		}
 	}
-	return reply
+	return reply, nil
 }

@@ -115,7 +115,7 @@ func (g *get) stream(a attempt) *Error {
 // finish returns the result of a get whose attempts ended with err.
 func (g *get) finish(ctx context.Context, err *Error) (*Entry, error) {
 	if err == nil {
-		g.reply = checkMissing(ctx, g.keyspace, g.key, g.reply, func(a attempt) (*pb.GetReply, *Error) {
+		g.reply, err = checkMissing(ctx, g.keyspace, g.key, g.reply, func(a attempt) (*pb.GetReply, *Error) {
 			g.message.Read = onePrimary
 			err := g.send(a)
 			return g.reply, err
@@ -151,10 +151,12 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	})
 	if err == nil {
 		k.client.limiter.replies.record(k.name, len(reply.GetResult()))
-		reply = checkMissing(ctx, k, key, reply, func(a attempt) (*pb.QueryReply, *Error) {
+		reply, err = checkMissing(ctx, k, key, reply, func(a attempt) (*pb.QueryReply, *Error) {
 			message.Read, message.TimeoutMs = onePrimary, a.timeoutMs()
 			return unary(a, a.node.kv.Query, message)
 		})
+	}
+	if err == nil {
 		err = k.session.recordRead(key, reply.GetContext(), message.GetAtLeast(), reply.GetHeedsAtLeast())
 	}
 	if err == nil && reply.GetState() != pb.State_STATE_FOUND {

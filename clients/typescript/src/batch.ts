@@ -50,7 +50,10 @@ export function batchGet(store: Store, keys: readonly Key[], options: GetOptions
       const items = part.map((get) => ({ ...get, timeoutMs }));
       return (await link.call(wire.KvService.batchGet, { items }, attempt)).items;
     },
-    accept: async (get, reply, limits) => store.entry(get, await store.checkMissing(get, reply, limits)),
+    async accept(get, reply, limits) {
+      // The checks of all missing keys share the batch's timeout.
+      return store.entry(get, await store.checkMissing(get, reply, { ...limits, isExplicit: true }));
+    },
     retry: (get, failed, limits) => store.get(get, limits, isReplyTooLarge(failed.error) ? undefined : failed),
   });
 }

@@ -195,7 +195,11 @@ export class Cluster {
       if (link.health.isHung()) continue;
       const sendIfLocal = (attempt: Attempt) => this.ifLocal(link, attempt, () => send(link, attempt));
       const reply = await this.monitor(link, this.attempt(half), { mayLeave: true }, sendIfLocal).catch(
-        () => undefined,
+        (error: unknown) => {
+          const interruption = this.#interruption(typed(error), limits);
+          if (interruption) throw interruption;
+          return undefined;
+        },
       );
       // One primary is less than the quorum that the caller asked for.
       if (reply?.acks) return { ...reply, acks: { ...reply.acks, sloppy: true } };

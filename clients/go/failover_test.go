@@ -1,0 +1,30 @@
+package merganser
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	pb "merganser.example/merganser/merganserv1"
+)
+
+func TestAnAbandonedAttemptSendsNoWrite(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	a := attempt{ctx: ctx, node: &link{}, monitor: &monitor{leaveAt: time.Now()}}
+	a.node.clock.Store(&clockReading{&pb.Moment{}, time.Now(), true})
+	a.monitor.leave(cancel)
+	if until, err := a.until(true); err == nil || err.unknownEffect {
+		t.Errorf("got %v, %v", until, err)
+	}
+}
+
+func TestACancelledCheckReportsNoMissingKey(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	g := (&fakeNode{}).connect(t).newGet("ada", pb.Want_WANT_RESOLVED)
+	g.reply = &pb.GetReply{Acks: &pb.Acks{Sloppy: true}}
+	if _, err := g.finish(ctx, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+}
