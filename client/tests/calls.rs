@@ -102,6 +102,7 @@ async fn a_write_is_retried_with_the_same_request_id_on_whatever_node() {
 
 #[tokio::test]
 async fn every_attempt_of_a_write_says_until_when_it_counts_by_the_time_of_its_node() {
+    let began = std::time::Instant::now();
     let nodes = nodes(["a", "b"]).await;
     for node in &nodes {
         node.restart();
@@ -117,10 +118,12 @@ async fn every_attempt_of_a_write_says_until_when_it_counts_by_the_time_of_its_n
             written.unwrap();
         }
     }
+    // While a reply is due, each client also probes its node five times a second.
+    let probes = 2 * (began.elapsed().as_millis() as u32 / 200);
     let mut writes = 0;
     for node in &nodes {
         assert!(
-            (1..=2).contains(&node.now_calls()),
+            (1..=2 + probes).contains(&node.now_calls()),
             "each client fetches a node's clock once, if it writes to that node"
         );
         for asked in node.seen() {

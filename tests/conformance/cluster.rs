@@ -4,7 +4,7 @@
 use crate::{
     conflicts, data,
     driver::{CLIENTS, Driver, Key, with},
-    eventually, faults, proxies, say, shopping_list,
+    eventually, faults, say, shopping_list,
 };
 use anyhow::{Result, ensure};
 use futures::future::join_all;
@@ -123,9 +123,6 @@ async fn a_real_cluster_with_all_clients() -> Result<()> {
         results.push(uploaded.and(conflicts::run(driver, &admin).await));
     }
     report.add("administration", named(results));
-    for proxy in proxies::start_all(&cluster).await? {
-        report.add(proxy.name, named(join_all(drivers.iter_mut().map(|driver| proxy.check(driver))).await));
-    }
     report.add("faults", named(faults::run(&mut cluster, &mut drivers).await?));
     if shopping_list::LANGUAGES.iter().all(|language| clients.contains(language)) {
         report.add("the shopping list", [("the editors", shopping_list::run(&mut cluster).await)]);

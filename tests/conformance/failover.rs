@@ -61,6 +61,32 @@ pub(crate) async fn a_slow_write_gets_the_whole_attempt(driver: &mut Driver, scr
     .await
 }
 
+/// A slow node still answers probes. An older one hangs, but could store the write until its attempt ends.
+pub(crate) async fn a_write_stays_at_a_slow_or_older_node(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    // Each case waits for a whole attempt.
+    if !merganser_long_tests::exhaustive() {
+        return Ok(());
+    }
+    for (answer, is_older) in [(Answer::Silence, false), (Answer::Hang(Hang::Paused), true)] {
+        script.state().ignores_store_by = is_older;
+        eventually(async || {
+            script.answer([answer.clone(), Answer::failure("overloaded")]);
+            connect(driver, script, json!({"attempts_max": 2})).await?;
+            let reply = driver.send(&ada().put("milk", "blind")).await?;
+            same!(reply["error"], "uncertain");
+            ensure!(!reply["message"].to_string().contains("stopped responding"), "{answer:?}: {reply}");
+            let [first, _] = script.exactly()?;
+            same!(store_by_ms(&first)? == 0, is_older);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 pub(crate) async fn explicit_limits_hold(driver: &mut Driver, script: &Script) -> Result<()> {
     script.answer([]);
     script.connect(driver, json!({"attempt_timeout_ms": 20_000})).await?;

@@ -3,12 +3,13 @@
 //! A proxy that is not installed is skipped, unless `MERGANSER_HAPROXY` or `MERGANSER_NGINX` is `required`.
 
 use crate::{
-    cluster::connect,
-    driver::{Driver, Key, with},
+    cluster::{await_health, connect, executable},
+    driver::{CLIENTS, Driver, Key, with},
     eventually, say,
 };
-use anyhow::{Result, ensure};
-use merganser_examples::local::LocalCluster;
+use anyhow::{Context as _, Result, ensure};
+use futures::future::join_all;
+use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use merganser_ports::Port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -19,8 +20,8 @@ use tokio::{
 
 const INCREMENTS: u64 = 60;
 
-pub(crate) struct Proxy {
-    pub(crate) name: &'static str,
+struct Proxy {
+    name: &'static str,
     connect: Value,
     _process: Child,
     _port: Port,
@@ -67,7 +68,7 @@ fn nginx_config(cluster: &LocalCluster, address: &str) -> String {
     )
 }
 
-pub(crate) async fn start_all(cluster: &LocalCluster) -> Result<Vec<Proxy>> {
+async fn start_all(cluster: &LocalCluster) -> Result<Vec<Proxy>> {
     let mut proxies = Vec::new();
     for (name, port) in ["haproxy", "nginx"].into_iter().zip(Port::several(2)?) {
         let is_installed = |program: &String| std::process::Command::new(program).arg("-v").output().is_ok();
@@ -100,7 +101,7 @@ pub(crate) async fn start_all(cluster: &LocalCluster) -> Result<Vec<Proxy>> {
 }
 
 impl Proxy {
-    pub(crate) async fn check(&self, driver: &mut Driver) -> Result<()> {
+    async fn check(&self, driver: &mut Driver) -> Result<()> {
         for pipelined in [false, true] {
             let key = format!("{} {} {pipelined}", self.name, driver.client);
             driver.ok(with(self.connect.clone(), json!({"pipelined": pipelined}))).await?;
@@ -112,4 +113,26 @@ impl Proxy {
         }
         Ok(())
     }
+}
+
+#[tokio::test]
+async fn no_timely_write_is_late() -> Result<()> {
+    if merganser_long_tests::skipped_unless_exhaustive() {
+        return Ok(());
+    }
+    let mut drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
+    let cluster = LocalCluster::start(&executable()).await?;
+    let admin = cluster.client()?.connect(cluster.addresses()).await?.admin();
+    for (name, policy) in [("latest", "lww"), ("counters", "lattice:pn-counter")] {
+        eventually(async || Ok(ensure_keyspace(&admin, name, policy).await?)).await?;
+    }
+    await_health(&cluster).await?;
+    for proxy in start_all(&cluster).await? {
+        for driver in &mut drivers {
+            let route = format!("{} through {}", driver.client, proxy.name);
+            proxy.check(driver).await.context(route)?;
+        }
+    }
+    cluster.stop().await?;
+    Ok(())
 }

@@ -135,6 +135,8 @@ pub(crate) struct State {
     pub(crate) restarts: u64,
     pub(crate) now_calls: usize,
     pub(crate) now_fails: bool,
+    /// Whether the nodes answer `Now` like those of a cluster before protocol 9.
+    pub(crate) ignores_store_by: bool,
     /// When each node first answered `Now` since the answers were set.
     pub(crate) clock_read_at: [Option<Instant>; 3],
     hangs: [Option<Hang>; 3],
@@ -393,7 +395,7 @@ impl kv_server::Kv for Node {
             v1::Moment { session: state.boot_id(self.index), running_ms: RUNNING_MS, store_by_ms: 0 };
         Ok(Response::new(v1::NowReply {
             moment: Some(moment),
-            heeds_store_by: true,
+            heeds_store_by: !state.ignores_store_by,
             disk_stalled: hang.is_some(),
         }))
     }
