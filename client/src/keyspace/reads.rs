@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::{
-    context::{Context, Details},
+    context::{Context, Details, has_atomic_flag},
     entry::{Entry, Expiry, Resolution, Sibling, State},
     error::Error,
     limits::check_key,
@@ -130,6 +130,7 @@ impl Keyspace {
             revision: crate::Revision::from_wire(&reply.revision),
             ..Details::default()
         };
+        let is_atomic = reply.atomic || has_atomic_flag(&reply.context);
         Ok(Entry {
             keyspace: self.to_ref(),
             key,
@@ -141,8 +142,7 @@ impl Keyspace {
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
             merges_at_write: reply.merges_at_write,
-            // A node of release 0.1.3 sends only the revision.
-            is_atomic: reply.atomic || !reply.revision.is_empty(),
+            is_atomic,
             uncertain: None,
         })
     }

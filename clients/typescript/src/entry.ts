@@ -13,6 +13,8 @@ import { type Revision, toRevision, type Written } from "./results.js";
 import { isRetryable } from "./retry.js";
 import type { Store } from "./store.js";
 
+const ATOMIC_FLAG = 0x80;
+
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
 export interface SavedEntry {
   keyspace: string;
@@ -51,8 +53,7 @@ export class Entry {
     this.key = key;
     this.sortKey = sortKey;
     this.#store = store;
-    // A node of release 0.1.3 sends only the revision.
-    this.#isAtomic = reply.atomic || reply.revision.length > 0;
+    this.#isAtomic = reply.atomic || reply.revision.length > 0 || hasAtomicFlag(reply.context);
     this.#reply = reply;
     const base = reply.acceptsBase ? this.values.at(0) : undefined;
     this.#base = base && Buffer.from(base);
@@ -282,6 +283,15 @@ export class Entry {
       throw error;
     }
   }
+}
+
+/** For a missing key, the nodes and saved entries of release 0.1.3 mark an atomic keyspace only in the context. */
+function hasAtomicFlag(context: Buffer): boolean {
+  const format = context.at(0);
+  if (format !== 1 && format !== 2) return false;
+  // In format 2, a varint precedes the flags.
+  const before = format === 1 ? 0 : context.findIndex((byte, index) => index > 0 && byte < 0x80);
+  return ((context.at(before + 1) ?? 0) & ATOMIC_FLAG) !== 0;
 }
 
 function withTimeLeft(options: WriteOptions, { isExplicit, deadline }: Attempt): WriteOptions {
