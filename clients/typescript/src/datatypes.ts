@@ -159,12 +159,18 @@ export class JsonDocument<T = Json> extends Handle {
       const given = entry.json();
       const formerParts = partsOf(given);
       document = await edit(given as T | undefined);
-      // `(board) => board.todo.push(card)` would otherwise replace the board with a number, and `pop()` with a card.
-      const isByproduct =
-        document !== given &&
-        (kindOf(document) !== kindOf(given) || formerParts.has(document) || partsOf(given).has(document)) &&
-        !isDeepStrictEqual(given, entry.json());
+      const returnsOther = document !== given && !isDeepStrictEqual(given, entry.json());
+      // `(board) => board.todo.push(card)` would otherwise replace the board with a number.
+      const isByproduct = returnsOther && kindOf(document) !== kindOf(given);
       if (document === undefined || isByproduct) throw new InvalidArgument("`edit` must return the edited document");
+      // `(board) => board.todo.pop()` is a mistake too, but looks like a migration that unwraps a document.
+      if (returnsOther && (formerParts.has(document) || partsOf(given).has(document))) {
+        process.emitWarning(
+          "`edit` changed the document and returned a part of it, which replaces the whole; " +
+            "return the document, or a copy of the part",
+          "MerganserWarning",
+        );
+      }
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
     const mayDropCondition = options?.ifUnchanged === undefined;

@@ -234,7 +234,8 @@ test("an edit in place must return the document", async (t) => {
   );
 });
 
-test("an edit in place must not return a part", async (t) => {
+test("an edit in place that returns a part warns", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
   const puts: wire.PutRequest[] = [];
   const db = await scripted(t, { get: () => found(['{"cards":[{"id":1}]}']), put: recording(puts) });
   type Board = { cards: object[]; owner?: object | null };
@@ -243,16 +244,18 @@ test("an edit in place must not return a part", async (t) => {
   const edits: ((old: Board) => unknown)[] = [
     (old) => old.cards.pop(),
     (old) => (old.owner = { name: "Ada" }),
-    (old) => (old.owner = null),
     (old) => Object.assign(old.cards[0], { done: true }),
   ];
-  for (const edit of edits) await assert.rejects(update(edit), /must return the edited document/);
+  for (const edit of edits) await update(edit);
+  const refused = update((old) => (old.owner = null));
+  await assert.rejects(refused, /must return the edited document/);
   await update((old) => old.cards[0]);
   await update((old) => ({ ...old, last: old.cards.pop() }));
   assert.deepEqual(
     puts.map(({ value }) => String(value)),
-    ['{"id":1}', '{"cards":[],"last":{"id":1}}'],
+    ['{"id":1}', '{"name":"Ada"}', '{"id":1,"done":true}', '{"id":1}', '{"cards":[],"last":{"id":1}}'],
   );
+  assert.equal(warn.mock.callCount(), edits.length);
 });
 
 test("a scan warns once of a partition that looks like a prefix", async (t) => {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
@@ -169,10 +170,13 @@ class Document(_View[Mode]):
             given = {} if value is None else _document(value, numbers.parse)
             former_parts = _parts_of(given)
             document = await call_change(self._scope, change, given)
-            # `lambda board: board["todo"].pop()` would otherwise replace the board with a card.
+            # `lambda board: board["todo"].pop()` is a mistake, but `lambda old: old.pop("data")` is not.
             is_part = document is not given and id(document) in former_parts | _parts_of(given)
             if is_part and given != _document(value or b"{}"):
-                raise invalid("change", "it must return the edited document, not a part of it")
+                logging.getLogger("merganser").warning(
+                    "`change` edited the document and returned a part of it, which replaces the whole; "
+                    "return the document, or a copy of the part"
+                )
             return _text_of("change", document, numbers)
 
         async def resolve(choose: Change[list[dict[str, Any]], dict[str, Any]], entry: Entry[Any]) -> str:
