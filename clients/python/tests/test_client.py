@@ -16,6 +16,7 @@ import pytest
 
 import merganser
 from merganser import Apply, Delete, Put, _session
+from merganser._cluster import Cluster
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
@@ -338,3 +339,17 @@ def test_a_scan_warns_once_of_a_prefix(db, node, done, caplog):
     for partition, warnings in ("/cfg", 0), ("/cfg/", 1), ("/cfg/", 1):
         assert not done(db.keyspace("k").scan(partition).page()).items
         assert caplog.text.count("not a prefix") == warnings
+
+
+def test_a_key_is_not_missing_if_the_client_closes_while_it_asks_a_primary(db, node, done, monkeypatch):
+    node.replies["Get"] = [kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})]
+    confirm = Cluster.confirm
+
+    async def close_after_first_reply(cluster, target, limit):
+        if not node.replies["Get"]:
+            await cluster.close()
+        return await confirm(cluster, target, limit)
+
+    monkeypatch.setattr(Cluster, "confirm", close_after_first_reply)
+    with pytest.raises(merganser.Refused, match="closed"):
+        done(db.keyspace("k").get("a"))

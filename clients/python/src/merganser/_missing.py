@@ -54,4 +54,6 @@ async def check_missing(
             # One primary is less than the quorum that the caller asked for.
             checked.acks.sloppy = True
             return checked
+        # This raises if the attempt failed because the client was closed.
+        cluster.nodes()
     return reply
