@@ -346,7 +346,7 @@ async fn send_part(
 ) -> Result<Vec<Result<Outcome, Error>>, Error> {
     let deadline = Instant::now() + limit;
     if part.iter_mut().any(|request| until_of(request).is_some()) {
-        let node_deadline = link.write_deadline(deadline, false).await?;
+        let node_deadline = link.write_deadline(deadline, |_| false).await?;
         part.iter_mut().filter_map(until_of).for_each(|until| *until = Some(node_deadline));
     }
     let (mut gets, mut writes) = (Vec::new(), Vec::new());

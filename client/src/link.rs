@@ -225,8 +225,11 @@ impl Link {
             _ => None,
         };
         let mut was_late = false;
+        let is_operation = matches!(request, Request::Apply(_));
         while let Some(until) = until_of(&mut request) {
-            *until = Some(self.write_deadline(deadline, !was_late).await?);
+            let may_fail_over =
+                move |time: NodeTime| !was_late && (!is_operation || time.cancels_duplicate_operations);
+            *until = Some(self.write_deadline(deadline, may_fail_over).await?);
             match (self.send(request.clone(), traceparent).await, &mut request) {
                 // The node has restarted since it reported its clock, or needs longer to store the write.
                 (Err(Error::Late), _) if !was_late => {
@@ -251,7 +254,7 @@ impl Link {
         let mut base = patch.base.take();
         let mut was_late = false;
         loop {
-            patch.until = Some(self.write_deadline(deadline, !was_late).await?);
+            patch.until = Some(self.write_deadline(deadline, move |_| !was_late).await?);
             let reply = self.kv().patch(traced(patch.clone(), traceparent)).await;
             match reply.map_err(|status| self.error(&status)) {
                 Err(Error::Late) if !was_late => {
@@ -269,14 +272,15 @@ impl Link {
     pub(crate) async fn write_deadline(
         &self,
         deadline: Instant,
-        may_fail_over: bool,
+        may_fail_over: impl FnOnce(NodeTime) -> bool,
     ) -> Result<v1::Moment, Error> {
         // This fails before the attempt times out, which would make an unsent write uncertain.
         let time = tokio::time::timeout_at(deadline, self.time()).await;
         let time =
             time.unwrap_or_else(|_| Err(self.not_sent(&Status::unavailable("no response in time"))))?;
         let mut until = time.uptime_at(deadline);
-        if let Some(store_by) = health::store_by(may_fail_over && time.heeds_store_by && !time.is_stale()) {
+        let can_be_limited = may_fail_over(time) && time.heeds_store_by && !time.is_stale();
+        if let Some(store_by) = health::store_by(can_be_limited) {
             until.store_by_ms = time.uptime_at(store_by).running_ms;
         }
         Ok(until)
@@ -312,9 +316,7 @@ impl Link {
             tokio::time::timeout(self.connect_timeout, asked).await.unwrap_or_else(silent)
         };
         let reply = reply.map_err(|status| self.not_sent(&status))?;
-        let v1::NowReply { moment, heeds_store_by, .. } = reply.into_inner();
-        let moment = moment.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))?;
-        Ok(NodeTime::new(moment, heeds_store_by))
+        NodeTime::new(reply.into_inner()).ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
     }
 
     /// Like [`Link::error`], for the `Now` call that precedes a write. Every node can serve that call, so a

@@ -23,12 +23,14 @@ pub(crate) struct NodeTime {
     /// When the reading arrived, on the client's clock.
     at: Instant,
     pub(crate) heeds_store_by: bool,
+    pub(crate) cancels_duplicate_operations: bool,
 }
 
 impl NodeTime {
-    /// Records a reading that has just arrived.
-    pub(crate) fn new(reading: v1::Moment, heeds_store_by: bool) -> NodeTime {
-        NodeTime { reading, at: Instant::now(), heeds_store_by }
+    /// Records a reading that has just arrived. Returns `None` if the reply has none.
+    pub(crate) fn new(reply: v1::NowReply) -> Option<NodeTime> {
+        let v1::NowReply { moment, heeds_store_by, cancels_duplicate_operations, .. } = reply;
+        Some(NodeTime { reading: moment?, at: Instant::now(), heeds_store_by, cancels_duplicate_operations })
     }
 
     /// Converts a local instant to the node's clock, erring on the early side.

@@ -108,7 +108,7 @@ func (b *Batch) Send(ctx context.Context) []Result[*Written] {
 	}
 	b.keyspace.client.runBatch(ctx, writing, items, func(a attempt, part []*batchItem) *Error {
 		// A batch may need long to be stored, so it stays at its node.
-		until, err := a.until(false)
+		until, err := a.until(false, false)
 		if err != nil {
 			return err
 		}

@@ -12,9 +12,9 @@ import (
 func TestAnAbandonedAttemptSendsNoWrite(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	a := attempt{ctx: ctx, node: &link{}, monitor: &monitor{leaveAt: time.Now()}}
-	a.node.clock.Store(&clockReading{&pb.Moment{}, time.Now(), true})
+	a.node.clock.Store(&clockReading{moment: &pb.Moment{}, arrived: time.Now(), heedsStoreBy: true})
 	a.monitor.leave(cancel)
-	if until, err := a.until(true); err == nil || err.unknownEffect {
+	if until, err := a.until(true, false); err == nil || err.unknownEffect {
 		t.Errorf("got %v, %v", until, err)
 	}
 }

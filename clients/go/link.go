@@ -35,9 +35,10 @@ type link struct {
 
 // clockReading is a reading of a node's monotonic clock, and the local time at which it arrived.
 type clockReading struct {
-	moment       *pb.Moment
-	arrived      time.Time
-	heedsStoreBy bool
+	moment                     *pb.Moment
+	arrived                    time.Time
+	heedsStoreBy               bool
+	cancelsDuplicateOperations bool
 }
 
 func newLink(address string, dial func() (*grpc.ClientConn, error)) (*link, error) {
@@ -67,7 +68,7 @@ func (l *link) record(err *Error) {
 // until returns the attempt's deadline on the node's clock, erring on the early side. The node refuses a
 // write that arrives later, so an attempt that was abandoned cannot be applied after its retry.
 // If the write may fail over, it also gets an earlier deadline for being stored.
-func (a attempt) until(mayFailOver bool) (*pb.Moment, *Error) {
+func (a attempt) until(mayFailOver, isOperation bool) (*pb.Moment, *Error) {
 	reading := a.node.clock.Load()
 	if !reading.isFresh() {
 		var err *Error
@@ -76,6 +77,9 @@ func (a attempt) until(mayFailOver bool) (*pb.Moment, *Error) {
 		}
 	}
 	until := &pb.Moment{Session: reading.moment.GetSession(), RunningMs: reading.uptimeAt(a.replyBy)}
+	if isOperation && !reading.cancelsDuplicateOperations {
+		mayFailOver = false
+	}
 	if storeBy, ok := a.monitor.storeBy(mayFailOver && reading.heedsStoreBy); ok {
 		until.StoreByMs = reading.uptimeAt(storeBy)
 	}
@@ -118,7 +122,7 @@ func (a attempt) readClock() (*clockReading, *Error) {
 		}
 		return nil, err
 	}
-	reading := &clockReading{reply.GetMoment(), time.Now(), reply.GetHeedsStoreBy()}
+	reading := &clockReading{reply.GetMoment(), time.Now(), reply.GetHeedsStoreBy(), reply.GetCancelsDuplicateOperations()}
 	a.node.clock.Store(reading)
 	return reading, nil
 }

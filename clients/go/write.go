@@ -186,7 +186,8 @@ func (w *write) sendInTime(a attempt) *Error {
 }
 
 func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
-	until, err := a.until(mayFailOver)
+	_, isOperation := w.message.(*pb.ApplyRequest)
+	until, err := a.until(mayFailOver, isOperation)
 	if err != nil {
 		return err
 	}

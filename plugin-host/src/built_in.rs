@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use crate::exports::SIZE_CHECK;
+use crate::exports::{ATTEMPTS, SIZE_CHECK};
 use crate::load;
 use crate::plugin::{PluginHash, World};
 
@@ -21,6 +21,8 @@ pub struct BuiltIn {
     pub hash: PluginHash,
     /// The first protocol at which every node has the module. Earlier nodes cannot fetch it.
     pub protocol: u32,
+    /// Whether the module exports the `attempts` interface.
+    pub has_attempts: bool,
 }
 
 /// The `protocol` of a module that all nodes have.
@@ -70,7 +72,8 @@ static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
 
 impl BuiltIn {
     fn new(name: &'static str, world: World, wasm: &'static [u8], protocol: u32) -> BuiltIn {
-        BuiltIn { name, world, wasm, hash: PluginHash::of(wasm), protocol }
+        let has_attempts = load::exports_interface(wasm, ATTEMPTS);
+        BuiltIn { name, world, wasm, hash: PluginHash::of(wasm), protocol, has_attempts }
     }
 
     /// Returns [`Loaded::checks_size`](crate::Loaded::checks_size) without compiling the module.

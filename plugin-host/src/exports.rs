@@ -145,6 +145,10 @@ impl Exports {
         })
     }
 
+    pub(crate) fn has_attempts(&self) -> bool {
+        self.set_attempt.is_some()
+    }
+
     pub(crate) fn checks_size(&self) -> bool {
         matches!(self.world, World::Lattice | World::ReplicatedType)
             && (self.fits.is_some() || self.convention == Some(Convention::FitsQuery))

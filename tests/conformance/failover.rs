@@ -22,7 +22,8 @@ async fn connect(driver: &mut Driver, script: &Script, options: Value) -> Result
 }
 
 fn store_by_ms(seen: &Seen) -> Result<u64> {
-    Ok(seen.put()?.until.context("no deadline")?.store_by_ms)
+    let (_, until, _) = seen.write().context("not a write")?;
+    Ok(until.context("no deadline")?.store_by_ms)
 }
 
 pub(crate) async fn a_hung_node_is_left_after_store_by(driver: &mut Driver, script: &Script) -> Result<()> {
@@ -62,6 +63,7 @@ pub(crate) async fn a_slow_write_gets_the_whole_attempt(driver: &mut Driver, scr
 }
 
 /// A slow node still answers probes. An older one hangs, but could store the write until its attempt ends.
+/// An operation also stays if a module could not cancel its duplicate.
 pub(crate) async fn a_write_stays_at_a_slow_or_older_node(
     driver: &mut Driver,
     script: &Script,
@@ -70,16 +72,23 @@ pub(crate) async fn a_write_stays_at_a_slow_or_older_node(
     if !merganser_long_tests::exhaustive() {
         return Ok(());
     }
-    for (answer, is_older) in [(Answer::Silence, false), (Answer::Hang(Hang::Paused), true)] {
+    for (write, answer, is_older, cancels_duplicates) in [
+        (ada().put("milk", "blind"), Answer::Silence, false, false),
+        (ada().apply("+1"), Answer::Silence, false, true),
+        (ada().apply("+1"), Answer::Hang(Hang::Paused), false, false),
+        (ada().put("milk", "blind"), Answer::Hang(Hang::Paused), true, true),
+    ] {
+        let hangs = matches!(answer, Answer::Hang(_));
+        script.state().cancels_duplicate_operations = cancels_duplicates;
         script.state().ignores_store_by = is_older;
         eventually(async || {
             script.answer([answer.clone(), Answer::failure("overloaded")]);
             connect(driver, script, json!({"attempts_max": 2})).await?;
-            let reply = driver.send(&ada().put("milk", "blind")).await?;
+            let reply = driver.send(&write).await?;
             same!(reply["error"], "uncertain");
             ensure!(!reply["message"].to_string().contains("stopped responding"), "{answer:?}: {reply}");
             let [first, _] = script.exactly()?;
-            same!(store_by_ms(&first)? == 0, is_older);
+            same!(store_by_ms(&first)? == 0, hangs);
             Ok(())
         })
         .await?;

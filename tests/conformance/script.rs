@@ -137,6 +137,8 @@ pub(crate) struct State {
     pub(crate) now_fails: bool,
     /// Whether the nodes answer `Now` like those of a cluster before protocol 9.
     pub(crate) ignores_store_by: bool,
+    /// Whether `Now` says that all modules have the `attempts` interface.
+    pub(crate) cancels_duplicate_operations: bool,
     /// When each node first answered `Now` since the answers were set.
     pub(crate) clock_read_at: [Option<Instant>; 3],
     hangs: [Option<Hang>; 3],
@@ -397,6 +399,7 @@ impl kv_server::Kv for Node {
             moment: Some(moment),
             heeds_store_by: !state.ignores_store_by,
             disk_stalled: hang.is_some(),
+            cancels_duplicate_operations: state.cancels_duplicate_operations,
         }))
     }
 

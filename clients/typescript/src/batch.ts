@@ -68,7 +68,7 @@ export function batchWrite(
   return run<requests.Write, wire.WriteReply, Written>(store, writes, options, {
     sizeOf: (write) => sizeOf(Object.values(requests.targetOf(write))),
     send: (link, part, attempt) =>
-      link.write(attempt, async (until, timeoutMs) => {
+      link.write(attempt, "other", async (until, timeoutMs) => {
         const timed = part.map((write) => requests.timed(write, until, timeoutMs, 0n) as wire.WriteItem);
         return (await link.call(wire.KvService.batchWrite, { items: timed }, attempt)).items;
       }),

@@ -72,6 +72,7 @@ interface Clock {
   readonly moment: Moment;
   readonly at: number;
   readonly heedsStoreBy: boolean;
+  readonly cancelsDuplicateOperations: boolean;
 }
 
 /** Returns the timeout to send to a node: a little less than the client's, so that its typed error arrives in time. */
@@ -225,12 +226,18 @@ export class Link {
    * Sends writes with a deadline on the node's own clock, so that one that was delayed on its way is not applied
    * after the client has given up on it.
    */
-  async write<Reply>(attempt: Attempt, send: (until: Moment, timeoutMs: number) => Promise<Reply>): Promise<Reply> {
+  async write<Reply>(
+    attempt: Attempt,
+    kind: "operation" | "other",
+    send: (until: Moment, timeoutMs: number) => Promise<Reply>,
+  ): Promise<Reply> {
     for (let isRenewed = false; ; isRenewed = true) {
-      const { moment, at, heedsStoreBy } = this.#freshClock() ?? (await this.readClock(attempt));
+      const { moment, at, heedsStoreBy, cancelsDuplicateOperations } =
+        this.#freshClock() ?? (await this.readClock(attempt));
       const timeoutMs = nodeTimeoutMs(attempt);
       const runningMs = moment.runningMs + BigInt(Math.floor(performance.now() - at) + timeoutMs);
-      const storeBy = attempt.monitor?.storeBy(heedsStoreBy && !isRenewed);
+      const mayFailOver = !isRenewed && (kind !== "operation" || cancelsDuplicateOperations);
+      const storeBy = attempt.monitor?.storeBy(heedsStoreBy && mayFailOver);
       const storeByMs = storeBy === undefined ? 0n : moment.runningMs + BigInt(Math.floor(storeBy - at));
       try {
         return await send({ session: moment.session, runningMs, storeByMs }, timeoutMs);
@@ -267,9 +274,9 @@ export class Link {
   async #askClock(): Promise<Clock> {
     try {
       const deadline = performance.now() + this.#settings.attemptTimeoutMs;
-      const { moment, heedsStoreBy } = await this.call(KvService.now, {}, { deadline });
+      const { moment, heedsStoreBy, cancelsDuplicateOperations } = await this.call(KvService.now, {}, { deadline });
       if (!moment) throw new ServerError(`${this.address}: the reply to \`Now\` has no time`);
-      return (this.#clock = { moment, heedsStoreBy, at: performance.now() });
+      return (this.#clock = { moment, heedsStoreBy, cancelsDuplicateOperations, at: performance.now() });
     } catch (error) {
       this.forgetClock();
       throw notSent(error);

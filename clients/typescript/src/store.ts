@@ -211,7 +211,7 @@ export class Store {
     let isUncertain = earlier !== undefined || (failed !== undefined && mayHaveApplied(failed.error));
     let lackedReplicas = 0;
     const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
-      link.write(attempt, (until, timeoutMs) => {
+      link.write(attempt, "apply" in write ? "operation" : "other", (until, timeoutMs) => {
         firstSent ??= performance.now();
         // A key remembers a limited number of marked operations, so only one that may have been applied is marked.
         const isMarked = isUncertain || (isRetry && !("apply" in write));

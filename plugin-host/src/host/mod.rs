@@ -18,7 +18,7 @@ use bytes::Bytes;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
-use crate::built_in::Convention;
+use crate::built_in::{Convention, built_in};
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
@@ -227,6 +227,16 @@ impl Host {
     /// Returns the world of a loaded plugin.
     pub fn world(&self, plugin: &PluginHash) -> Option<World> {
         self.find(plugin).map(|plugin| plugin.loaded.world)
+    }
+
+    /// Returns whether a plugin takes operations but lacks the `attempts` interface, or `None` if it is neither
+    /// built in nor loaded.
+    pub fn ignores_attempts(&self, plugin: &PluginHash) -> Option<bool> {
+        let (world, has_attempts) = match built_in().iter().find(|known| known.hash == *plugin) {
+            Some(known) => (known.world, known.has_attempts),
+            None => self.find(plugin).map(|it| (it.loaded.world, it.compiled.exports.has_attempts()))?,
+        };
+        Some(world == World::ReplicatedType && !has_attempts)
     }
 
     /// Removes a plugin from memory and from the cache, and returns whether it was loaded. Running calls

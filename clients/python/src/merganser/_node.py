@@ -106,6 +106,8 @@ class Node:
             raise errors.Unavailable(f"{self.transport.address}: no time is left for the write", sent=False)
         reading, read_at = clock
         boot, running_ms = reading.moment.session, reading.moment.running_ms
+        if may_fail_over and not reading.cancels_duplicate_operations:
+            may_fail_over = not any(isinstance(request, kv.ApplyRequest) for request in requests)
         stored_by = store_by(can_be_limited=may_fail_over and reading.heeds_store_by)
         wait_ms = timeout_ms(deadline - now)
         for request in requests:

@@ -104,10 +104,12 @@ impl Driver {
             }
             Input::Now(reply) => {
                 let Uptime { boot_id, running_ms } = self.node.uptime();
+                let catalog = self.node.catalog();
                 let _ = reply.send(NowReply {
                     moment: Some(Moment { session: boot_id, running_ms, store_by_ms: 0 }),
-                    heeds_store_by: self.node.catalog().protocol() >= Protocol::V9,
+                    heeds_store_by: catalog.protocol() >= Protocol::V9,
                     disk_stalled: self.state.disks.is_stalled(now),
+                    cancels_duplicate_operations: self.plugins.cancels_duplicate_operations(catalog),
                 });
             }
             Input::Snapshot(reply) => {

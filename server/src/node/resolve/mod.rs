@@ -32,7 +32,7 @@ use claims::Claims;
 use lanes::{Job, Lanes, Taken};
 use loads::Load;
 use merganser_core::base::id::{KeyspaceId, PluginHash, Ticket};
-use merganser_core::model::catalog::Catalog;
+use merganser_core::model::catalog::{Catalog, Policy};
 use merganser_core::model::plugin::{MergeReport, PluginAnswer, PluginCall, World};
 use merganser_core::protocol::event::Event;
 use merganser_plugin_host::{
@@ -198,6 +198,14 @@ impl Plugins {
     pub(crate) fn prepare(&self, hash: PluginHash) {
         self.shared.priorities.note_awaited(hash);
         let _ = self.loader.send(Load::BuiltIn(hash));
+    }
+
+    /// Returns whether every keyspace's module that takes operations is known to have the `attempts` interface.
+    pub(crate) fn cancels_duplicate_operations(&self, catalog: &Catalog) -> bool {
+        catalog.keyspaces.values().all(|entry| {
+            let Policy::Lattice(plugin) = &entry.settings.policy else { return true };
+            self.shared.host.ignores_attempts(&convert::hash(plugin.hash)) == Some(false)
+        })
     }
 
     pub(crate) fn host(&self) -> Arc<Host> {

@@ -38,14 +38,16 @@ class NowRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class NowReply(_message.Message):
-    __slots__ = ("moment", "heeds_store_by", "disk_stalled")
+    __slots__ = ("moment", "heeds_store_by", "disk_stalled", "cancels_duplicate_operations")
     MOMENT_FIELD_NUMBER: _ClassVar[int]
     HEEDS_STORE_BY_FIELD_NUMBER: _ClassVar[int]
     DISK_STALLED_FIELD_NUMBER: _ClassVar[int]
+    CANCELS_DUPLICATE_OPERATIONS_FIELD_NUMBER: _ClassVar[int]
     moment: Moment
     heeds_store_by: bool
     disk_stalled: bool
-    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ..., heeds_store_by: bool = ..., disk_stalled: bool = ...) -> None: ...
+    cancels_duplicate_operations: bool
+    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ..., heeds_store_by: bool = ..., disk_stalled: bool = ..., cancels_duplicate_operations: bool = ...) -> None: ...
 
 class Quorum(_message.Message):
     __slots__ = ("level", "replicas", "strictness")

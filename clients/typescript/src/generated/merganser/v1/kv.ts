@@ -47,6 +47,7 @@ export interface NowReply {
   moment: Moment | undefined;
   heedsStoreBy: boolean;
   diskStalled: boolean;
+  cancelsDuplicateOperations: boolean;
 }
 
 export interface Quorum {
@@ -795,7 +796,7 @@ export const NowRequest: MessageFns<NowRequest> = {
 };
 
 function createBaseNowReply(): NowReply {
-  return { moment: undefined, heedsStoreBy: false, diskStalled: false };
+  return { moment: undefined, heedsStoreBy: false, diskStalled: false, cancelsDuplicateOperations: false };
 }
 
 export const NowReply: MessageFns<NowReply> = {
@@ -808,6 +809,9 @@ export const NowReply: MessageFns<NowReply> = {
     }
     if (message.diskStalled !== false) {
       writer.uint32(24).bool(message.diskStalled);
+    }
+    if (message.cancelsDuplicateOperations !== false) {
+      writer.uint32(32).bool(message.cancelsDuplicateOperations);
     }
     return writer;
   },
@@ -849,6 +853,14 @@ export const NowReply: MessageFns<NowReply> = {
             message.diskStalled = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.cancelsDuplicateOperations = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -871,6 +883,7 @@ export const NowReply: MessageFns<NowReply> = {
       : undefined;
     message.heedsStoreBy = object.heedsStoreBy ?? false;
     message.diskStalled = object.diskStalled ?? false;
+    message.cancelsDuplicateOperations = object.cancelsDuplicateOperations ?? false;
     return message;
   },
 };
