@@ -68,11 +68,9 @@ impl<'a> Observed<'a> {
                 kept_bytes += earlier.size();
             }
         }
-        // The others follow from these, so a series of retries stores one dot each.
+        // The latest alone would not do, because it can be dropped before the writes that it had seen.
         seen.retain(|dot| writes.contains_key(dot));
-        let is_latest =
-            |dot: &(u64, u64)| seen.iter().all(|later| !writes[later].predecessors().contains(dot));
-        retry.set_predecessors(seen.iter().copied().filter(is_latest).collect());
+        retry.set_predecessors(seen);
     }
 
     /// Drops the writes that a removal takes. Fails rather than leave one that the client may have seen.

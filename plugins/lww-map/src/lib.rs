@@ -41,7 +41,7 @@ struct Write<'a> {
     rank: Rank,
     /// JSON text.
     text: Cow<'a, str>,
-    /// The dots of the latest writes that this one has outranked. They are encoded in one string with the text, so
+    /// The dots of the writes that this one has outranked. They are encoded in one string with the text, so
     /// that skipping a write costs no more.
     predecessors: Vec<(u64, u64)>,
 }
