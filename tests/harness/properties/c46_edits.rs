@@ -15,6 +15,7 @@ use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::LogEntry;
 use merganser_core::model::plugin::Base;
 use merganser_core::model::request::WriteMerge;
+use merganser_core::model::version::DotSet;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A client's change to one field.
@@ -62,6 +63,8 @@ pub struct Ledger {
     pub chosen: BTreeSet<EditId>,
     /// The edits that a put had in its base, from a write that its coordinator had not received.
     pub unreceived: BTreeSet<EditId>,
+    /// By key and node, the writes that its versions build on and that it lacks, and when it last lacked any.
+    pub awaited: BTreeMap<(KeyIndex, usize), (DotSet, u64)>,
     /// The edits that were stored without the value from which they were made, because their client sent none.
     pub without_parent: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.

@@ -109,6 +109,14 @@ pub fn on_read(history: &History, key: KeyIndex, shown: &Document, known: &DotSe
 /// Records a write that creates a document after a delete, whether or not the tombstone was still there.
 fn note_successor(history: &mut History, stored: &Stored) {
     let Some(edit) = stored.edit else { return };
+    // Another attempt may edit the old document, at a node that has not received the delete.
+    for delete in history.ledger.deletes.values_mut() {
+        if delete.edits.iter().any(|deleted| stored.document.has(*deleted))
+            && !delete.dots.iter().any(|dot| stored.lineage.contains(*dot))
+        {
+            delete.successors.remove(&edit);
+        }
+    }
     if stored.document.tally.len() > 1 || history.ledger.edits[&edit].is_blind {
         return;
     }
@@ -254,8 +262,8 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
     let versions = Vec::from_iter(ledger.stored.iter().filter(|write| live.contains(&write.dot)));
     for write in ledger.stored.iter().filter(|write| write.key == key) {
         let Some(edit) = write.edit.map(|edit| &ledger.edits[&edit]) else { continue };
-        let is_built_on =
-            versions.iter().any(|version| write.edit.is_some_and(|id| version.document.has(id)));
+        let has_edit = |version: &&Stored| write.edit.is_some_and(|id| version.document.has(id));
+        let is_built_on = versions.iter().any(has_edit) && !versions.iter().all(has_edit);
         if Exemption::BaseLostWithDisk.applies_if(is_built_on && is_lost(history, write, seen)) {
             return Ok(());
         }
@@ -271,11 +279,10 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
                 && !other.lineage.contains(write.dot)
                 && !write.lineage.contains(other.dot)
         };
-        if Exemption::BaseNotSent.applies_if(edit.is_of_stub)
-            || Exemption::ResolvedTwice.applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
+        if Exemption::BaseNotSent.applies_if(edit.is_of_stub && lacks_base)
+            || Exemption::ResolvedTwice
+                .applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
             || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && has_new_era(write))
-            // A client that has merged siblings has no single value to send as its base.
-            || Exemption::BaseNotSent.applies_if(lacks_base)
             || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
         {
             return Ok(());

@@ -22,7 +22,7 @@ use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, Version, codec};
+use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, Siblings, Version, codec};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -388,16 +388,26 @@ impl World {
         self.history.ledger.unreceived.extend(unreceived);
     }
 
-    /// Returns whether an attempt is the retry of a patch, and a client has brought an edit of its document to a node
-    /// that had not received it.
+    /// Returns whether an attempt is the retry of a patch without a context, and ran while a node had a version that
+    /// builds on writes which it had not received.
     pub(super) fn is_patch_in_doubt(&self, attempt: usize) -> bool {
-        let (Attempt { entry, request, .. }, ledger) = (&self.attempts[attempt], &self.history.ledger);
-        matches!(&request.operation, Operation::Put { merge, .. } if merge.patch.is_some())
+        let Attempt { entry, request, .. } = &self.attempts[attempt];
+        let mut waits = self.history.ledger.awaited.iter().filter(|((key, _), _)| *key == entry.key);
+        matches!(&request.operation, Operation::Put { merge, basis: Basis::Unsaid, .. } if merge.patch.is_some())
             && request.retry_of_ms_ago.is_some()
-            && ledger
-                .sent
-                .iter()
-                .any(|(op, edit)| self.history.ops[*op].key == entry.key && ledger.unreceived.contains(edit))
+            && waits.any(|(_, (writes, at_us))| !writes.is_empty() || *at_us >= entry.begun_us)
+    }
+
+    /// Records which writes a node's versions build on, until it has received them.
+    fn note_awaited(&mut self, node: usize, key: KeyIndex, siblings: &Siblings) {
+        let (writes, at_us) = self.history.ledger.awaited.entry((key, node)).or_default();
+        if !writes.is_empty() {
+            *at_us = self.now_us;
+        }
+        for (dot, version) in siblings.iter() {
+            writes.join(&Lineage::of_version(*dot, version).dots);
+        }
+        *writes = writes.minus(siblings.seen());
     }
 
     /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
@@ -436,6 +446,7 @@ impl World {
     /// Checks the documents in a state that a node writes or sends.
     pub(super) fn check_documents(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
         let KeyState::Causal(siblings) = state else { return Ok(()) };
+        self.note_awaited(node, key, siblings);
         for (dot, _) in siblings.iter() {
             if let Some(op) = self.history.dots[dot].op {
                 self.history.ledger.on_stored(op, *dot);
@@ -561,5 +572,7 @@ fn keeps_parent(past: &Past) -> bool {
     let [own, earlier @ ..] = past.ancestors() else { return false };
     let (Some(dot), Some(edit)) = (own.dot, own.edit) else { return true };
     let inherited = own.lineage.dots.minus(&DotSet::single(dot, edit.previous));
-    inherited.is_empty() || earlier.iter().any(|value| inherited.within(&value.lineage.dots))
+    let era = own.lineage.era;
+    (inherited.is_empty() && era.is_none())
+        || earlier.iter().any(|value| value.lineage.era == era && inherited.within(&value.lineage.dots))
 }

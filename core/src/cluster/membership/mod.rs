@@ -186,6 +186,8 @@ struct Peer {
     reported_state: Option<MemberState>,
     /// How long this node has seen the member down.
     down_ms: u64,
+    /// How long the member has been up and linked without interruption.
+    up_ms: u64,
     /// If the member has a new disk, how much longer that may still lack data.
     unfilled_ms: u64,
     /// Whether the member has announced on the current link that its disk is verified and needs no rebuild

@@ -83,7 +83,9 @@ impl Membership {
         let may_forget = self.hears_majority() || mutant!(ctx, MinorityForgets);
         let partitioned = self.partitioned_datacenters();
         for node in nodes {
+            let is_up = self.state_of(node) == MemberState::Up;
             let Some(peer) = self.peers.get_mut(&node) else { continue };
+            peer.up_ms = if is_up { peer.up_ms + timeout.period_ms } else { 0 };
             let went_down = peer.detector.poll(local_ms, &timeout, multiplier);
             self.counters.downs += u64::from(went_down);
             if peer.detector.state() == MemberState::Down

@@ -57,6 +57,11 @@ impl Membership {
         self.peers.get(&node).and_then(|peer| Some(peer.last_message?.since(peer.heard_since))).unwrap_or(0)
     }
 
+    /// Returns for how long a peer has been up and linked. Even a network partition of seconds restarts this time.
+    pub(crate) fn up_for_ms(&self, node: NodeId) -> u64 {
+        self.peers.get(&node).filter(|_| self.state_of(node) == MemberState::Up).map_or(0, |peer| peer.up_ms)
+    }
+
     /// Returns this node's boot id.
     pub(crate) fn boot_id(&self) -> u64 {
         self.own.boot_info.boot_id

@@ -10,7 +10,7 @@ use super::steps::{self, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, EditId, Era, Lineage, Past, Siblings, Version};
+use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
@@ -31,25 +31,13 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let mut found = steps::find(state, &pasts, mutant);
+    let mut found = steps::find(state, &pasts, &DotSet::new(), mutant);
     if found.is_none()
         && state.iter().any(|(_, version)| version.lists_requests())
         && !awaits_merge(state, &pasts)
         && !mutant!(mutant, SuccessorNeedsBase)
     {
-        // A delete keeps no base. The document that follows it can still be joined as a concurrent creation. The delete
-        // that has seen the most stays in force if possible, so that a stale put does not bring its base back.
-        let deepest =
-            (0..state.values().count()).max_by_key(|index| pasts[*index].deleted().map(Lineage::depth))?;
-        let kept = pasts[deepest].deleted().cloned();
-        for past in pasts.iter_mut().filter(|past| past.deleted() != kept.as_ref()) {
-            past.begin_at_creation();
-        }
-        found = steps::find(state, &pasts, mutant);
-        if found.is_none() {
-            pasts.iter_mut().for_each(Past::begin_at_creation);
-            found = steps::find(state, &pasts, mutant);
-        }
+        found = find_beside_deletes(state, &mut pasts, mutant);
     }
     let (start, steps) = found?;
 
@@ -68,6 +56,32 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
         siblings.push(after);
     }
     Some(Base::Replay { siblings, bases })
+}
+
+/// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.
+fn find_beside_deletes(
+    state: &Siblings,
+    pasts: &mut [Past],
+    mutant: Option<Mutant>,
+) -> Option<(Place, Vec<Step>)> {
+    // The document that follows a delete can be joined as a concurrent creation. The delete that has seen the most stays
+    // in force if possible, so that a stale put does not bring its base back.
+    let deletes = pasts.iter().take(state.values().count()).filter_map(Past::deleted);
+    let deepest = deletes.max_by_key(|delete| delete.depth()).cloned();
+    let mut created = pasts.to_vec();
+    for in_force in [deepest.as_ref(), None] {
+        created.iter_mut().filter(|past| past.deleted() != in_force).for_each(Past::begin_at_creation);
+        if let Some(found) = steps::find(state, &created, &DotSet::new(), mutant) {
+            pasts.swap_with_slice(&mut created);
+            return Some(found);
+        }
+    }
+    // An edit that is concurrent with a delete can still add its own change.
+    let mut deleted = DotSet::new();
+    for (dot, version) in state.iter().filter(|(_, version)| version.content.value().is_none()) {
+        deleted.join(&Lineage::of_version(*dot, version).dots);
+    }
+    steps::find(state, pasts, &deleted, mutant)
 }
 
 /// Returns whether a version follows a merge that has yet to arrive. A join without that merge would begin an era, and

@@ -26,9 +26,16 @@ pub(super) struct Step {
 }
 
 /// Returns the value to start from, and the steps that add all other writes. `pasts` are those of the state's values,
-/// in the order in which they are joined, followed by those of its hidden versions.
-pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> Option<(Place, Vec<Step>)> {
-    let kept = Kept::of(state, pasts);
+/// in the order in which they are joined, followed by those of its hidden versions. The `deleted` writes are not
+/// replayed.
+pub(super) fn find(
+    state: &Siblings,
+    pasts: &[Past],
+    deleted: &DotSet,
+    mutant: Option<Mutant>,
+) -> Option<(Place, Vec<Step>)> {
+    let mut kept = Kept::of(state, pasts);
+    kept.deleted.join(deleted);
     let resends = Resends::of(pasts, mutant);
     let attempts = resends.with_attempts(state, mutant);
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
@@ -36,6 +43,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> 
 
     let basic = Rules { resends: &resends, postponed: &[], may_span_joins: true };
     let mut preferred = Vec::new();
+    let mut trunks = Vec::from_iter(0..versions.len().min(TRUNKS_MAX));
     // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
     if state.iter().any(|(_, version)| version.lists_requests()) {
         let may_span_joins = mutant!(mutant, StepSpansJoin);
@@ -45,9 +53,11 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> 
             preferred.extend([Rules { may_span_joins, ..ordered }, ordered]);
         }
         preferred.push(Rules { may_span_joins, ..basic });
+        // The version with the most writes needs the fewest steps.
+        trunks.extend((TRUNKS_MAX..versions.len()).max_by_key(|version| versions[*version].depth()));
     }
     for rules in preferred.into_iter().chain([basic]) {
-        for trunk in 0..versions.len().min(TRUNKS_MAX) {
+        for &trunk in &trunks {
             let mut replay = Replay::onto(&kept, rules, trunk);
             if replay.join_all() {
                 return Some((replay.start, replay.steps));

@@ -76,14 +76,15 @@ impl Lineage {
         let lineage_of = |(dot, version): &(Dot, Version)| Lineage::of_version(*dot, version);
         let mut all = Vec::from_iter(siblings.iter().map(lineage_of));
         // If a version follows a merge that has yet to arrive, the union begins an era that could never be joined with
-        // that merge. A delete adds nothing to the value, so it is left out instead.
+        // that merge. Deletes and hidden versions add nothing to the value, so they are left out instead.
         let is_awaiting =
             |one: &Lineage| one.follows_merge() && !all.iter().any(|other| one.starts_within(&other.dots));
-        if all.iter().any(is_awaiting)
-            && siblings.values().next().is_some()
-            && Lineage::union(all.clone()).dots.is_empty()
-        {
-            all = siblings.values().map(lineage_of).collect();
+        if all.iter().any(is_awaiting) && Lineage::union(all.clone()).dots.is_empty() {
+            let values = siblings.visible().filter(|(_, version)| version.content.value().is_some());
+            let shown = Vec::from_iter(values.map(lineage_of));
+            if !shown.is_empty() {
+                all = shown;
+            }
         }
         Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.defers_era()))
     }

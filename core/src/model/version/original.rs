@@ -23,7 +23,12 @@ impl Siblings {
         }
         let received = self.received_by_versions();
         let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
-        for (dot, version) in self.values() {
+        // If the editor has changed nodes, only its earlier version keeps the original.
+        let built_on = self.hidden().filter(|(hidden, version)| {
+            version.content.value().is_some()
+                && self.values().any(|(dot, later)| Lineage::of_version(*dot, later).dots.contains(*hidden))
+        });
+        for (dot, version) in self.values().chain(built_on) {
             let past = Past::of(*dot, version);
             let missing = original_of(version, &past, &received);
             if missing.is_empty() {
@@ -80,9 +85,22 @@ fn original_of(version: &Version, past: &Past, received: &DotSet) -> DotSet {
     {
         return DotSet::only(merge);
     }
-    let values =
-        past.ancestors().iter().filter(|kept| kept.has_value && is_apart_from(&kept.lineage, received));
-    DotSet::union(values.map(|kept| &kept.lineage.dots))
+    let follows_delete = past.ancestors().iter().any(|kept| !kept.has_value);
+    let mut original = DotSet::new();
+    for kept in past.ancestors().iter().filter(|kept| kept.has_value) {
+        let mut lineage = kept.lineage.clone();
+        // A put whose base is not kept still tells which writes that had.
+        if let (Some(dot), Some(edit), false) = (kept.dot, kept.edit, follows_delete)
+            && edit.previous < dot.counter
+            && received.contains(dot)
+        {
+            lineage.dots = lineage.dots.minus(&DotSet::single(dot, edit.previous));
+        }
+        if is_apart_from(&lineage, received) {
+            original.join(&lineage.dots);
+        }
+    }
+    original
 }
 
 /// Returns whether `other` may have replaced the original of `edit`. A document that was created after the edit is

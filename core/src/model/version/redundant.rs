@@ -28,7 +28,8 @@ impl Siblings {
         remaining.sort_by_key(|candidate| candidate.version.stamp);
         let mut redundant = remove(&mut remaining, |candidate, others| {
             others.iter().any(|other| {
-                other.lineage.dots.contains(candidate.dot) && candidate.lineage.within(&other.lineage)
+                other.lineage.dots.contains(candidate.dot)
+                    && (candidate.lineage.within(&other.lineage) || other.lineage.follows_merge())
             })
         });
         // This rule relies on the retry being visible, so it must come before the next, which may hide a retry.

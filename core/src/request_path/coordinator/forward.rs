@@ -191,9 +191,15 @@ impl Coordinator {
             "nothing is forwarded twice under one plan"
         );
         ctx.clear_timer(forwarding.due, Timer::Forward(op));
-        // A condition that does not hold is an answer, however long it took.
-        let has_failed =
-            matches!(&outcome, Outcome::Failed(problem) if !matches!(problem, Problem::Changed { .. }));
+        let has_failed = match &outcome {
+            // A condition that does not hold is an answer, however long it took.
+            Outcome::Failed(Problem::Changed { .. }) => false,
+            // A coordinator that has replicated the write was waiting for others, as across a partitioned WAN.
+            Outcome::Failed(Problem::Uncertain { acks, .. }) => {
+                acks.replicas.len() < 2 || !acks.replicas.contains(&forwarding.coordinator)
+            }
+            outcome => matches!(outcome, Outcome::Failed(_)),
+        };
         let was_slow = has_failed && forwarding.note_failure(ctx.now, &mut self.slow_nodes);
         // This node's plugin may work, for example if the other is still compiling the module.
         let is_fault_of_plugin = !was_slow && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. }));

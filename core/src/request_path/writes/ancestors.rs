@@ -263,13 +263,12 @@ impl Write {
         if inherited.intersection(&received).is_empty() { inherited } else { DotSet::new() }
     }
 
-    /// Returns whether all nodes that may hold the key are reachable, and its primaries have been for long enough to
-    /// have exchanged their writes.
+    /// Returns whether all nodes that may hold the key have been reachable for long enough to have exchanged their
+    /// writes.
     pub(super) fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
         let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
-        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
-        scope.iter().all(|node| cluster_view.is_reachable(*node))
-            && others.all(|node| cluster_view.membership.heard_for_ms(*node) >= REPLICATION_MS_MAX)
+        let mut others = scope.into_iter().filter(|node| *node != ctx.config.node);
+        others.all(|node| cluster_view.membership.up_for_ms(node) >= REPLICATION_MS_MAX)
     }
 
     /// Returns whether this node is a document's only recent coordinator, so that no other write is likely to be

@@ -119,6 +119,18 @@ fn put_after_a_repeated_delete_is_joined() {
 }
 
 #[test]
+fn creations_after_a_repeated_delete_are_joined() {
+    check(merge_at_write(), "ada=1 ben=1", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let delete = scene.delete(a);
+        let mut ada = Editor { document: String::new(), context: scene.attempt(a, &delete, Some(50)) };
+        scene.save(b, &mut ada.clone(), "ben=1");
+        scene.delete(a);
+        scene.save(a, &mut ada, "ada=1");
+    });
+}
+
+#[test]
 fn edit_beneath_an_attempt_survives() {
     check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
         scene.split_at("id=1");
@@ -365,6 +377,37 @@ fn merged_editor_uncovers_nothing() {
     scene.save(0, &mut ben, "ben=2");
     assert_eq!(scene.read(0).document, "ada=2 ben=2 id=1");
     assert_eq!(scene.heal(), "ada=2 ben=2 cy=1 id=1");
+}
+
+#[test]
+fn merged_editor_keeps_a_first_attempt_known() {
+    check(merge_at_write(), "ben=2 cy=1 id=1", &[], |scene, [a, b, c]| {
+        retry_elsewhere(scene, [a, c, b], &["tea=1"]);
+        let mut ada = scene.read(a);
+        scene.save(b, &mut ada, "tea=");
+        let mut ben = scene.read(b);
+        scene.update(b, "cy=1");
+        scene.save(b, &mut ben, "ben=1");
+        scene.save(c, &mut ben, "ben=2");
+    });
+}
+
+#[test]
+fn stale_editor_changes_sides() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    check(settings, "note=2 title=new", &[], |scene, [a, b, c]| {
+        scene.update(a, "item=old title=old");
+        let mut ada = scene.read(a);
+        scene.delete(b);
+        scene.await_collection();
+        scene.set_links(false);
+        scene.update(b, "title=new");
+        scene.save(a, &mut ada, "note=1");
+        scene.save(c, &mut ada, "note=2");
+        scene.set_links(true);
+        scene.cluster.get(b, Level::All);
+        scene.cluster.run_for(5_000);
+    });
 }
 
 #[test]

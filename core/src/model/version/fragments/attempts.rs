@@ -108,7 +108,12 @@ impl Fragments {
         self.attempts.dedup_by(|later, earlier| {
             if (later.dot, later.request) == (earlier.dot, earlier.request) {
                 earlier.is_retry |= later.is_retry;
-                earlier.expires_at = later_expiry(earlier.expires_at, later.expires_at);
+                earlier.expires_at = if earlier.is_unreceived() {
+                    // The earlier delete came before more expiries.
+                    earlier.expires_at.min(later.expires_at)
+                } else {
+                    later_expiry(earlier.expires_at, later.expires_at)
+                };
             }
             later.dot == earlier.dot
         });

@@ -14,7 +14,7 @@ use crate::model::catalog::Protocol;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{
-    DotSet, FIRST_ATTEMPTS, KeyState, Parent, Past, RequestMark, Shown, Siblings, Version, filled,
+    DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings, Version, filled,
 };
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::attempt::context_hash;
@@ -153,7 +153,10 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
     siblings.iter().find_map(|(live, version)| {
         let mut past = Past::of(*live, version);
         let index = past.ancestors().iter().position(|ancestor| ancestor.dot == Some(dot))?;
-        let shown = past.value(index).map_or(Shown::Unknown, |value| Shown::of(Some(&value)));
+        let shown = match past.value(index) {
+            None if past.ancestors()[index].has_value => Shown::Unknown,
+            value => Shown::of(value.as_deref()),
+        };
         Some(Box::new(Parent {
             lineage: past.ancestors()[index].lineage.clone().for_client(version.defers_era()),
             shown,
@@ -161,12 +164,17 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
     })
 }
 
-/// Like [`written_earlier`], for a delete that has been replaced. Without a parent, the client's next put would begin an
-/// era, and could not be joined with the document that replaced the delete.
+/// Like [`written_earlier`], for a delete that has been replaced or collected. Without a parent, the client's next put
+/// would begin an era, and could not be joined with the document that replaced the delete.
 fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Option<Box<Parent>> {
     let (Change::Delete { .. }, Some(context)) = (&write.change, &write.context) else { return None };
-    let mut lineage = context.parent.as_ref()?.lineage.clone();
-    lineage.dots.join(&siblings.requests().find(|listed| listed.dot == earlier.dot)?.span());
+    let mut lineage = match &context.parent {
+        Some(parent) => parent.lineage.clone(),
+        None if context.seen.is_empty() => Lineage::default(),
+        None => return None,
+    };
+    let listed = siblings.requests().find(|listed| listed.dot == earlier.dot);
+    lineage.dots.join(&listed.map_or_else(|| DotSet::only(earlier.dot), |listed| listed.span()));
     Some(Box::new(Parent {
         lineage: lineage.for_client(write.target.entry.settings.merge_at_write),
         shown: Shown::Nothing,

@@ -212,7 +212,14 @@ impl Document {
             && parent.as_ref().is_some_and(|parent| parent.lineage.dots.is_empty())
             && !mutant!(ctx, EditorBeginsEra);
         if (stored != Some(sent) || is_cut_off) && !mutant!(ctx, ReplyCoversMerge) {
-            let lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
+            let mut lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
+            if let KeyState::Causal(stored) = state {
+                // The merged version lacks the requests of these writes, so the next put may only hide them.
+                let hiding = Lineage { dots: stored.awaited().intersection(&self.client_seen), ..lineage };
+                if !hiding.is_long() {
+                    lineage = hiding;
+                }
+            }
             *seen = std::mem::take(&mut self.client_seen);
             *parent = Some(Box::new(Parent { lineage, shown: sent }));
             *requires = Some(issued.dot);
