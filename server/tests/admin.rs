@@ -49,6 +49,8 @@ async fn a_node_is_ready_once_it_has_joined_and_no_longer_when_it_stops() {
     while http_get(address, "/readyz").await != (200, "ready\n".into()) {
         tokio::task::yield_now().await;
     }
+    assert_eq!(http_get(address, "/readyz?peers=1").await, (503, "connected to 0 of 2 peers\n".into()));
+    assert_eq!(http_get(address, "/readyz?peers=some").await.0, 400);
     assert_eq!(http_get(address, "/nothing").await.0, 404);
 
     let mut health = HealthClient::new(cluster.channel(0).await);

@@ -35,4 +35,6 @@ async fn a_node_is_not_ready_until_it_is_linked_with_the_members_that_its_peers_
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     assert!(stopped.elapsed().as_secs() < 30, "the node waited for its full readiness timeout");
+    assert_eq!(http_get(admin, "/readyz?peers=1").await.0, 200);
+    assert_eq!(http_get(admin, "/readyz?peers=2").await.0, 503);
 }

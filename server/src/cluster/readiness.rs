@@ -6,6 +6,7 @@
 
 use crate::cluster::directory::Directory;
 use merganser_core::model::layout::Admission;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -52,6 +53,20 @@ impl Readiness {
         let others: Vec<_> = roster.entries().map(|(id, _)| id).filter(|id| id != this).collect();
         let awaited = self.directory.names(&pairs.awaited(&others));
         (!awaited.is_empty()).then(|| format!("not yet connected to {}", awaited.join(", ")))
+    }
+
+    /// Returns a reason if the node is linked with fewer than `wanted` other members of its datacenter. If there
+    /// are not that many, all of them are enough.
+    pub(crate) fn lacks_peers(&self, wanted: usize) -> Option<String> {
+        let Directory { this, pairs, .. } = &*self.directory;
+        let (roster, local) = (self.directory.roster(), self.directory.datacenter());
+        let peers: BTreeSet<_> = roster
+            .entries()
+            .filter(|(id, entry)| id != this && entry.member.datacenter() == local)
+            .map(|(id, _)| id)
+            .collect();
+        let linked = pairs.linked().intersection(&peers).count();
+        (linked < wanted.min(peers.len())).then(|| format!("connected to {linked} of {} peers", peers.len()))
     }
 
     /// Copies `serving` to `ready` once the wait is over.

@@ -4,6 +4,7 @@
 //!   GET /metrics   all metrics, in Prometheus format
 //!   GET /livez     200 while the event loop responds
 //!   GET /readyz    200 while the node is ready for clients (see `readiness`), otherwise 503 and the reason
+//!                  With `?peers=N`, it must also be linked with N other members of its datacenter.
 //! ```
 //!
 //! The listener binds to loopback by default, where it needs no authentication. On any other address,
@@ -113,11 +114,19 @@ impl Monitoring {
                 Ok(Some(_)) => text(StatusCode::OK, "live\n"),
                 _ => text(StatusCode::SERVICE_UNAVAILABLE, "the event loop is not responding\n"),
             },
-            "/readyz" => match self.unready() {
-                None => text(StatusCode::OK, "ready\n"),
-                Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
-            },
+            "/readyz" => self.readyz(request.uri().query().unwrap_or_default()),
             _ => text(StatusCode::NOT_FOUND, "not found; try /metrics, /livez or /readyz\n"),
+        }
+    }
+
+    fn readyz(&self, query: &str) -> Response<Full<Bytes>> {
+        let peers = query.split('&').find_map(|pair| pair.strip_prefix("peers="));
+        let Ok(peers) = peers.map(str::parse::<usize>).transpose() else {
+            return text(StatusCode::BAD_REQUEST, "`peers` must be a number, as in /readyz?peers=1\n");
+        };
+        match self.unready().or_else(|| self.readiness.lacks_peers(peers?)) {
+            None => text(StatusCode::OK, "ready\n"),
+            Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
         }
     }
 
