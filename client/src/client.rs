@@ -112,7 +112,7 @@ pub(crate) enum RetryMode {
     /// The request changes nothing, so retrying is always safe.
     Read,
     /// The request has a request id. The client tracks whether any attempt may have taken effect.
-    Write,
+    Write { is_operation: bool },
     /// The request is retried only if it certainly had no effect.
     IfNoEffect,
 }
@@ -226,7 +226,8 @@ impl Client {
             Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
                 RetryMode::Read
             }
-            Request::Put(_) | Request::Delete(_) | Request::Apply(_) => RetryMode::Write,
+            Request::Put(_) | Request::Delete(_) => RetryMode::Write { is_operation: false },
+            Request::Apply(_) => RetryMode::Write { is_operation: true },
         };
         // A scan page takes far longer than a get, so its latency does not indicate a slow node.
         let hedged = !matches!(request, Request::Scan(_));
@@ -301,7 +302,8 @@ impl Client {
         let attempts = AtomicU32::new(0);
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged: false };
         let began = Instant::now();
-        self.call_with_retries(Some((&patch.keyspace, &patch.key)), times, RetryMode::Write, |link, limit| {
+        let repeat = RetryMode::Write { is_operation: false };
+        self.call_with_retries(Some((&patch.keyspace, &patch.key)), times, repeat, |link, limit| {
             let mut patch = PatchRequest { timeout_ms: timeout_ms(limit), ..patch.clone() };
             let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
@@ -420,11 +422,19 @@ impl Client {
             if matches!(error, Error::NotEnoughReplicas { .. } | Error::NoMajority { .. }) {
                 too_few = Some((candidate, error.clone()));
             }
+            let cancels_duplicates = match (repeat, &error) {
+                (RetryMode::Write { is_operation }, Error::Uncertain(_)) => self
+                    .shared
+                    .link(&candidates[candidate])
+                    .is_ok_and(|link| link.cancels_duplicates(is_operation)),
+                _ => false,
+            };
             let state = RetryState {
                 attempts,
                 candidate,
                 candidates: candidates.len(),
                 remaining: deadline.duration_since(Instant::now()),
+                cancels_duplicates,
             };
             if matches!(error, Error::Unavailable { .. }) && !state.remaining.is_zero() {
                 unreached = Some(error.clone());
@@ -451,7 +461,8 @@ impl Client {
                         .or(unreached)
                         .filter(|_| matches!(error, Error::Unavailable { .. }))
                         .unwrap_or(error);
-                    return Err(if repeat == RetryMode::Write { fate.outcome(error) } else { error });
+                    let is_write = matches!(repeat, RetryMode::Write { .. });
+                    return Err(if is_write { fate.outcome(error) } else { error });
                 }
                 Step::Retry { candidate, after } => {
                     tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "retrying request");

@@ -88,6 +88,8 @@ pub(crate) struct Link {
     /// The node's clock. The lock is held while fetching it, so that concurrent requests share one `Now`
     /// call.
     time: tokio::sync::Mutex<Option<NodeTime>>,
+    /// The latest reading, for callers that must not wait for that lock.
+    last_time: Mutex<Option<NodeTime>>,
 }
 
 impl Link {
@@ -149,6 +151,7 @@ impl Link {
             answered: AtomicBool::new(false),
             connect_timeout,
             time: tokio::sync::Mutex::default(),
+            last_time: Mutex::new(None),
         })
     }
 
@@ -300,6 +303,12 @@ impl Link {
         Ok(known)
     }
 
+    /// Returns whether the node has said that attempts of such a write at several nodes count once.
+    pub(crate) fn cancels_duplicates(&self, is_operation: bool) -> bool {
+        let time = *self.last_time.lock();
+        time.is_some_and(|time| time.heeds_store_by && (!is_operation || time.cancels_duplicate_operations))
+    }
+
     /// Discards the cached clock so that it is fetched again.
     async fn forget_time(&self) {
         *self.time.lock().await = None;
@@ -316,7 +325,9 @@ impl Link {
             tokio::time::timeout(self.connect_timeout, asked).await.unwrap_or_else(silent)
         };
         let reply = reply.map_err(|status| self.not_sent(&status))?;
-        NodeTime::new(reply.into_inner()).ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
+        let time = NodeTime::new(reply.into_inner());
+        *self.last_time.lock() = time;
+        time.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
     }
 
     /// Like [`Link::error`], for the `Now` call that precedes a write. Every node can serve that call, so a

@@ -5,7 +5,8 @@
 //!
 //! 1. Only errors that another attempt may fix are retried.
 //! 2. All attempts of a write carry the same request id, so that a node that knows of one does not apply it
-//!    again. After `Uncertain`, the same node is tried first, because it recognizes the id.
+//!    again. After `Uncertain`, the same node is tried first, because it recognizes the id. But one that lacks
+//!    replicas may be cut off from its peers, and is left if the cluster cancels duplicate attempts.
 //! 3. Once an attempt has had an unknown outcome, the write is reported as uncertain, however later attempts
 //!    fail ([`WriteAttempts`]).
 //! 4. After an attempt that ran out of time while the plugin was at work, the same node gets all the remaining time.
@@ -45,6 +46,8 @@ pub(crate) struct RetryState {
     pub(crate) candidates: usize,
     /// Time left for the whole request.
     pub(crate) remaining: Duration,
+    /// Whether attempts of this write at several nodes count once.
+    pub(crate) cancels_duplicates: bool,
 }
 
 /// What to do next.
@@ -85,6 +88,7 @@ pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitte
         | Error::NoMajority { .. }
         | Error::NotServing { .. }
         | Error::Late => (other, pause),
+        Error::Uncertain(facts) if facts.is_unacknowledged && state.cancels_duplicates => (other, pause),
         Error::Uncertain(facts) if !facts.is_forgotten => (state.candidate, pause),
         error if error.is_plugin_timeout() && state.remaining >= SLOW_ATTEMPT_MIN => {
             (state.candidate, Duration::ZERO)
@@ -192,6 +196,7 @@ pub(crate) fn uncertain_without_details(cause: String) -> Uncertain {
         needed: 0,
         cause,
         is_forgotten: false,
+        is_unacknowledged: false,
         context,
         pending: None,
     }

@@ -15,7 +15,13 @@ fn error(name: &Value) -> Error {
 }
 
 fn state_after(attempts: u32, candidate: usize) -> RetryState {
-    RetryState { attempts, candidate, candidates: 3, remaining: Duration::from_secs(5) }
+    RetryState {
+        attempts,
+        candidate,
+        candidates: 3,
+        remaining: Duration::from_secs(5),
+        cancels_duplicates: false,
+    }
 }
 
 fn outcome(attempts: &[Value]) -> Error {

@@ -20,6 +20,8 @@ pub struct Uncertain {
     pub cause: String,
     /// Whether the key no longer shows if the write took effect. No retry can find out, so read the key instead.
     pub is_forgotten: bool,
+    /// Whether a node has answered that too few replicas acknowledged in time.
+    pub(crate) is_unacknowledged: bool,
     /// A context that covers the write. Empty if no coordinator reported one.
     pub(crate) context: Context,
     /// The write, for retrying. `None` in an error that was only decoded from a reply.

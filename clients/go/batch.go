@@ -121,7 +121,13 @@ func (b *Batch) Send(ctx context.Context) []Result[*Written] {
 		if err != nil {
 			return err
 		}
-		return distribute(part, reply.GetItems(), func(i int, reply *Written) { writes[i].reply = reply })
+		err = distribute(part, reply.GetItems(), func(i int, reply *Written) { writes[i].reply = reply })
+		for _, item := range part {
+			if item.err != nil {
+				item.err.cancelsDuplicates = a.node.cancelsDuplicates(writes[item.index])
+			}
+		}
+		return err
 	})
 	results := make([]Result[*Written], len(writes))
 	for i, w := range writes {

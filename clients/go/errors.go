@@ -64,6 +64,8 @@ type Error struct {
 	cause         error
 	last          *Error // for an uncertain write, the failure of its last attempt
 	unknownEffect bool   // whether this attempt may have changed anything
+	// cancelsDuplicates tells whether attempts of this write at several nodes count once.
+	cancelsDuplicates bool
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("merganser: %s: %s", string(e.Code), e.describe()) }

@@ -55,6 +55,13 @@ func (l *link) isFailing() bool {
 	return l.health.isHung() || at != nil && time.Since(*at) < failingFor
 }
 
+// cancelsDuplicates reports whether the node has said that attempts of w at several nodes count once.
+func (l *link) cancelsDuplicates(w *write) bool {
+	_, isOperation := w.message.(*pb.ApplyRequest)
+	reading := l.clock.Load()
+	return reading != nil && reading.heedsStoreBy && (!isOperation || reading.cancelsDuplicateOperations)
+}
+
 // record notes the result of an attempt.
 func (l *link) record(err *Error) {
 	switch {

@@ -52,8 +52,10 @@ func (s retryState) next(err *Error, jitter float64) (node int, after time.Durat
 		if err.isForgotten() {
 			return 0, 0, false
 		}
-		// The same node recognizes the request id.
-		node = s.node
+		// The same node recognizes the request id, but may be cut off from its peers.
+		if !err.cancelsDuplicates || err.Problem.GetUncertain().GetCause() != pb.Uncertain_CAUSE_UNACKNOWLEDGED {
+			node = s.node
+		}
 	case ErrOverloaded, ErrKeyTooHot:
 		after = max(after, err.retryAfter())
 	case ErrUnresolved:

@@ -210,6 +210,9 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 	case *pb.ApplyRequest:
 		w.reply, err = pipelined(a, a.node.kv.Apply, message, (*pb.PipelineReply).GetWrite)
 	}
+	if err != nil && err.Code == ErrUncertain {
+		err.cancelsDuplicates = a.node.cancelsDuplicates(w)
+	}
 	return err
 }
 

@@ -4,6 +4,7 @@ use crate::{
     driver::{Driver, Key},
     eventually,
     script::{Answer, Hang, RUNNING_MS, Script, Seen, found},
+    tables,
 };
 use anyhow::{Context as _, Result, ensure};
 use merganser_proto::v1::{self, quorum::Strictness};
@@ -92,6 +93,28 @@ pub(crate) async fn a_write_stays_at_a_slow_or_older_node(
             Ok(())
         })
         .await?;
+    }
+    Ok(())
+}
+
+/// The node may be cut off from its peers. The retry stays only if it could count twice elsewhere.
+pub(crate) async fn an_unacknowledged_write_moves_on(driver: &mut Driver, script: &Script) -> Result<()> {
+    let mut failure = tables::failures()["uncertain_dot_3"].clone();
+    failure["cause"] = i32::from(v1::uncertain::Cause::Unacknowledged).into();
+    let problem = tables::problem(&failure).context("not a problem")?;
+    for (write, is_older, cancels_duplicates, moves) in [
+        (ada().put("milk", "blind"), true, true, false),
+        (ada().apply("+1"), false, true, true),
+        (ada().apply("+1"), false, false, false),
+        (ada().put("milk", "blind"), false, false, true),
+    ] {
+        script.state().cancels_duplicate_operations = cancels_duplicates;
+        script.state().ignores_store_by = is_older;
+        script.connect(driver, json!({})).await?;
+        script.answer([Answer::Problem(problem.clone())]);
+        driver.ok(write).await?;
+        let [first, retry] = script.exactly()?;
+        ensure!((retry.node != first.node) == moves, "expected to move: {moves}; {first:?}, then {retry:?}");
     }
     Ok(())
 }

@@ -100,6 +100,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         failover::a_hung_node_is_left_after_store_by,
         failover::a_slow_write_gets_the_whole_attempt,
         failover::a_write_stays_at_a_slow_or_older_node,
+        failover::an_unacknowledged_write_moves_on,
         failover::explicit_limits_hold,
         failover::a_primary_confirms_a_missing_key,
         operations::marks_follow_an_unknown_effect,

@@ -68,6 +68,7 @@ impl Error {
             }
             Detail::Uncertain(d) => {
                 let is_forgotten = d.is_forgotten();
+                let is_unacknowledged = d.cause() == v1::uncertain::Cause::Unacknowledged;
                 let acks = d.acks.unwrap_or_default();
                 Error::Uncertain(Box::new(Uncertain {
                     dot: d.dot.map(dot_from_wire),
@@ -75,6 +76,7 @@ impl Error {
                     needed: acks.needed,
                     cause: problem.message,
                     is_forgotten,
+                    is_unacknowledged,
                     context: Context::from_bytes(d.context),
                     pending: None,
                 }))

@@ -53,6 +53,7 @@ export interface Request<T> {
    * only if it certainly had no effect.
    */
   readonly kind: "read" | "write" | "change";
+  readonly isOperation?: boolean;
   /** The limits of all attempts together. */
   readonly limits: Attempt;
   /** Lets one attempt take all the time. */
@@ -294,7 +295,8 @@ export class Cluster {
       if (error instanceof Unavailable && remainingMs > 1) unreached = error;
 
       const attemptsMax = limits.urgentAttemptMs ? Infinity : this.limits.attemptsMax;
-      const state = { attempts, attemptsMax, node, nodes: links.length, remainingMs };
+      const cancelsDuplicates = link.cancelsDuplicates(request.isOperation ?? false);
+      const state = { attempts, attemptsMax, node, nodes: links.length, remainingMs, cancelsDuplicates };
       const step = nextStep(state, error, Math.random());
       // Another attempt of a change would run out of time, and turn a definite failure into an uncertain one.
       const isHopeless = kind === "change" && remainingMs < 2 * (at - began);

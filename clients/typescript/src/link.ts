@@ -250,6 +250,11 @@ export class Link {
     }
   }
 
+  /** Returns whether the node has said that attempts of such a write at several nodes count once. */
+  cancelsDuplicates(isOperation: boolean): boolean {
+    return this.#clock?.heedsStoreBy === true && (!isOperation || this.#clock.cancelsDuplicateOperations);
+  }
+
   forgetClock(): void {
     this.#clock = undefined;
   }

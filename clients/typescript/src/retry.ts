@@ -2,7 +2,13 @@
 
 import { type MerganserError, Unavailable, Uncertain } from "./errors.js";
 import { isInternal } from "./failures.js";
-import { Problem_Effect, Problem_Retry, type Unresolved, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
+import {
+  Problem_Effect,
+  Problem_Retry,
+  Uncertain_Cause,
+  type Unresolved,
+  Unresolved_Cause,
+} from "./generated/merganser/v1/kv.js";
 
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 1000;
@@ -21,6 +27,8 @@ export interface RetryState {
   node: number;
   nodes: number;
   remainingMs: number;
+  /** Whether attempts of this write at several nodes count once. */
+  cancelsDuplicates?: boolean;
 }
 
 export interface Step {
@@ -39,13 +47,20 @@ export function nextStep(state: RetryState, error: MerganserError, jitter: numbe
   return step && step.afterMs < state.remainingMs ? step : undefined;
 }
 
-function choose({ attempts, node, nodes }: RetryState, error: MerganserError, pauseMs: number): Step | undefined {
+function choose(
+  { attempts, node, nodes, cancelsDuplicates }: RetryState,
+  error: MerganserError,
+  pauseMs: number,
+): Step | undefined {
   const isFirstRound = attempts < nodes;
   const other = (afterMs: number): Step => ({ node: (node + 1) % nodes, afterMs });
   const { problem } = error;
   switch (error.code) {
-    // The same node recognizes the request id.
+    // The same node recognizes the request id, but may be cut off from its peers.
     case "uncertain":
+      if (cancelsDuplicates && problem?.uncertain?.cause === Uncertain_Cause.CAUSE_UNACKNOWLEDGED) {
+        return other(pauseMs);
+      }
       return error instanceof Uncertain && error.isForgotten ? undefined : { node, afterMs: pauseMs };
     // Another node may be healthy, so do not back off until each has been tried.
     case "unavailable":

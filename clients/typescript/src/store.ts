@@ -244,6 +244,7 @@ export class Store {
       const limits = sending.limits ?? this.cluster.begin(options);
       const reply = await this.cluster.run({
         kind: "write",
+        isOperation: "apply" in write,
         limits,
         earlier,
         failed,

@@ -201,10 +201,12 @@ async def _send_all(
             limit = max(attempt_limit(item.failures, left, usual) for item in part)
             await _attempt(nodes[index], part, limit, send_if_local)
             failed = [item for item in part if item.reply is None]
-            steps = [cluster.after_failure(nodes, index, item.failures, deadline) for item in failed]
+            steps = [
+                cluster.after_failure(nodes, index, item.failures, deadline, item.request) for item in failed
+            ]
             part = [item for item, step in zip(failed, steps, strict=True) if step is not None]
             if part:
-                # Stay at this node if it knows the id of an uncertain item.
+                # Stay at this node if any item must be retried here.
                 if all(step.node != index for step in steps if step is not None):
                     index = (index + 1) % len(nodes)
                 await cluster.pause(max(step.pause for step in steps if step is not None))

@@ -230,6 +230,7 @@ class Cluster:
         index: int,
         failures: list[errors.Error],
         deadline: float,
+        request: object,
         *,
         is_urgent: bool = False,
     ) -> Step | None:
@@ -243,6 +244,7 @@ class Cluster:
             nodes=len(nodes),
             left=deadline - monotonic(),
             jitter=jitter(),
+            cancels_duplicates=nodes[index].cancels_duplicates(request),
         )
 
     async def pause(self, seconds: float) -> None:
@@ -286,6 +288,7 @@ class Cluster:
                 deadline,
                 attempt_timeout,
                 outcome,
+                request,
                 is_urgent=is_urgent,
                 failover_needs=failover_needs,
             )
@@ -309,6 +312,7 @@ class Cluster:
         deadline: float,
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
+        request: ReadRequest | WriteRequest | None = None,
         *,
         is_urgent: bool = False,
         failover_needs: float = math.inf,
@@ -330,7 +334,7 @@ class Cluster:
             except asyncio.CancelledError:
                 self.note_abandoned(nodes[index], now)
                 raise
-            step = self.after_failure(nodes, index, failures, deadline, is_urgent=is_urgent)
+            step = self.after_failure(nodes, index, failures, deadline, request, is_urgent=is_urgent)
             if step is not None:
                 index = step.node
                 await self.pause(step.pause)

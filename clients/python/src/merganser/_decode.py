@@ -92,7 +92,12 @@ def from_problem(problem: Problem) -> errors.Error:
         if detail.change:
             return errors.UncertainChange(problem.message, change=detail.change)
         dot = detail.dot if detail.HasField("dot") else None
-        return errors.Uncertain(problem.message, dot=dot, forgotten=detail.cause == Uncertain.CAUSE_FORGOTTEN)
+        return errors.Uncertain(
+            problem.message,
+            dot=dot,
+            forgotten=detail.cause == Uncertain.CAUSE_FORGOTTEN,
+            _unacknowledged=detail.cause == Uncertain.CAUSE_UNACKNOWLEDGED,
+        )
     kind = _BY_DETAIL.get(name)
     if kind is None:
         return _without_detail(problem)

@@ -135,6 +135,13 @@ class Node:
             raise errors.Unavailable(f"{self.transport.address}: it sent no topology", sent=False)
         return replies[0]
 
+    def cancels_duplicates(self, request: object) -> bool:
+        """Returns whether the node has said that attempts of this write at several nodes count once."""
+        clock = self._clock
+        if clock is None or not clock[0].heeds_store_by:
+            return False
+        return clock[0].cancels_duplicate_operations or not isinstance(request, kv.ApplyRequest)
+
     def forget_clock(self) -> None:
         self._clock = None
 

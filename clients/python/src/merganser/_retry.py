@@ -45,6 +45,7 @@ def next_step(
     nodes: int,
     left: float,
     jitter: float,
+    cancels_duplicates: bool = False,
 ) -> Step | None:
     """Returns the step after a failure at `node` with `left` seconds to go, or None to give up.
 
@@ -62,7 +63,8 @@ def next_step(
     elif isinstance(error, (*_TRANSIENT, errors.NoMajority)):
         step = Step(other, pause)
     elif isinstance(error, errors.Uncertain) and not error.forgotten:
-        step = Step(node, pause)  # This node recognizes the request id.
+        # This node recognizes the request id, but may be cut off from its peers.
+        step = Step(other if cancels_duplicates and error._unacknowledged else node, pause)
     elif isinstance(error, errors.Overloaded | errors.KeyTooHot):
         step = Step(other, max(pause, error.retry_after_ms / 1000))
     elif is_plugin_timeout(error) and left >= _SLOW_ATTEMPT_MIN:

@@ -32,6 +32,7 @@ class Uncertain(Error):
     """The dot that the write has if it takes effect, if a node reported it."""
     forgotten: bool = False
     """The key no longer shows whether the write took effect. No retry can find out, so read the key."""
+    _unacknowledged: bool = False
     _pending: object = None
 
     def __reduce__(self) -> tuple[Any, ...]:
