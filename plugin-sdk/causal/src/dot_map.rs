@@ -227,7 +227,8 @@ impl<'a, P: Payload<'a>> DotMap<'a, P> {
             }
             weight_after += weight(name, writes);
             result.add(name, writes);
-            if is_retry && let Some(payload) = writes.remove(&operation.dot.order()) {
+            if is_retry && let Some(mut payload) = writes.remove(&operation.dot.order()) {
+                payload.set_predecessors(Vec::new());
                 retried.insert(String::from_utf8_lossy(name).into_owned(), payload);
                 kept_dots.extend(writes.keys());
             }

@@ -340,7 +340,8 @@ fn retries_do_not_fill_a_map() {
             node.apply(id, &format!(r#"{{"set":{{"a":{value}}}}}"#), retry());
             assert_eq!(node.read("a"), value);
         }
-        assert!(node.state.len() < 2 * length + 1_000, "{} bytes", node.state.len());
+        // Each of the 17 writes that stay lists up to 16 others.
+        assert!(node.state.len() < 2 * length + 1_500, "{} bytes", node.state.len());
     }
 }
 
