@@ -92,15 +92,17 @@ pub enum Exemption {
     RemovalUndecidable,
     /// P4: a resolution was stored while the delete was on its way.
     ResolutionRacedDelete,
-    /// documents.md, "Resent edits": an edit was stored again, under another request id.
+    /// documents.md, "Resent edits": an edit was stored again, under another request id or without the mark of a retry.
     EditResent,
     /// merging-at-write.md: clients have used two copies of an edit, so it takes the place of either.
     StoredTwice,
     /// documents.md, "Which edit wins, and who is told": no node has the value from which a concurrent put was made.
     StepNotKept,
+    /// documents.md, "Which edit wins, and who is told": the winner changed, and a third coordinator had written.
+    ThirdCoordinator,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
-    /// documents.md, "When readers get siblings": a client has built on an edit that was then lost with a disk.
+    /// P1, and "When readers get siblings" in documents.md: a client has built on an edit that was then lost with a disk.
     BaseLostWithDisk,
     /// documents.md, "When readers get siblings": two clients resolved the same siblings without a condition.
     ResolvedTwice,

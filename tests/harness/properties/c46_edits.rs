@@ -9,7 +9,7 @@ use super::c57_nothing_returns::{Delete, Stored, may_span_join};
 use super::{Check, violated};
 use crate::document::{self, Document, EditId, Field};
 use crate::exemptions::Exemption;
-use crate::history::{History, KeyIndex, OpIndex};
+use crate::history::{Acknowledgement, History, KeyIndex, OpIndex};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::LogEntry;
@@ -107,6 +107,12 @@ impl Ledger {
         })
     }
 
+    /// Returns how many actors have stored the edits of a document.
+    pub fn coordinators_of(&self, shown: &Document) -> usize {
+        let writes = self.stored.iter().filter(|write| write.edit.is_some_and(|edit| shown.has(edit)));
+        BTreeSet::from_iter(writes.map(|write| write.dot.actor)).len()
+    }
+
     /// Checks that an edit of another field does not change which edit of a field wins. This holds for two
     /// coordinators, as in two datacenters without faults.
     pub fn on_two_coordinators(&mut self, shown: &Document) -> Check {
@@ -141,9 +147,9 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         if *count > 1 && !may_apply_twice(history, *id) {
             return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
         }
-        if let Some(missing) =
-            edit.base.tally.keys().find(|older| has.get(**older as usize) != Some(&true) && is_kept(older))
-        {
+        if let Some(missing) = edit.base.tally.keys().find(|older| {
+            has.get(**older as usize) != Some(&true) && is_kept(older) && !was_lost(history, **older)
+        }) {
             return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
         }
         let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
@@ -171,12 +177,24 @@ fn check_items(history: &History, shown: &Document) -> Check {
     Ok(())
 }
 
+/// Returns whether a client built on an edit that its next coordinator lacked, and whose copies were then lost (P1).
+fn was_lost(history: &History, edit: EditId) -> bool {
+    let ledger = &history.ledger;
+    let is_of_edit = |ack: &&Acknowledgement| ledger.sent.get(&ack.op) == Some(&edit);
+    let mut acks = history.acknowledgements.iter().filter(is_of_edit).peekable();
+    Exemption::BaseLostWithDisk.applies_if(
+        ledger.unreceived.contains(&edit) && acks.peek().is_some() && acks.all(|ack| history.is_excused(ack)),
+    )
+}
+
 /// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".
 fn may_apply_twice(history: &History, id: EditId) -> bool {
     let ledger = &history.ledger;
     let writes = ledger.stored.iter().filter(|stored| stored.edit == Some(id));
-    let has_new_id = BTreeSet::from_iter(writes.map(|write| write.op)).len() > 1;
-    Exemption::EditResent.applies_if(has_new_id && ledger.unreceived.contains(&id))
+    let is_unmarked = |write: &&Stored| write.op.is_some_and(|op| history.ops[op].retried_us.is_none());
+    let is_resent = BTreeSet::from_iter(writes.clone().map(|write| write.op)).len() > 1
+        || writes.filter(is_unmarked).count() > 1;
+    Exemption::EditResent.applies_if(is_resent && ledger.unreceived.contains(&id))
 }
 
 /// Checks what the reply to a put says about its merge.

@@ -233,10 +233,8 @@ pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId) -
         ledger.stored.iter().any(|write| write.edit == Some(one) && !write.document.has(other))
     };
     let is_concurrent = |other: &EditId| shown.has(*other) && lacks(edit, *other) && lacks(*other, edit);
-    let writes = ledger.stored.iter().filter(|write| write.edit.is_some_and(|edit| shown.has(edit)));
-    let coordinators = BTreeSet::from_iter(writes.map(|write| write.dot.actor));
     Exemption::StepNotKept
-        .applies_if(coordinators.len() >= 3 && ledger.without_parent.iter().any(is_concurrent))
+        .applies_if(ledger.coordinators_of(shown) >= 3 && ledger.without_parent.iter().any(is_concurrent))
 }
 
 /// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.
@@ -279,10 +277,11 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
                 && !other.lineage.contains(write.dot)
                 && !write.lineage.contains(other.dot)
         };
-        if Exemption::BaseNotSent.applies_if(edit.is_of_stub && lacks_base)
-            || Exemption::ResolvedTwice
+        if Exemption::ResolvedTwice
                 .applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
             || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && has_new_era(write))
+            // A stub sends no base, and a client that has merged siblings has no single value to send.
+            || Exemption::BaseNotSent.applies_if(lacks_base)
             || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
         {
             return Ok(());

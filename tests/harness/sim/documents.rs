@@ -11,6 +11,7 @@ use super::rng::SeededRng;
 use super::workload::{DOCUMENTS, Memory, Plan};
 use super::world::World;
 use crate::document::{self, Document, EditId, Field};
+use crate::exemptions::Exemption;
 use crate::history::{END, History, KeyIndex, Op, OpIndex, Seen, What};
 use crate::properties::c46_edits::{self, Edit};
 use crate::properties::c57_nothing_returns::{self, Delete, Stored};
@@ -22,7 +23,9 @@ use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{Context, DotSet, KeyState, Lineage, Past, Siblings, Version, codec};
+use merganser_core::model::version::{
+    Context, DotSet, Era, KeyState, Lineage, Past, Siblings, Version, codec,
+};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -359,7 +362,15 @@ impl World {
         if self.options.has_two_coordinators() {
             match &shown[..] {
                 [] => {}
-                [document] => self.history.ledger.on_two_coordinators(document)?,
+                [document] => {
+                    let ledger = &mut self.history.ledger;
+                    let check = ledger.on_two_coordinators(document);
+                    // A write that times out across a partitioned WAN makes its node avoid that coordinator.
+                    let has_failed_over = check.is_err()
+                        && self.options.wan_fault_period_us > 0
+                        && ledger.coordinators_of(document) > 2;
+                    Exemption::ThirdCoordinator.excuse(check, has_failed_over)?;
+                }
                 _ => violated("C46", format!("op {op} is not resolved: {:?}", reply.resolution))?,
             }
         }
@@ -405,7 +416,11 @@ impl World {
             *at_us = self.now_us;
         }
         for (dot, version) in siblings.iter() {
-            writes.join(&Lineage::of_version(*dot, version).dots);
+            let lineage = Lineage::of_version(*dot, version);
+            writes.join(&lineage.dots);
+            if let Some(Era::Submitted { merge, .. }) = lineage.era {
+                writes.join(&DotSet::only(merge));
+            }
         }
         *writes = writes.minus(siblings.seen());
     }

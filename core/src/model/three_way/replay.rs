@@ -68,6 +68,14 @@ fn find_beside_deletes(
     // in force if possible, so that a stale put does not bring its base back.
     let deletes = pasts.iter().take(state.values().count()).filter_map(Past::deleted);
     let deepest = deletes.max_by_key(|delete| delete.depth()).cloned();
+    // In a put without a base, the client's own change cannot be told from the deleted document.
+    if let Some(delete) = &deepest {
+        for past in pasts.iter().filter(|past| !delete.within(&past.ancestors()[0].lineage)) {
+            if past.puts_without_base().any(|dot| !delete.dots.contains(dot)) {
+                return None;
+            }
+        }
+    }
     let mut created = pasts.to_vec();
     for in_force in [deepest.as_ref(), None] {
         created.iter_mut().filter(|past| past.deleted() != in_force).for_each(Past::begin_at_creation);

@@ -3,7 +3,8 @@
 //! A step is used only if the lineage of `before` is exactly what `after` shares with the result so far. No write is
 //! therefore skipped or applied twice. Two further rules hold as long as the values that they need are kept:
 //!
-//! - A step spans no join. Two joins can choose different winners, and that difference is nobody's edit.
+//! - A step spans no join. Two joins can choose different winners, and that difference is nobody's edit. A put
+//!   without a base may contain such a choice too, so it belongs in the trunk.
 //! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
 
 use super::{Place, Resends};
@@ -55,6 +56,11 @@ pub(super) fn find(
         preferred.push(Rules { may_span_joins, ..basic });
         // The version with the most writes needs the fewest steps.
         trunks.extend((TRUNKS_MAX..versions.len()).max_by_key(|version| versions[*version].depth()));
+        trunks.extend((TRUNKS_MAX..versions.len()).find(|version| {
+            kept.without_base
+                .iter()
+                .any(|dot| versions[*version].dots.contains(*dot) && !versions[0].dots.contains(*dot))
+        }));
     }
     for rules in preferred.into_iter().chain([basic]) {
         for &trunk in &trunks {
@@ -75,6 +81,8 @@ struct Kept<'a> {
     chains: Vec<Vec<Place>>,
     /// The attempts that a retry has replaced.
     abandoned: Vec<Dot>,
+    /// The puts whose base is unknown.
+    without_base: Vec<Dot>,
     /// The deleted versions that an unmerged put requires. Its step must not wait for them.
     deleted: DotSet,
 }
@@ -91,7 +99,8 @@ impl<'a> Kept<'a> {
         let chains = (0..count).map(|version| chain(pasts, version, count)).collect();
         let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
-        Kept { pasts, by_lineage, chains, abandoned, deleted: deleted_merges(state) }
+        let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
+        Kept { pasts, by_lineage, chains, abandoned, without_base, deleted: deleted_merges(state) }
     }
 
     fn at(&self, (version, index): Place) -> &'a Ancestor {
@@ -246,6 +255,13 @@ impl<'a> Replay<'a> {
             && (is_duplicate || (!self.rules.may_span_joins && self.spans_join(version, &step, &added)))
         {
             return None;
+        }
+        if !self.rules.may_span_joins
+            && !is_duplicate
+            && self.kept.without_base.iter().any(|dot| added.contains(*dot))
+        {
+            // Only a version that was stored is certain to be what its client saw.
+            before.and_then(|before| self.kept.at(before).dot).filter(|_| is_one_edit)?;
         }
         let is_postponed = !is_duplicate && self.rules.postponed.iter().any(|dot| added.contains(*dot));
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })

@@ -28,6 +28,8 @@ const HAS_EDIT: u8 = 8;
 const PINNED: u8 = 16;
 /// Set in a header whose edits have dots. A list without them, from a development build of 0.1.3, is ignored.
 const EDIT_DOTS: u8 = 32;
+/// Qualifies an edit. It exists since protocol 9.
+const LACKS_BASE: u8 = 64;
 const HEADER: u8 = 128;
 
 /// What a version records of its history.
@@ -67,6 +69,8 @@ pub struct StoredEdit {
     pub id: EditId,
     /// Where the span of the version's dot starts.
     pub previous: u64,
+    /// Whether the value that the client edited is unknown, as when it has merged siblings itself.
+    pub lacks_base: bool,
 }
 
 /// Why a value is kept for replay.
@@ -143,6 +147,14 @@ impl Past {
         self.values[index].clone()
     }
 
+    /// Returns the dots of the kept puts whose base is unknown.
+    pub(crate) fn puts_without_base(&self) -> impl Iterator<Item = Dot> {
+        self.ancestors
+            .iter()
+            .filter(|kept| kept.edit.is_some_and(|edit| edit.lacks_base))
+            .filter_map(|kept| kept.dot)
+    }
+
     /// Returns the lineage of the delete after which the document was created, if there was one.
     pub(crate) fn deleted(&self) -> Option<&Lineage> {
         Some(&self.ancestors[delete_before_all(self.ancestors.iter())?].lineage)
@@ -187,7 +199,7 @@ impl Past {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let Ancestor { edit, pin, .. } = self.ancestors[0];
         if !self.edits.0.is_empty() || pin.is_some() {
-            buffer.put_u8(HEADER | EDIT_DOTS | flag(edit.is_some(), HAS_EDIT) | flag(pin.is_some(), PINNED));
+            buffer.put_u8(HEADER | EDIT_DOTS | edit_flags(edit) | flag(pin.is_some(), PINNED));
             put_edit(&mut buffer, edit);
             put_pin(&mut buffer, pin);
             buffer.bytes(&self.edits.0);
@@ -197,7 +209,7 @@ impl Past {
                 flag(ancestor.dot.is_some(), HAS_DOT)
                     | flag(ancestor.content_type.is_some(), TYPED)
                     | flag(delta.is_some(), HAS_VALUE)
-                    | flag(ancestor.edit.is_some(), HAS_EDIT)
+                    | edit_flags(ancestor.edit)
                     | flag(ancestor.pin.is_some(), PINNED),
             );
             ancestor.lineage.put(&mut buffer);
@@ -230,8 +242,16 @@ pub(crate) fn delete_before_all<'a>(ancestors: impl Iterator<Item = &'a Ancestor
     })
 }
 
+fn edit_flags(edit: Option<StoredEdit>) -> u8 {
+    match edit {
+        Some(StoredEdit { lacks_base: true, .. }) => HAS_EDIT | LACKS_BASE,
+        Some(_) => HAS_EDIT,
+        None => 0,
+    }
+}
+
 fn put_edit(buffer: &mut BytesMut, edit: Option<StoredEdit>) {
-    if let Some(StoredEdit { id, previous }) = edit {
+    if let Some(StoredEdit { id, previous, .. }) = edit {
         buffer.put_slice(&id.0);
         buffer.varint(previous);
     }
@@ -241,7 +261,11 @@ fn read_edit(reader: &mut Reader, flags: u8) -> Result<Option<StoredEdit>, Malfo
     if flags & HAS_EDIT == 0 {
         return Ok(None);
     }
-    Ok(Some(StoredEdit { id: EditId(reader.array("edit")?), previous: reader.varint("edit")? }))
+    Ok(Some(StoredEdit {
+        id: EditId(reader.array("edit")?),
+        previous: reader.varint("edit")?,
+        lacks_base: flags & LACKS_BASE != 0,
+    }))
 }
 
 fn put_pin(buffer: &mut BytesMut, pin: Option<Pin>) {
@@ -274,9 +298,7 @@ fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<
         false => None,
     };
     let (edit, pin) = (read_edit(reader, flags)?, read_pin(reader, flags)?);
-    if flags > HAS_DOT | TYPED | HAS_VALUE | HAS_EDIT | PINNED
-        || delta.as_ref().is_some_and(|(reference, _)| *reference >= index)
-    {
+    if flags & (EDIT_DOTS | HEADER) != 0 || delta.as_ref().is_some_and(|(reference, _)| *reference >= index) {
         return Err(Malformed("ancestor"));
     }
     Ok((Ancestor { lineage, dot, stamp, content_type, has_value: delta.is_some(), edit, pin }, delta))
@@ -300,7 +322,7 @@ mod tests {
         let past = [&[HEADER | HAS_EDIT][..], &id, &previous, &[list.len() as u8], &list, b"next"].concat();
         let mut reader = Reader::new(past.into());
         let (edit, pin, edits) = read_header(&mut reader).unwrap();
-        assert_eq!((edit, pin), (Some(StoredEdit { id: EditId(id), previous: 4 }), None));
+        assert_eq!((edit, pin), (Some(StoredEdit { id: EditId(id), previous: 4, lacks_base: false }), None));
         assert!(edits.0.is_empty());
         assert_eq!(reader.remaining(), b"next".len());
     }

@@ -106,6 +106,7 @@ impl Write {
             Shown::Value(_) if !is_stored => parent_value().map(Some),
             Shown::Value(_) | Shown::Unknown => None,
         };
+        let lacks_base = requests.is_some() && !is_stored && parent.is_none() && read != Lineage::default();
         if let Some(parent) = parent {
             let newest = candidates.last().map(|(newest, _)| newest);
             let ancestor = Ancestor {
@@ -138,12 +139,13 @@ impl Write {
             let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
             edits = Edits::join(inherited_edits(&pasts, &seen, &read), new, limit);
-            own.edit = id.map(|id| StoredEdit { id, previous: issued.previous });
+            own.edit = id.map(|id| StoredEdit { id, previous: issued.previous, lacks_base });
             let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
             let settled_at = is_last.then(|| self.settled_at(ctx, membership));
             let pin = Pin { at: wall, by: issued.dot };
-            // Another coordinator may have applied the first attempt, and replay must then leave this one out.
-            own.pin = self.is_retry().then_some(pin);
+            // Another coordinator may have applied the first attempt, and replay must then leave this one out. It must
+            // also recognize a put without a base.
+            own.pin = (self.is_retry() || lacks_base).then_some(pin);
             pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
             let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
             for node in silent.filter(|_| !mutant!(ctx, AttemptsUnpinned)) {

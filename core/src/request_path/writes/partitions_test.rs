@@ -344,6 +344,20 @@ fn editor_brings_a_first_attempt_before_its_retry() {
 }
 
 #[test]
+fn merged_editor_brings_a_first_attempt() {
+    check(merge_at_write(), "ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+        let ada = scene.split_at("id=1");
+        let put = scene.edit(&ada, "tea=1");
+        scene.send(a, &put);
+        let mut ben = scene.read(a);
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ben, "ben=1");
+        scene.save(b, &mut ben, "tea=");
+        scene.retry(b, &put);
+    });
+}
+
+#[test]
 fn editor_brings_a_patch_before_its_retry() {
     for (was_stored, expected) in [(true, "ben=1 cy=1 id=1"), (false, "ben=1 cy=1 id=1 tea=1")] {
         check(merge_at_write(), expected, &[], |scene, [a, b, _]| {

@@ -4,7 +4,7 @@ use super::stages::Work;
 use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline, successor};
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
-use crate::model::version::{Context, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
+use crate::model::version::{Context, Era, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
 
 impl Document {
     /// Starts the merge of a put, if it needs one.
@@ -110,10 +110,17 @@ impl Write {
     /// client built on it and brought it here. A merge would then apply it twice. A put waits as a sibling. A patch without
     /// a context fails as `Stale` instead, because a sibling would make all later patches fail.
     fn may_be_among_awaited(&self, siblings: &Siblings) -> bool {
-        self.is_retry()
-            && !siblings
-                .awaited()
-                .within(&self.parent().map(|it| it.lineage.dots.clone()).unwrap_or_default())
+        if !self.is_retry() {
+            return false;
+        }
+        let (read, era) = (
+            self.parent().map(|it| it.lineage.clone()).unwrap_or_default(),
+            Lineage::of_siblings(siblings).era,
+        );
+        // An editor's value also has edits that its lineage does not list, and that arrive with its last merge.
+        let awaits_merge = era != read.era
+            && matches!(era, Some(Era::Submitted { merge, .. }) if !siblings.received().contains(merge));
+        awaits_merge || !siblings.awaited().within(&read.dots)
     }
 
     /// Returns whether the key's context covers all writes that the client knows.

@@ -56,7 +56,9 @@ fn kept_value(pasts: &mut [Past], parent: &Parent) -> Option<Bytes> {
     for past in pasts {
         if let Some(index) = past.ancestors().iter().position(|kept| kept.lineage == parent.lineage)
             && let Some(value) = past.value(index)
-            && (parent.shown == Shown::Unknown || parent.shown == Shown::of(Some(&value)))
+            // A client that has merged siblings itself may have chosen other winners than their join did.
+            && ((parent.shown == Shown::Unknown && past.ancestors()[index].dot.is_some())
+                || parent.shown == Shown::of(Some(&value)))
         {
             return Some(value);
         }
