@@ -5,6 +5,7 @@ import (
 	"context"
 	"strconv"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -15,7 +16,7 @@ import (
 const (
 	maxBatchItems = 1000    // the protocol's limit on one call
 	maxBatchBytes = 3 << 20 // the size at which a batch is split
-	// maxRetriesInFlight limits the items of a batch that are retried at the same time.
+	// maxRetriesInFlight limits the items of a batch that are retried or checked at the same time.
 	maxRetriesInFlight = 64
 )
 
@@ -48,9 +49,28 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 	ctx, cancel := withDefaultTimeout(ctx, k.client.timeout)
 	defer cancel()
 	results := make([]Result[*Entry], len(keys))
+	// A check that starts later could be too short for a primary to answer.
+	deadline, _ := ctx.Deadline()
+	startBy := deadline.Add(-time.Until(deadline) / 2)
+	slots := make(chan struct{}, maxRetriesInFlight)
+	var checks sync.WaitGroup
 	for i, g := range gets {
-		results[i].Value, results[i].Err = g.finish(ctx, items[i].err)
+		err := items[i].err
+		if err != nil || !isDoubtful(g.reply) {
+			results[i].Value, results[i].Err = g.finish(ctx, err)
+			continue
+		}
+		slots <- struct{}{}
+		checks.Go(func() {
+			defer func() { <-slots }()
+			if !time.Now().Before(startBy) {
+				err = errorf(ErrUnavailable, "timed out before a primary was asked for the key")
+				err.cause = cmp.Or(ctx.Err(), context.DeadlineExceeded)
+			}
+			results[i].Value, results[i].Err = g.finish(ctx, err)
+		})
 	}
+	checks.Wait()
 	return results
 }
 

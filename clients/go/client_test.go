@@ -29,6 +29,7 @@ type fakeNode struct {
 	value  []byte
 	onPut  func(context.Context, *pb.PutRequest) error
 	onWait func()
+	onGet  func()
 
 	readRevision, putRevision []byte
 }
@@ -38,6 +39,9 @@ func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
 }
 
 func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
+	if n.onGet != nil {
+		n.onGet()
+	}
 	return &pb.GetReply{
 		State: pb.State_STATE_FOUND, Siblings: []*pb.Sibling{{Content: &pb.Sibling_Value{Value: n.value}}},
 		Context: []byte("read"), Resolution: &pb.Resolution{Kind: pb.Resolution_KIND_RESOLVED},
@@ -47,6 +51,16 @@ func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
 
 func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply, error) {
 	return &pb.WriteReply{Context: put.GetRequestId(), Revision: n.putRevision}, n.onPut(ctx, put)
+}
+
+// BatchGet answers as fallback replicas would that hold nothing.
+func (n *fakeNode) BatchGet(_ context.Context, batch *pb.BatchGetRequest) (*pb.BatchGetReply, error) {
+	missing := &pb.GetOutcome_Reply{Reply: &pb.GetReply{Acks: &pb.Acks{Sloppy: true}}}
+	reply := &pb.BatchGetReply{}
+	for range batch.GetItems() {
+		reply.Items = append(reply.Items, &pb.GetOutcome{Outcome: missing})
+	}
+	return reply, nil
 }
 
 // BatchWrite refuses its one item, as a node would that has restarted.

@@ -3,6 +3,7 @@ package merganser
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,5 +27,15 @@ func TestACancelledCheckReportsNoMissingKey(t *testing.T) {
 	g.reply = &pb.GetReply{Acks: &pb.Acks{Sloppy: true}}
 	if _, err := g.finish(ctx, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestABatchReportsNoUncheckedKeyAsMissing(t *testing.T) {
+	keyspace := (&fakeNode{onGet: func() { <-t.Context().Done() }}).connect(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	results := keyspace.BatchGet(ctx, slices.Repeat([]string{"ada"}, 200)...)
+	if checked, last := results[63].Err, results[199].Err; checked != nil || !errors.Is(last, context.DeadlineExceeded) {
+		t.Errorf("got %v and %v", checked, last)
 	}
 }

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import merganser
-from merganser import Apply, Delete, Put, _session
+from merganser import Apply, Delete, Put, _batch, _session
 from merganser._cluster import Cluster
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
@@ -353,3 +353,20 @@ def test_a_key_is_not_missing_if_the_client_closes_while_it_asks_a_primary(db, n
     monkeypatch.setattr(Cluster, "confirm", close_after_first_reply)
     with pytest.raises(merganser.Refused, match="closed"):
         done(db.keyspace("k").get("a"))
+
+
+def test_a_batch_reports_no_unchecked_key_as_missing(db, node, done, monkeypatch):
+    missing = kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})
+    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": missing}] * 3)]
+    monkeypatch.setattr(_batch, "_CHECKS_IN_FLIGHT", 2)
+    # The time runs out once two checks are in flight.
+    both = threading.Barrier(2, lambda: monkeypatch.setattr(_batch, "monotonic", lambda: float("inf")))
+
+    def answer():
+        both.wait(5)
+        return kv.GetReply(state=kv.STATE_FOUND, siblings=[{"value": b"milk"}])
+
+    node.replies["Get"] = [answer] * 2
+    first, second, third = done(db.keyspace("k").batch_get(["a", "b", "c"]))
+    assert first.value == second.value == b"milk"
+    assert isinstance(third, merganser.Unavailable)

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as wire from "../src/generated/merganser/v1/kv.js";
-import { AbortError, Closed } from "../src/index.js";
-import { found, scripted } from "./node.js";
+import { AbortError, Closed, Unavailable } from "../src/index.js";
+import { failure, found, scripted } from "./node.js";
 
 test("an interrupted check reports no missing key", async (t) => {
   for (const expected of [AbortError, Closed]) {
@@ -18,4 +18,17 @@ test("an interrupted check reports no missing key", async (t) => {
     const db = await scripted(t, { get });
     await assert.rejects(db.keyspace("carts").get("ada", { signal: controller.signal }), expected);
   }
+});
+
+test("a batch reports no unchecked key as missing, and still retries", async (t) => {
+  const keys = Array.from({ length: 300 }, (_, index) => `${index}`);
+  const reply = found([], { acks: wire.Acks.create({ sloppy: true }) });
+  const db = await scripted(t, {
+    batchGet: () => ({ items: [...keys.map(() => ({ reply })), failure({ tooLarge: { what: "reply" } })] }),
+    get: ({ key }) => (key.toString() === "retried" ? found(["milk"]) : new Promise(() => undefined)),
+  });
+  const results = await db.keyspace("carts").batchGet([...keys, "retried"], { timeoutMs: 2000 });
+  assert.ok(results[63].ok);
+  assert.ok(!results[299].ok && results[299].error instanceof Unavailable);
+  assert.ok(results[300].ok);
 });

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from asyncio import CancelledError
+from asyncio import CancelledError, gather
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import KW_ONLY, dataclass, field
 from time import monotonic
 from typing import Any, Generic, TypeAlias, TypeVar
@@ -14,7 +15,8 @@ from merganser import errors
 from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
-from merganser._missing import check_missing
+from merganser._missing import check_missing, is_doubtful
+from merganser._modes import finish
 from merganser._node import BatchableRequest, Node, note_unknown_effect, timeout_ms
 from merganser._retry import attempt_limit, may_have_had_effect, most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
@@ -27,6 +29,7 @@ _BATCH_GET = Method("Kv/BatchGet", kv.BatchGetRequest, kv.BatchGetReply, headers
 _BATCH_WRITE = Method("Kv/BatchWrite", kv.BatchWriteRequest, kv.BatchWriteReply, headers=_REPLY_HEADERS)
 _PART_ITEMS_MAX = 1000
 _PART_BYTES_MAX = 3 << 19
+_CHECKS_IN_FLIGHT = 64
 
 
 @dataclass(frozen=True)
@@ -98,9 +101,6 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
         key = item.request.key, item.request.sort_key
         try:
             if item.reply is not None:
-                item.reply = await check_missing(
-                    scope.cluster, item.request, item.reply, Node.get, item.first_sent + scope.timeout
-                )
                 scope.record_read(key, item.request.at_least, item.reply)
                 return Entry(scope, key, item.reply)
             failure = most_informative(item.failures)
@@ -115,7 +115,37 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
         raise invalid("keys", "expected several keys, not a single one")
     items = [_prepare(lambda key: scope.get_request(key_parts(key)), key) for key in keys]
     await _send_all(scope, items, send)
+    await _check_all(scope, [item for item in items if isinstance(item, _Item)])
     return [await result(item) if isinstance(item, _Item) else item for item in items]
+
+
+async def _check_all(scope: Scope, items: list[_Item[kv.GetRequest]]) -> None:
+    """Asks a primary for each key that only fallback replicas called missing, in the last part's timeout."""
+    doubtful = [item for item in items if item.reply is not None and is_doubtful(item.reply)]
+    if not doubtful:
+        return
+    deadline = items[-1].first_sent + scope.timeout
+    # A check that starts later could be too short for a primary to answer.
+    start_by = (monotonic() + deadline) / 2
+
+    async def check(item: _Item[kv.GetRequest]) -> None:
+        try:
+            if monotonic() >= start_by:
+                raise errors.Unavailable("timed out before a primary was asked for the key", sent=False)
+            item.reply = await check_missing(scope.cluster, item.request, item.reply, Node.get, deadline)
+        except errors.Error as error:
+            item.reply, item.failures = None, [error]
+
+    async def work(remaining: Iterator[_Item[kv.GetRequest]]) -> None:
+        for item in remaining:
+            await check(item)
+
+    if scope.cluster.blocking:
+        with ThreadPoolExecutor(_CHECKS_IN_FLIGHT, "merganser-check") as pool:
+            list(pool.map(lambda item: finish(check(item)), doubtful))
+    else:
+        remaining = iter(doubtful)
+        await gather(*(work(remaining) for _ in range(_CHECKS_IN_FLIGHT)))
 
 
 async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteReply | errors.Error]:

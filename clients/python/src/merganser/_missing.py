@@ -23,6 +23,13 @@ Reply = TypeVar("Reply", kv.GetReply, kv.QueryReply)
 _ONE_PRIMARY = kv.Quorum(level=kv.Quorum.LEVEL_LOCAL_ONE, strictness=kv.Quorum.STRICTNESS_STRICT)
 
 
+def is_doubtful(reply: Reply) -> bool:
+    """Returns whether a reply says that its key is missing, although no primary was read."""
+    if reply.state != kv.STATE_NOT_FOUND or not reply.acks.sloppy:
+        return False
+    return all(name in reply.acks.stand_ins for name in reply.acks.replicas)
+
+
 async def check_missing(
     cluster: Cluster,
     request: Request,
@@ -31,9 +38,7 @@ async def check_missing(
     deadline: float | None,
 ) -> Reply:
     """Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing."""
-    if reply.state != kv.STATE_NOT_FOUND or not reply.acks.sloppy:
-        return reply
-    if any(name not in reply.acks.stand_ins for name in reply.acks.replicas):
+    if not is_doubtful(reply):
         return reply
     request = deepcopy(request)
     request.read.CopyFrom(_ONE_PRIMARY)
