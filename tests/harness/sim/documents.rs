@@ -419,7 +419,7 @@ impl World {
             let lineage = Lineage::of_version(*dot, version);
             writes.join(&lineage.dots);
             if let Some(Era::Submitted { merge, .. }) = lineage.era {
-                writes.join(&DotSet::only(merge));
+                writes.join(&DotSet::single(merge, merge.counter - 1));
             }
         }
         *writes = writes.minus(siblings.seen());

@@ -2,9 +2,11 @@
 
 use super::stages::Work;
 use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline, successor};
+use crate::base::id::Millis;
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
 use crate::model::version::{Context, Era, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
+use crate::request_path::writes::pins::REPLICATION_MS_MAX;
 
 impl Document {
     /// Starts the merge of a put, if it needs one.
@@ -49,7 +51,8 @@ impl Document {
         let patches_collected =
             cx.write.is_patch() && is_unrelated && self.has_searched && siblings.is_empty();
         let must_wait = (is_behind && !patches_collected)
-            || (cx.write.may_be_among_awaited(siblings) && !cx.write.is_connected(cx.ctx, cx.cluster_view));
+            || (cx.write.may_be_among_awaited(siblings, &pasts, wall)
+                && !cx.write.is_connected(cx.ctx, cx.cluster_view));
         let work = Work::new(cx.ctx, cx.write, state, wall, must_wait);
         let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
@@ -109,18 +112,25 @@ impl Write {
     /// Returns whether this is a retry whose earlier attempt may be in the document without its id, because another
     /// client built on it and brought it here. A merge would then apply it twice. A put waits as a sibling. A patch without
     /// a context fails as `Stale` instead, because a sibling would make all later patches fail.
-    fn may_be_among_awaited(&self, siblings: &Siblings) -> bool {
+    fn may_be_among_awaited(&self, siblings: &Siblings, pasts: &[Past], wall: Millis) -> bool {
         if !self.is_retry() {
             return false;
         }
-        let (read, era) = (
-            self.parent().map(|it| it.lineage.clone()).unwrap_or_default(),
-            Lineage::of_siblings(siblings).era,
-        );
-        // An editor's value also has edits that its lineage does not list, and that arrive with its last merge.
-        let awaits_merge = era != read.era
-            && matches!(era, Some(Era::Submitted { merge, .. }) if !siblings.received().contains(merge));
-        awaits_merge || !siblings.awaited().within(&read.dots)
+        let read = self.parent().map(|parent| parent.lineage.clone()).unwrap_or_default();
+        if !siblings.awaited().within(&read.dots) {
+            return true;
+        }
+        // An editor's value also has edits that its lineage does not list, and that arrive with its last merge. A merge
+        // from long before this request cannot have it, and may never arrive.
+        let current = Lineage::of_siblings(siblings);
+        let ago_ms = self.request.as_ref().and_then(|request| request.retry_of_ms_ago).unwrap_or(0);
+        let mut edits = pasts.iter().flat_map(|past| past.edits.iter());
+        current.era != read.era
+            && matches!(current.era, Some(Era::Submitted { merge, .. }) if !siblings.received().contains(merge))
+            && !edits.any(|edit| {
+                current.dots.contains(edit.dot)
+                    && wall.since(edit.at) > ago_ms.saturating_add(REPLICATION_MS_MAX)
+            })
     }
 
     /// Returns whether the key's context covers all writes that the client knows.

@@ -2,17 +2,22 @@
 
 use super::{Change, Write};
 use crate::model::plugin::Base;
-use crate::model::version::{Parent, Past, Shown};
+use crate::model::version::{DotSet, Parent, Past, Shown};
 use crate::request_path::writes::shown_values::ShownValues;
 use bytes::Bytes;
 
 impl Write {
     /// Looks for the base in this node's cache and among the kept values, unless the put has it already.
     pub(super) fn find_base(&mut self, shown_values: &mut ShownValues, pasts: &mut [Past]) {
+        // Neither of these overwrites a later value with one that its client has merely left as it was.
+        let accepts_any_join = self.is_patch() || self.merge_options().refuse_overlap;
         let parent = self.context.as_ref().and_then(|context| context.parent.as_deref());
         let (Change::Put { base, .. }, Some(parent)) = (&mut self.change, parent) else { return };
         if base.is_none() {
-            *base = shown_values.get(parent.shown).cloned().or_else(|| kept_value(pasts, parent));
+            *base = shown_values
+                .get(parent.shown)
+                .cloned()
+                .or_else(|| kept_value(pasts, parent, accepts_any_join));
         }
         // Other clients may have read the same value.
         if let (Some(base), Shown::Value(_)) = (base, parent.shown) {
@@ -52,16 +57,28 @@ impl Write {
     }
 }
 
-fn kept_value(pasts: &mut [Past], parent: &Parent) -> Option<Bytes> {
+fn kept_value(pasts: &mut [Past], parent: &Parent, accepts_any_join: bool) -> Option<Bytes> {
     for past in pasts {
         if let Some(index) = past.ancestors().iter().position(|kept| kept.lineage == parent.lineage)
             && let Some(value) = past.value(index)
-            // A client that has merged siblings itself may have chosen other winners than their join did.
-            && ((parent.shown == Shown::Unknown && past.ancestors()[index].dot.is_some())
+            && ((parent.shown == Shown::Unknown && (accepts_any_join || !is_join_of_three(past, index)))
                 || parent.shown == Shown::of(Some(&value)))
         {
             return Some(value);
         }
     }
     None
+}
+
+/// Returns whether a kept value joins the concurrent writes of three or more coordinators. It can then have another
+/// winner than all its siblings, so a client's own merge of those would seem to edit a field that it has left alone.
+fn is_join_of_three(past: &Past, index: usize) -> bool {
+    let join = &past.ancestors()[index];
+    let others =
+        Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage).filter(|it| **it != join.lineage));
+    let mut concurrent = DotSet::new();
+    for input in join.lineage.latest_within(&others) {
+        concurrent.join(&join.lineage.dots.minus(&others[input].dots));
+    }
+    join.dot.is_none() && concurrent.actors() >= 3
 }
