@@ -55,6 +55,21 @@ impl Resends {
         self.repeated_in(base, left, right).next().is_some()
     }
 
+    /// Returns the copies of the edits that one of these versions has more than once.
+    pub(super) fn joined(&self, versions: &[&Lineage]) -> Vec<Dot> {
+        let mut joined = Vec::new();
+        for copies in &self.0 {
+            let has_several = |version: &&Lineage| {
+                let mut held = copies.iter().filter(|dot| version.dots.contains(**dot));
+                held.next().is_some_and(|first| held.any(|other| other != first))
+            };
+            if versions.iter().any(has_several) {
+                joined.extend(copies);
+            }
+        }
+        joined
+    }
+
     /// Returns the copies of the edits that these versions have from different writes.
     pub(super) fn unjoined(&self, versions: &[&Lineage]) -> Vec<Dot> {
         let mut unjoined = Vec::new();

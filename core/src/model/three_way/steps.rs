@@ -40,9 +40,9 @@ pub(super) fn find(
     let resends = Resends::of(pasts, mutant);
     let attempts = resends.with_attempts(state, mutant);
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
-    let copies = attempts.unjoined(&versions);
+    let (copies, joined) = (attempts.unjoined(&versions), attempts.joined(&versions));
 
-    let basic = Rules { resends: &resends, postponed: &[], may_span_joins: true };
+    let basic = Rules { resends: &resends, postponed: &[], joined: &[], may_span_joins: true };
     let mut preferred = Vec::new();
     let mut trunks = Vec::from_iter(0..versions.len().min(TRUNKS_MAX));
     // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
@@ -50,7 +50,7 @@ pub(super) fn find(
         let may_span_joins = mutant!(mutant, StepSpansJoin);
         // An attempt that is already joined still counts, because its value may be kept as a step.
         if !attempts.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
-            let ordered = Rules { resends: &attempts, postponed: &copies, ..basic };
+            let ordered = Rules { resends: &attempts, postponed: &copies, joined: &joined, ..basic };
             preferred.extend([Rules { may_span_joins, ..ordered }, ordered]);
         }
         preferred.push(Rules { may_span_joins, ..basic });
@@ -149,6 +149,8 @@ struct Rules<'a> {
     resends: &'a Resends,
     /// The copies that are applied only when no other step is possible.
     postponed: &'a [Dot],
+    /// The same, for copies that a join has already put in order. They may stay in the trunk.
+    joined: &'a [Dot],
     may_span_joins: bool,
 }
 
@@ -263,7 +265,8 @@ impl<'a> Replay<'a> {
             // Only a version that was stored is certain to be what its client saw.
             before.and_then(|before| self.kept.at(before).dot).filter(|_| is_one_edit)?;
         }
-        let is_postponed = !is_duplicate && self.rules.postponed.iter().any(|dot| added.contains(*dot));
+        let is_postponed = !is_duplicate
+            && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
     }
 
