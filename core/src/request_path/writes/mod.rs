@@ -18,7 +18,7 @@ mod ancestors_test;
 mod change;
 mod condition;
 #[cfg(test)]
-mod document_scene;
+mod document_scene_test;
 mod driver;
 #[cfg(test)]
 mod expiry_test;

@@ -1,6 +1,6 @@
 //! Scenario tests of documents across network partitions: retries, editors that change sides, and collected keys.
 
-use super::document_scene::*;
+use super::document_scene_test::*;
 use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
