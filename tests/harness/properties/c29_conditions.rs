@@ -31,7 +31,12 @@ pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Cont
 /// may lack both those deletes and the values that they had replaced.
 fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
+    // All attempts of a request are one write.
+    let op = history.dots.get(&dot).and_then(|fact| fact.op);
+    let has_seen_request = op.is_some()
+        && history.dots.iter().any(|(other, fact)| fact.op == op && context.seen.contains(*other));
     has_seen_successor
+        || has_seen_request
         || history.knows_duplicate(dot, &context.seen)
         || history.dead_at.iter().any(|(later, dead)| context.seen.contains(*later) && dead.contains(&dot))
 }
