@@ -20,7 +20,7 @@ use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, WriteMerge};
-use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
+use crate::model::version::{DotSet, EditId, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Shown};
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
 use crate::runtime::step::StepContext;
@@ -193,6 +193,10 @@ impl Document {
         };
         let AppliedWrite { issued, seen, parent, requires, siblings, .. } = applied_write;
         if write.earlier.is_some() {
+            // The earlier attempt may have arrived during this one's merge, whose result is then not stored. The reply
+            // must not cover that merge's inputs, or the client's next put would erase them.
+            *seen = seen.minus(&write.seen().minus(&self.client_seen).without(&[FIRST_ATTEMPTS]));
+            seen.join(&DotSet::only(issued.dot));
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
         }
