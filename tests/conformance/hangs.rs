@@ -240,7 +240,8 @@ async fn elect(cluster: &mut LocalCluster, drivers: &[Driver]) -> Result<()> {
                 sleep(5 * THINK_TIME).await;
                 ensure!(rival.code(acquire.clone()).await? != "ok", "{} has a second leader", rival.client);
                 ensure!(
-                    leader.ok(json!({"op": "lease_held"})).await?["held"] == true,
+                    leader.ok(Key::new("atomic", "leader").op("lease_held", json!({}))).await?["held"]
+                        == true,
                     "{} lost its lease",
                     leader.client
                 );
