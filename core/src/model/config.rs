@@ -93,6 +93,8 @@ pub struct Config {
     pub collect_period_ms: u64,
     /// How long a GC marker is kept. Must be longer than any message or request can be in flight.
     pub gc_marker_ms: u64,
+    /// The memory for GC markers. While they fill it, this node confirms no further keys.
+    pub gc_marker_bytes: usize,
     /// How long an atomic key remembers a write for its retries, and so how long a deleted one is kept.
     pub atomic_retry_window_ms: u64,
     /// Requests in flight beyond which new ones are shed.
@@ -150,6 +152,7 @@ impl Config {
             arc_bytes_max: 4 << 30,
             collect_period_ms: 200,
             gc_marker_ms: 300_000,
+            gc_marker_bytes: 80 << 20,
             atomic_retry_window_ms: RETRY_WINDOW_MS,
             in_flight_max: 20_000,
             cost_in_flight_max: 256 << 20,

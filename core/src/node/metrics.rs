@@ -218,6 +218,13 @@ impl Node {
                 collection.refused,
             ),
             ("graves", "GC markers currently held for garbage collected keys", collection.gc_markers),
+            ("gc_marker_bytes", "memory that GC markers take", collection.gc_marker_bytes),
+            ("gc_marker_bytes_limit", "memory that GC markers may take", collection.gc_marker_bytes_limit),
+            (
+                "gc_marker_refusals",
+                "tombstone GC rounds refused or not started because GC markers filled their memory",
+                collection.gc_marker_refusals,
+            ),
             ("hints_stored", "hints stored, including markers", c.hints_stored),
             ("hints_home", "hints replayed to their target", c.hints_replayed),
             (

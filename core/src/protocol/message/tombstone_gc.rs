@@ -35,6 +35,28 @@ pub enum GcAction {
     Retire(Vec<ActorId>),
 }
 
+impl GcAction {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        match self {
+            GcAction::Remove => b.put_u8(0),
+            GcAction::Agree => b.put_u8(1),
+            GcAction::Retire(actors) => {
+                b.put_u8(2);
+                put_actors(b, actors);
+            }
+        }
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<GcAction, Malformed> {
+        match r.u8("GC action")? {
+            0 => Ok(GcAction::Remove),
+            1 => Ok(GcAction::Agree),
+            2 => Ok(GcAction::Retire(read_actors(r)?)),
+            _ => Err(Malformed("GC action")),
+        }
+    }
+}
+
 /// A key in a GC round, with the state to agree on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcCandidate {
@@ -230,14 +252,7 @@ fn put_subjects(b: &mut BytesMut, keyspace: KeyspaceId, subjects: &[GcCandidate]
     for GcCandidate { key, outline, action } in subjects {
         b.bytes(key);
         codec::put_record(b, outline);
-        match action {
-            GcAction::Remove => b.put_u8(0),
-            GcAction::Agree => b.put_u8(1),
-            GcAction::Retire(actors) => {
-                b.put_u8(2);
-                put_actors(b, actors);
-            }
-        }
+        action.put(b);
     }
 }
 
@@ -247,17 +262,12 @@ fn read_subjects(r: &mut Reader) -> Result<(KeyspaceId, Vec<GcCandidate>), Malfo
     let mut subjects = Vec::with_capacity(count);
     for _ in 0..count {
         let (key, outline) = (r.bytes("key")?, codec::read_record(r)?);
-        // A GC marker keeps the outline for minutes, so it must not keep the whole frame alive.
+        // A GC marker keeps the outline until it is packed, and must not keep the whole frame alive.
         let outline = Record {
             head: Bytes::copy_from_slice(&outline.head),
             body: Bytes::copy_from_slice(&outline.body),
         };
-        let action = match r.u8("GC action")? {
-            0 => GcAction::Remove,
-            1 => GcAction::Agree,
-            2 => GcAction::Retire(read_actors(r)?),
-            _ => return Err(Malformed("GC action")),
-        };
+        let action = GcAction::read(r)?;
         subjects.push(GcCandidate { key, outline, action });
     }
     Ok((keyspace, subjects))

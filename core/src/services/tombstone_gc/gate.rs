@@ -80,6 +80,11 @@ impl GcMarkers {
         self.get(&target.storage_key).is_some_and(|gc_marker| gc_marker.is_reaped())
     }
 
+    /// Returns whether closing the key's round removes this stored state.
+    pub(crate) fn removes(&self, storage_key: &Bytes, state: &KeyState) -> bool {
+        self.get(storage_key).is_some_and(|gc_marker| gc_marker.removes(state))
+    }
+
     /// Returns the `Close` for a peer that missed the end of a round and still holds collected data, or
     /// `None` if `state` has none.
     pub(crate) fn close_message_for(&self, target: &Target, state: &KeyState) -> Option<TombstoneGcMessage> {
@@ -92,12 +97,11 @@ impl GcMarkers {
 
     /// Returns `state`, or what the GC marker remembers if the key was reaped and storage has nothing.
     pub(crate) fn or_reaped_state(&self, storage_key: &Bytes, state: KeyState) -> KeyState {
-        match self.in_force(storage_key).filter(|gc_marker| gc_marker.is_reaped()) {
-            Some(gc_marker)
-                if state.is_empty() && !matches!(state, KeyState::Lww(_) | KeyState::Atomic(_)) =>
-            {
-                gc_marker.remains()
-            }
+        if !state.is_empty() || matches!(state, KeyState::Lww(_) | KeyState::Atomic(_)) {
+            return state;
+        }
+        match self.in_force(storage_key) {
+            Some(gc_marker) if gc_marker.is_reaped() => gc_marker.remains(),
             _ => state,
         }
     }

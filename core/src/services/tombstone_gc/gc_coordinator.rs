@@ -16,6 +16,7 @@ use super::index::KeyRange;
 use super::{Action, GcView, TombstoneGc};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
+use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use crate::runtime::step::StepContext;
@@ -31,6 +32,11 @@ const CLOSING_MAX: usize = 16;
 /// The number of periods for which a `Close` is repeated. A member that still misses it gets it when it sends
 /// collected data.
 const CLOSES_MAX: u32 = 20;
+
+/// Returns how long a gathering or a round may take.
+pub(super) fn round_timeout_ms(config: &Config) -> u64 {
+    (TIMEOUT_PERIODS * config.collect_period_ms).max(TIMEOUT_MS_MIN)
+}
 
 /// The state of this node as a GC coordinator.
 #[derive(Default)]
@@ -114,13 +120,9 @@ impl TombstoneGc {
         if !self.index.any_due(ctx.now) || !cluster_view.may_collect() {
             return;
         }
-        let until = self.round_timeout(ctx);
+        let until = ctx.now.after(round_timeout_ms(ctx.config));
         self.coordinator.stage = Stage::Gathering(Gathering::new(until));
         self.gather_next(ctx, cluster_view);
-    }
-
-    fn round_timeout(&self, ctx: &StepContext) -> Millis {
-        ctx.now.after((TIMEOUT_PERIODS * ctx.config.collect_period_ms).max(TIMEOUT_MS_MIN))
     }
 
     /// Begins a round by sending `Confirm` to the members of a batch.
@@ -132,7 +134,7 @@ impl TombstoneGc {
         ranges: BTreeSet<KeyRange>,
     ) {
         self.coordinator.counts.rounds += 1;
-        let (id, members, until) = (ctx.op(), batch.members(), self.round_timeout(ctx));
+        let (id, members, until) = (ctx.op(), batch.members(), ctx.now.after(round_timeout_ms(ctx.config)));
         let round = Round { id, batch, ranges, members, ticks: Vec::new(), until };
         if mutant!(ctx, ReapByTime) {
             return self.commit_round(ctx, cluster_view, round);

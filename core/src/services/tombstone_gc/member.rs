@@ -8,6 +8,7 @@
 //! Before it checks anything, the member persists a new tick, ordered after all earlier writes. This makes
 //! those writes durable, and lets `membership` detect a disk that is rolled back to before the answer.
 
+use super::gc_coordinator::round_timeout_ms;
 use super::gc_marker::GcMarker;
 use super::{Action, GcView, Task, TickWaiter, TombstoneGc};
 use crate::base::id::{ActorId, KeyspaceId, NodeId, OpId};
@@ -55,6 +56,8 @@ const TICK_UNKNOWN: u64 = u64::MAX;
 pub(super) struct Counts {
     pub(super) reaped: u64,
     pub(super) retired: u64,
+    /// The number of rounds that were refused or not begun because the GC markers were full.
+    pub(super) refusals: u64,
 }
 
 struct ConfirmRequest {
@@ -132,10 +135,13 @@ impl TombstoneGc {
             return;
         }
         let count = subjects.len();
+        let bytes_max = cluster_view.config.gc_marker_bytes;
+        let is_full = self.gc_markers.bytes() >= bytes_max;
+        self.member.counts.refusals += u64::from(is_full);
         let known = keyspace.filter(|entry| {
             count <= KEYS_MAX
                 && !cluster_view.place.metadata_service.may_import(entry)
-                && self.gc_markers.has_capacity(count)
+                && !is_full
                 && subjects.iter().all(|subject| !subject.key.is_empty())
         });
         let Some(entry) = known else {
@@ -153,6 +159,7 @@ impl TombstoneGc {
                 cluster_view.scope(&target.entry, target.token).iter().all(|node| members.contains(node));
             confirmed[index] =
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
+            confirmed[index] &= self.gc_markers.has_share_for(&subject.action, bytes_max);
             if let Some(KeyState::Atomic(acceptor)) = outline.as_ref().filter(|_| confirmed[index]) {
                 self.actions.push(Action::RaiseBallotFloor(acceptor.promised));
             }
@@ -295,6 +302,7 @@ impl TombstoneGc {
     ) -> bool {
         let at_once = mutant!(cluster_view.config, RetireAtOnce).then(|| outline.clone());
         let older = self.gc_markers.get(&target.storage_key);
+        let older = older.as_deref();
         let same = older.filter(|older| closed && older.is_of(&outline));
         let (was_there, touched) = (same.is_some(), same.is_some_and(|older| older.touched));
         let GcCandidate { outline: record, action, .. } = subject;
@@ -304,12 +312,9 @@ impl TombstoneGc {
         }
         (gc_marker.closed, gc_marker.touched) = (closed, touched);
         let scope = cluster_view.place.replica_map(&target.entry).scope(target.token);
-        self.gc_markers.insert(
-            target.storage_key.clone(),
-            gc_marker,
-            scope,
-            TombstoneGc::gc_marker_ms(cluster_view.config),
-        );
+        // Twice the timeout leaves a slow disk the time to close the key.
+        let active_ms = 2 * round_timeout_ms(cluster_view.config);
+        self.gc_markers.insert(target.storage_key.clone(), gc_marker, scope, active_ms);
         was_there
     }
 
@@ -377,6 +382,7 @@ impl TombstoneGc {
                 self.gc_markers.settle(&target.storage_key);
             }
             if !cluster_view.is_primary(&target) {
+                self.gc_markers.pack_closed(&target.storage_key);
                 continue;
             }
             // A new marker does not know about `lww` writes submitted before it, so those must complete
@@ -417,26 +423,24 @@ impl TombstoneGc {
         state: &KeyState,
     ) -> Option<CloseOutcome> {
         let gc_marker = self.gc_markers.get(&target.storage_key)?;
-        // An `lww` key is written without a read, so `state` may not include later writes yet.
-        let overtaken = gc_marker.touched && matches!(state, KeyState::Lww(_));
-        if overtaken || state.is_empty() {
-            return None;
-        }
-        if let Some(shorter) = gc_marker.shortened(state) {
+        let outcome = if gc_marker.removes(state) {
+            let remains = match state {
+                KeyState::Lww(_) | KeyState::Atomic(_) => KeyState::empty(state.kind()),
+                _ => gc_marker.remains(),
+            };
+            self.member.counts.reaped += 1;
+            self.index.collected(&target.storage_key);
+            Some(CloseOutcome::Gone { remains, upto: state.seen().last(own) })
+        } else if !state.is_empty()
+            && let Some(shorter) = gc_marker.shortened(state)
+        {
             self.member.counts.retired += 1;
-            return Some(CloseOutcome::Shorter(shorter));
-        }
-        if !gc_marker.is_gone(state) {
-            return None;
-        }
-        let upto = state.seen().last(own);
-        let remains = match state {
-            KeyState::Lww(_) | KeyState::Atomic(_) => KeyState::empty(state.kind()),
-            _ => gc_marker.remains(),
+            Some(CloseOutcome::Shorter(shorter))
+        } else {
+            None
         };
-        self.member.counts.reaped += 1;
-        self.index.collected(&target.storage_key);
-        Some(CloseOutcome::Gone { remains, upto })
+        self.gc_markers.pack_closed(&target.storage_key);
+        outcome
     }
 
     /// Records that closing one key of a round is durable, was not needed, or failed. Returns whether to send

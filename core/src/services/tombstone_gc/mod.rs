@@ -252,6 +252,7 @@ impl TombstoneGc {
 
     /// Starts the periodic collection.
     pub(crate) fn start(&mut self, ctx: &mut StepContext) {
+        self.gc_markers.set_secret(&ctx.config.fresh_secret);
         self.gc_markers.is_disabled = mutant!(ctx, NoGcMarker) || mutant!(ctx, ReapByTime);
         if ctx.config.collect_period_ms == 0 {
             return;
@@ -274,7 +275,7 @@ impl TombstoneGc {
             return false;
         }
         let away = cluster_view.members_away();
-        self.gc_markers.age(passed_ms, &away);
+        self.gc_markers.age(passed_ms, &away, TombstoneGc::gc_marker_ms(ctx.config));
         self.coordinator.blocked_by.retain(|node| away.contains(node));
         let forgotten: Vec<NodeId> =
             cluster_view.members().filter(|node| cluster_view.place.is_forgotten(*node)).collect();
@@ -299,7 +300,7 @@ impl TombstoneGc {
         self.abandon_round(ctx);
         self.drop_confirm_requests();
         self.roll_call.forget_own_call();
-        self.gc_markers.forget_unclosed();
+        self.gc_markers.forget_unclosed(|_, _| true);
         if cluster_view.place.metadata_service.layout().moving.is_none() {
             self.walk_all(cluster_view);
         }

@@ -32,6 +32,12 @@ pub struct CollectionView {
     pub last_round_ms: Option<u64>,
     /// The number of GC markers, which remember recently collected keys.
     pub gc_markers: u64,
+    /// The memory that they take.
+    pub gc_marker_bytes: u64,
+    /// The memory that they may take.
+    pub gc_marker_bytes_limit: u64,
+    /// The number of rounds that this node refused or did not begin because that memory was full.
+    pub gc_marker_refusals: u64,
     /// The number of actors in the largest recently written context.
     pub largest_context: u64,
     /// Whether a walk over the keys is pending. All keys are walked after a restart and after actors have
@@ -88,6 +94,9 @@ impl TombstoneGc {
             refused: self.gc_markers.refused,
             last_round_ms: owner.last_round.map(|at| now.since(at)),
             gc_markers: self.gc_markers.len() as u64,
+            gc_marker_bytes: self.gc_markers.bytes() as u64,
+            gc_marker_bytes_limit: config.gc_marker_bytes as u64,
+            gc_marker_refusals: member.counts.refusals,
             largest_context: self.largest.iter().copied().max().unwrap_or(0) as u64,
             looking_back: is_on && (self.walk.is_in_progress() || self.walked_deaths.is_none()),
             keyspaces,

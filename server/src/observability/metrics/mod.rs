@@ -118,6 +118,8 @@ pub(crate) const GAUGES: &[&str] = &[
     "events_per_turn",
     "feed_requests",
     "graves",
+    "gc_marker_bytes",
+    "gc_marker_bytes_limit",
     "health_multiplier",
     "hint_bytes",
     "hints",

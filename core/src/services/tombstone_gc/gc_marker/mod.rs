@@ -4,6 +4,8 @@
 //! Given a state that arrives or is about to be sent, a marker computes which part of it is new. This module
 //! is pure. `gc_markers` stores the markers and expires them.
 
+mod packing;
+
 use crate::base::id::{Dot, OpId};
 use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings, codec};
 use crate::protocol::event::Record;
@@ -14,7 +16,7 @@ use std::sync::Arc;
 const EARLIER_MAX: usize = 4;
 
 /// The state of a key that a GC round agreed on, without its values.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GcMarker {
     /// The round in which the state was confirmed.
     pub(super) round: OpId,
@@ -41,7 +43,7 @@ pub(crate) struct GcMarker {
 }
 
 /// The dots that one round removed from a key's context.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct Retirement {
     /// The state that the round agreed on.
     outline: Record,
@@ -96,6 +98,8 @@ impl GcMarker {
             KeyState::Lattice(expired) if fate == GcAction::Remove => {
                 KeyState::Lattice(expired.all_expired())
             }
+            // The key stays, and remembers its attempts itself.
+            KeyState::Lattice(live) => KeyState::Lattice(live.with_attempts(Vec::new())),
             state => state,
         };
         if let Some(older) = older {
@@ -129,18 +133,6 @@ impl GcMarker {
     /// Retires dead actors from a lattice without a checkpoint. Only used by `Mutant::RetireAtOnce`.
     pub(super) fn retires_at_once(&mut self, state: &KeyState) {
         self.retirement = Retirement::new(state, &self.outline, &self.fate, true);
-    }
-
-    /// Returns how many attempts of a lattice's writes the marker remembers.
-    pub(super) fn attempts(&self) -> usize {
-        if let KeyState::Lattice(covers) = &self.covers { covers.attempts().len() } else { 0 }
-    }
-
-    /// Forgets those attempts, to save memory.
-    pub(super) fn forget_attempts(&mut self) {
-        if let KeyState::Lattice(covers) = &mut self.covers {
-            *covers = std::mem::take(covers).with_attempts(Vec::new());
-        }
     }
 
     /// Returns the latest retirement that is in effect.
@@ -339,6 +331,13 @@ impl GcMarker {
             affecting.push((self.outline.clone(), GcAction::Remove));
         }
         affecting
+    }
+
+    /// Returns whether closing the round removes this stored state.
+    pub(super) fn removes(&self, state: &KeyState) -> bool {
+        // An `lww` key is written without a read, so `state` may not include later writes yet.
+        let is_overtaken = self.touched && matches!(state, KeyState::Lww(_));
+        !is_overtaken && !state.is_empty() && self.shortened(state).is_none() && self.is_gone(state)
     }
 
     /// Returns whether `state` can be removed entirely: the key is reaped, and `state` is the agreed one or
