@@ -96,6 +96,7 @@ fn assert_covered(sum: &Summary) {
         "state sent by an exchange",
         "storage compacted",
         "storage flushed",
+        "tombstones skipped by a scan",
         "view resolved",
         "view siblings",
         "view unresolved",

@@ -18,6 +18,7 @@ pub(crate) struct Counters {
     pub(crate) too_hot: u64,
     pub(crate) reads_shared: u64,
     pub(crate) read_repairs: u64,
+    pub(crate) scan_tombstones_skipped: u64,
     pub(crate) hedges: u64,
     pub(crate) hedges_refused: u64,
     pub(crate) probes: u64,

@@ -368,6 +368,8 @@ pub enum Mutant {
     ForgottenIsChanged,
     /// A scan shows the highest accepted state of an atomic key.
     ScanShowsUnchosen,
+    /// A scan skips deleted atomic keys without comparing the replicas' states.
+    ScanSkipsUnequal,
     /// A request is answered by a round that began before it.
     JoinsRunningRound,
     /// A round counts only the replicas of its own datacenter.
@@ -419,7 +421,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
     /// `OperationOnOwnCopy` in `writes/lattice_test`, `OperationStoredAlone` and `ForgetsIdsWhileApart` in
-    /// `lattice/retries_test`,
+    /// `lattice/retries_test`, `ScanSkipsUnequal` in `scan/skip_test`,
     /// the unlisted mutants of documents in `writes/partitions_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not

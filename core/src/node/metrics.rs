@@ -49,6 +49,11 @@ impl Node {
                 self.node_services.load.cost(),
             ),
             ("read_repairs", "states sent to lagging replicas by read repair", c.read_repairs),
+            (
+                "scan_tombstones_skipped",
+                "deleted and expired keys that this replica read for scans and skipped without sending them",
+                c.scan_tombstones_skipped,
+            ),
             ("hedged_reads", "extra replica reads sent because a reply was late", c.hedges),
             (
                 "hedges_refused",

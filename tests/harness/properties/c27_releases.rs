@@ -21,6 +21,7 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 fn introduced_by(message: &Message) -> Protocol {
     match message {
         Message::Gossip(Gossip::Witnessed { .. }) => Protocol::V9,
+        Message::Pages(_, Pages::Skip { .. } | Pages::Skipped { .. }) => Protocol::V9,
         Message::Log(_, LogMessage::Read(_, request)) if request.last_seen.is_some() => Protocol::V9,
         Message::Atomic(..) | Message::Log(..) | Message::Read { is_durable: true, .. } => Protocol::V8,
         Message::Relay { .. } | Message::Tree(_, Exchange::Branch { .. }) => Protocol::V7,

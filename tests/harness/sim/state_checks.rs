@@ -13,6 +13,7 @@ use merganser_core::protocol::event::{Record, WriteOp};
 use merganser_core::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use merganser_core::protocol::message::{Message, ReadAnswer};
 use merganser_core::services::handoff;
+use merganser_core::services::scan::Pages;
 use merganser_core::services::transfer::Transfer;
 
 impl World {
@@ -175,6 +176,10 @@ impl World {
                     Some((keyspace, key)) => self.check_named(node, keyspace, &key, Some(record)),
                     None => violated("C9", format!("a reply to a read that was never sent: {op:?}")),
                 }
+            }
+            Message::Pages(_, Pages::Skipped { stretch, .. }) if stretch.keys > 0 => {
+                self.count("tombstones skipped by a scan");
+                Ok(())
             }
             Message::Transfer(_, Transfer::Give { keyspace, states, .. }) => {
                 states.iter().try_for_each(|(key, record)| {

@@ -1,9 +1,10 @@
 //! The messages with which a scan reads pages of keys from replicas, and their encoding. Input is never
 //! trusted.
 
-use crate::base::id::OpId;
+use crate::base::id::{Millis, OpId};
 use crate::base::rows::Rows;
 use crate::base::wire::{Malformed, Reader, Writer};
+use crate::model::version::Digest;
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// A scan message.
@@ -40,6 +41,48 @@ pub enum Pages {
         /// The id of the request.
         op: OpId,
     },
+    /// Asks how far a range has only deleted and expired keys. Since protocol 9.
+    Skip {
+        /// The id that the reply echoes.
+        op: OpId,
+        /// The range.
+        range: Range,
+        /// How to read it.
+        skip: Skip,
+    },
+    /// The reply to [`Pages::Skip`].
+    Skipped {
+        /// The id of the request.
+        op: OpId,
+        /// A summary of the keys before `upto`.
+        stretch: Stretch,
+        /// The position up to which the replica has only deleted and expired keys.
+        upto: Bytes,
+        /// As in [`Pages::Reply`].
+        in_full: bool,
+    },
+}
+
+/// How a replica skips deleted and expired keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Skip {
+    /// The maximum number of records to read.
+    pub records_max: u32,
+    /// The wall-clock time against which expiry is evaluated.
+    pub wall: Millis,
+    /// Whether to compute [`Stretch::digest`].
+    pub with_digest: bool,
+}
+
+/// Consecutive deleted and expired keys of one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stretch {
+    /// The number of keys.
+    pub keys: u32,
+    /// Whether the replica stopped at a key that it cannot skip.
+    pub has_ended: bool,
+    /// The digest of the keys and their states if it was requested, and otherwise that of no keys.
+    pub digest: Digest,
 }
 
 /// A range of storage keys, and the direction in which to scan it.
@@ -114,6 +157,25 @@ impl Pages {
                 b.put_u8(4);
                 b.put_u64(op.0);
             }
+            Pages::Skip { op, range, skip } => {
+                b.put_u8(5);
+                b.put_u64(op.0);
+                b.bytes(&range.from);
+                b.bytes(&range.to);
+                b.put_u8(u8::from(range.backwards));
+                b.varint(u64::from(skip.records_max));
+                b.varint(skip.wall.0);
+                b.put_u8(u8::from(skip.with_digest));
+            }
+            Pages::Skipped { op, stretch, upto, in_full } => {
+                b.put_u8(6);
+                b.put_u64(op.0);
+                b.varint(u64::from(stretch.keys));
+                b.put_u8(u8::from(stretch.has_ended));
+                b.put_slice(&stretch.digest.0);
+                b.bytes(upto);
+                b.put_u8(u8::from(*in_full));
+            }
         }
     }
 
@@ -143,6 +205,25 @@ impl Pages {
                 Pages::Reply { op, records, upto, in_full: kind == 2 }
             }
             4 => Pages::Unable { op },
+            5 => Pages::Skip {
+                op,
+                range: Range { from: r.bytes("from")?, to: r.bytes("to")?, backwards: r.flag("backwards")? },
+                skip: Skip {
+                    records_max: number(r, "records")?,
+                    wall: Millis(r.varint("wall")?),
+                    with_digest: r.flag("with digest")?,
+                },
+            },
+            6 => Pages::Skipped {
+                op,
+                stretch: Stretch {
+                    keys: number(r, "keys")?,
+                    has_ended: r.flag("has ended")?,
+                    digest: Digest(r.array("digest")?),
+                },
+                upto: r.bytes("upto")?,
+                in_full: r.flag("in full")?,
+            },
             _ => return Err(Malformed("pages")),
         })
     }
@@ -151,7 +232,7 @@ impl Pages {
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Pages::Reply { records, .. } => records.size_bytes(),
-            Pages::Request { .. } | Pages::Unable { .. } => 64,
+            Pages::Request { .. } | Pages::Unable { .. } | Pages::Skip { .. } | Pages::Skipped { .. } => 64,
         }
     }
 }
@@ -187,6 +268,17 @@ mod tests {
             held(true),
             held(false),
             Pages::Unable { op: OpId(3) },
+            Pages::Skip {
+                op: OpId(4),
+                range: Range { from: head.clone(), to: key.clone(), backwards: false },
+                skip: Skip { records_max: 512, wall: Millis(1_000), with_digest: true },
+            },
+            Pages::Skipped {
+                op: OpId(4),
+                stretch: Stretch { keys: 300, has_ended: true, digest: Digest([7; 16]) },
+                upto: key.clone(),
+                in_full: false,
+            },
         ];
         for message in all {
             let mut b = BytesMut::new();

@@ -36,6 +36,10 @@ impl<W> Leg<W> {
             let far = self.answers.iter().map(|answer| &answer.upto);
             upto = if self.part.backwards { far.min() } else { far.max() }.unwrap_or(&upto).clone();
         }
+        if let Some(skip) = self.skip {
+            self.skip = self.pass_stretch(place, skip, upto);
+            return self.must_end(ctx);
+        }
         let mut looked_at = self.part.clone();
         if looked_at.backwards {
             looked_at.from = upto.clone()
@@ -75,11 +79,19 @@ impl<W> Leg<W> {
             }
             taken += 1;
         }
+        self.skip = self.first_skip(ctx, place, &answers, &upto);
         self.wanted.range.advance_to(upto);
         // With values, the byte limit bounds the number of keys, so the heads of many more would be read for
-        // nothing.
-        self.records_max =
-            (if with_values { taken.max(RECORDS_MIN) } else { self.records_max } * 2).min(RECORDS_MAX);
+        // nothing. A skip leads to a live key, so the round after it needs no minimum.
+        if with_values && self.skip.is_none() {
+            self.records_max = taken.max(RECORDS_MIN);
+        }
+        self.records_max = (self.records_max * 2).min(RECORDS_MAX);
+        self.must_end(ctx)
+    }
+
+    /// Returns whether the page ends although it is not full.
+    fn must_end(&self, ctx: &StepContext) -> bool {
         self.wanted.range.is_empty() || ctx.now >= self.enough_at
     }
 

@@ -252,11 +252,11 @@ mod tests {
                 Record { head: vec![letter].into(), body: Bytes::new() },
             )
         };
-        let answers = Vec::from_iter(
-            replicas
-                .iter()
-                .map(|keys| Answer { records: keys.bytes().map(row).collect(), upto: Bytes::new() }),
-        );
+        let answers = Vec::from_iter(replicas.iter().map(|keys| Answer {
+            records: keys.bytes().map(row).collect(),
+            upto: Bytes::new(),
+            stretch: None,
+        }));
         let range = Range { from: "b".into(), to: "y".into(), backwards };
         let (mut joined, mut text) = (Joined::new(&answers, &range), String::new());
         loop {

@@ -8,7 +8,7 @@
 //!
 //! One replica is asked for values, and the others only for heads. A key is returned with its state if R
 //! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get,
-//! as does an atomic key whose state may not be chosen.
+//! as does an atomic key whose state may not be chosen. `skip` passes over stretches of tombstones.
 //!
 //! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
 //! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
@@ -17,8 +17,9 @@
 
 mod fill;
 mod join;
+mod skip;
 
-pub use crate::protocol::message::pages::{Pages, Range};
+pub use crate::protocol::message::pages::{Pages, Range, Skip, Stretch};
 
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
@@ -121,7 +122,7 @@ pub(crate) struct Scans<W> {
 /// The purpose of a page of records that is being read.
 enum Task {
     Own(OpId),
-    Peer { to: NodeId, op: OpId, end: Bytes },
+    Peer { to: NodeId, op: OpId, range: Range, skip: Option<Skip> },
 }
 
 impl step::Task for Task {
@@ -145,6 +146,8 @@ struct Leg<W> {
     only_conflicts: bool,
     /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
     must_confirm: bool,
+    /// The request of this round, if it only skips deleted and expired keys.
+    skip: Option<Skip>,
     /// Which of these slots' replicas must answer.
     required: Requirement,
     answers: Vec<Answer>,
@@ -165,6 +168,20 @@ struct Answer {
     records: Rows,
     /// How far the replica scanned.
     upto: Bytes,
+    /// What the replica skipped, in place of `records`.
+    stretch: Option<Stretch>,
+}
+
+impl Answer {
+    /// Returns this node's answer, given a page of its records in `range`.
+    fn of(ctx: &mut StepContext, page: ScanPage, range: &Range, skip: Option<Skip>) -> Answer {
+        let upto = page.next.unwrap_or_else(|| range.end().clone());
+        let answer = Answer { records: page.rows, upto, stretch: None };
+        match skip {
+            Some(skip) => answer.into_stretch(ctx, range, skip),
+            None => answer,
+        }
+    }
 }
 
 impl<W> Default for Scans<W> {
@@ -218,6 +235,7 @@ impl<W: Copy> Scans<W> {
             counts: Counts::default(),
             only_conflicts: false,
             must_confirm: false,
+            skip: None,
             required: Requirement::of_any(0, Primaries::default()),
             answers: Vec::new(),
             counted: Vec::new(),
@@ -285,6 +303,12 @@ impl<W: Copy> Scans<W> {
     ) {
         round.waiting.push(replica);
         let (range, records_max) = (round.part.clone(), round.records_max);
+        if let Some(skip) = round.skip {
+            if replica == place.own {
+                return self.tasks.page(ctx, Task::Own(op), range, skip::page(skip));
+            }
+            return ctx.send(replica, Message::Pages(ctx.plan, Pages::Skip { op, range, skip }));
+        }
         let (with_values, bytes_max) = match round.wanted.show.bytes_max() {
             Some(bytes_max) if gives_values => {
                 (true, (bytes_max as usize).saturating_sub(round.found_bytes) + 1)
@@ -334,13 +358,10 @@ impl<W: Copy> Scans<W> {
         message: Pages,
     ) {
         match message {
+            Pages::Request { op, range, .. } | Pages::Skip { op, range, .. } if !self.can_serve(&range) => {
+                ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
+            }
             Pages::Request { op, mut range, records_max, bytes_max, with_values, only_conflicts } => {
-                let keyspace = storage_key::keyspace_of(&range.from);
-                let (begin, end) = storage_key::objects(keyspace);
-                let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
-                if is_outside || range.is_empty() || self.serving >= IN_FLIGHT_MAX {
-                    return ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
-                }
                 if only_conflicts {
                     let Some(next) = trees.next_conflicts(ctx, &range) else {
                         let (records, in_full) = (Rows::default(), !place.members.is_rebuilding);
@@ -352,15 +373,32 @@ impl<W: Copy> Scans<W> {
                     range = next;
                 }
                 self.serving += 1;
-                let task = Task::Peer { to: from, op, end: range.end().clone() };
+                let task = Task::Peer { to: from, op, range: range.clone(), skip: None };
                 let page = page(records_max as usize, bytes_max as usize, with_values);
                 self.tasks.page(ctx, task, range, page);
             }
+            Pages::Skip { op, range, skip } => {
+                self.serving += 1;
+                let task = Task::Peer { to: from, op, range: range.clone(), skip: Some(skip) };
+                self.tasks.page(ctx, task, range, skip::page(skip));
+            }
             Pages::Reply { op, records, upto, in_full } => {
-                self.answered(ctx, place, (op, from), Some(Answer { records, upto }), in_full);
+                self.answered(ctx, place, (op, from), Some(Answer { records, upto, stretch: None }), in_full);
+            }
+            Pages::Skipped { op, stretch, upto, in_full } => {
+                let answer = Answer { records: Rows::default(), upto, stretch: Some(stretch) };
+                self.answered(ctx, place, (op, from), Some(answer), in_full);
             }
             Pages::Unable { op } => self.answered(ctx, place, (op, from), None, true),
         }
+    }
+
+    /// Returns whether a peer's range lies within one keyspace, and this node has room for its request.
+    fn can_serve(&self, range: &Range) -> bool {
+        let keyspace = storage_key::keyspace_of(&range.from);
+        let (begin, end) = storage_key::objects(keyspace);
+        let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
+        !is_outside && !range.is_empty() && self.serving < IN_FLIGHT_MAX
     }
 
     /// Handles a page of this node's own records.
@@ -376,15 +414,18 @@ impl<W: Copy> Scans<W> {
         let page = result.ok().filter(|page| page.damaged.is_empty());
         match self.tasks.remove(ticket) {
             Some(Task::Own(op)) => {
-                let Some(end) = self.rounds.get(&op).map(|round| round.part.end().clone()) else { return };
-                let answer = page.map(|page| Answer { records: page.rows, upto: page.next.unwrap_or(end) });
+                let Some(round) = self.rounds.get(&op) else { return };
+                let answer = page.map(|page| Answer::of(ctx, page, &round.part, round.skip));
                 self.answered(ctx, place, (op, place.own), answer, in_full);
             }
-            Some(Task::Peer { to, op, end }) => {
+            Some(Task::Peer { to, op, range, skip }) => {
                 self.serving -= 1;
-                let reply = match page {
-                    Some(ScanPage { rows: records, next, .. }) => {
-                        Pages::Reply { op, records, upto: next.unwrap_or(end), in_full }
+                let reply = match page.map(|page| Answer::of(ctx, page, &range, skip)) {
+                    Some(Answer { upto, stretch: Some(stretch), .. }) => {
+                        Pages::Skipped { op, stretch, upto, in_full }
+                    }
+                    Some(Answer { records, upto, stretch: None }) => {
+                        Pages::Reply { op, records, upto, in_full }
                     }
                     None => Pages::Unable { op },
                 };
@@ -407,6 +448,8 @@ impl<W: Copy> Scans<W> {
         let Some(at) = self.rounds.get_mut(&op).and_then(waits) else { return };
         let Some(mut round) = self.rounds.remove(&op) else { return };
         round.waiting.swap_remove(at);
+        // A reply of the wrong kind must not pass for a range without keys.
+        answer = answer.filter(|answer| answer.stretch.is_some() == round.skip.is_some());
         round.rebuilding += u32::from(!in_full);
         round.unasked.retain(|replica| place.is_reachable(*replica));
         if by == place.own && round.wanted.needs_own_copy {
@@ -494,3 +537,5 @@ fn ahead(place: &Placement, ScanRequest { entry, range, need, .. }: &ScanRequest
 
 #[cfg(test)]
 mod scan_test;
+#[cfg(test)]
+mod skip_test;
