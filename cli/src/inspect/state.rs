@@ -36,6 +36,9 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::copy_progress() {
         return "(progress of copying)".into();
     }
+    if [storage_key::scrub_pass(), storage_key::verifier_pass(), storage_key::walk_pass()].contains(&stored) {
+        return "(progress of a pass)".into();
+    }
     if stored == storage_key::inherited() {
         return "(inherited catalog)".into();
     }

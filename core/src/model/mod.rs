@@ -14,6 +14,7 @@ pub(crate) mod extensions;
 pub mod hot_keys;
 pub mod layout;
 pub mod leaf;
+pub mod pass;
 pub mod plugin;
 pub(crate) mod presence;
 pub(crate) mod quorum;

@@ -9,6 +9,7 @@
 //!     7 evidence: an object's storage key         8 barrier: never stored
 //!     9 change log: keyspace u32 │ position       10 the state of a change log: keyspace u32
 //!     16 this node's copy progress during rebalancing
+//!     17 the progress of a pass: 1 scrub, 2 verifier, 3 walk
 //! ```
 //!
 //! An *object* is the stored state of a client's key. Ranges are half-open pairs `(from, to)`.
@@ -269,6 +270,21 @@ pub fn copy_progress() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 16])
 }
 
+/// Returns the storage key of the progress of the scrub.
+pub fn scrub_pass() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, PASS, 1])
+}
+
+/// Returns the storage key of the progress of the verifier.
+pub fn verifier_pass() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, PASS, 2])
+}
+
+/// Returns the storage key of the progress of tombstone GC's walk.
+pub fn walk_pass() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, PASS, 3])
+}
+
 /// Returns the storage key of a Merkle leaf.
 pub fn leaf(keyspace: KeyspaceId, slot: Slot) -> Bytes {
     let mut bytes = system_prefix(LEAF, 6);
@@ -399,6 +415,7 @@ const HINT: u8 = 6;
 const EVIDENCE: u8 = 7;
 const LOG_ENTRY: u8 = 9;
 const LOG_STATE: u8 = 10;
+const PASS: u8 = 17;
 
 /// Returns the prefix of a system record's storage key.
 fn system_prefix(tag: u8, more_bytes: usize) -> BytesMut {
