@@ -206,6 +206,16 @@ impl Node {
                 "tombstone GC rounds abandoned, plus periods in which none could start",
                 collection.blocked,
             ),
+            (
+                "collection_walking",
+                "1 while tombstone GC walks over the stored keys, as it does after a restart",
+                u64::from(collection.looking_back),
+            ),
+            (
+                "collection_walked_keys",
+                "keys read by the walks of tombstone GC",
+                self.tombstone_gc.heads_walked(),
+            ),
             ("keys_collected", "keys removed from this disk by tombstone GC", collection.reaped),
             (
                 "keyspaces_purged",

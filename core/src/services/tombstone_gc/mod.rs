@@ -129,6 +129,8 @@ enum Task {
     Candidates(u64, KeyRange),
     /// Reads a page of a walk that ends at this storage key.
     Walk(Bytes),
+    /// Reads the walk's stored position.
+    WalkPosition,
     /// Reads the stored state of one key of a `Confirm` request.
     Check(RoundId, usize),
     /// Persists what is known about the members. After that, `Held` may be sent for these keys.
@@ -259,6 +261,7 @@ impl TombstoneGc {
         }
         self.period_at = ctx.now;
         ctx.set_timer(ctx.now.after(ctx.config.collect_period_ms), Timer::Collect);
+        self.load_walk(ctx);
     }
 
     /// Handles the period timer: ages the GC markers and continues the walk. Returns whether this node may
@@ -318,8 +321,8 @@ impl TombstoneGc {
             Some(Task::Candidates(search, place)) => {
                 self.on_candidates_scanned(ctx, cluster_view, (search, place), result)
             }
-            Some(Task::Walk(to)) => self.walked(cluster_view, to, result),
-            Some(Task::Check(..) | Task::MembersPersisted(..)) | None => {}
+            Some(Task::Walk(to)) => self.walked(ctx, cluster_view, to, result),
+            Some(Task::Check(..) | Task::MembersPersisted(..) | Task::WalkPosition) | None => {}
         }
     }
 
@@ -331,8 +334,10 @@ impl TombstoneGc {
         ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
     ) {
-        if let Some(Task::Check(of, index)) = self.tasks.remove(ticket) {
-            self.on_state_read(ctx, cluster_view, of, index, result);
+        match self.tasks.remove(ticket) {
+            Some(Task::Check(of, index)) => self.on_state_read(ctx, cluster_view, of, index, result),
+            Some(Task::WalkPosition) => self.walk.resume(ctx.now, result.ok().flatten()),
+            _ => {}
         }
     }
 
@@ -383,3 +388,5 @@ impl TombstoneGc {
 mod retirement_test;
 #[cfg(test)]
 mod tombstone_gc_test;
+#[cfg(test)]
+mod walk_test;

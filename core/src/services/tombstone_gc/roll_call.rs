@@ -136,6 +136,9 @@ impl TombstoneGc {
     }
 
     /// Answers the roll calls that preceded the finished walk, and starts another walk for later ones.
+    ///
+    /// This is called after each range. Only a walk from `begin_walk` counts for a call, and its first range
+    /// holds all keys. Waiting for the ranges that were added since could postpone the reply forever.
     pub(super) fn walk_ended(&mut self, cluster_view: &GcView) {
         // Hints contain contexts too. While any are stored, every actor counts as named.
         let keeps_hints = cluster_view.hints.keeps_any();

@@ -395,6 +395,8 @@ fn actors_that_die_during_a_walk_do_not_make_it_begin_again() {
     }
     let read = |cluster: &Cluster| cluster.heads_read.get(&(owner, PAGE_RECORDS_MAX)).copied().unwrap_or(0);
     let before = read(&cluster);
+    // The walk must still be in progress when the actor dies.
+    cluster.nodes[owner].node_services.config.collect_period_ms = 1_600;
     cluster.nodes[owner].walk_all();
     (0..3).for_each(|_| cluster.advance(200));
     cluster.boot(others[1]);

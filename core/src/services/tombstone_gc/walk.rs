@@ -1,9 +1,10 @@
-//! A slow background scan (*walk*) of the heads on this node's disk, one page per `collect_period_ms`. It
-//! finds the collectable keys that the write path could not note.
+//! A slow background scan (*walk*) of the heads on this node's disk, a few pages per `collect_period_ms`.
+//! It finds the collectable keys that the write path could not note.
 //!
 //! ```text
-//!   a restart, dead actors, a forgotten member ─▶ all keys; a walk in progress finishes, then wraps around
-//!   a repaired range                           ─▶ that range, whose keys bypassed the write path
+//!   a restart                       ─▶ all keys, from the stored position and then wrapping around
+//!   dead actors, a forgotten member ─▶ all keys; a walk in progress finishes, then wraps around
+//!   a repaired range                ─▶ that range, whose keys bypassed the write path
 //! ```
 //!
 //! The walk adds notes to `index`, finds lattices that need merging, and tells `roll_call` which actors the
@@ -11,16 +12,21 @@
 
 use super::{Action, GcView, Task, TombstoneGc};
 use crate::base::id::Millis;
+use crate::model::pass::Pass;
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::codec;
-use crate::protocol::event::{ScanPage, StorageFailure};
+use crate::protocol::event::{Durability, Effect, Record, ScanPage, StorageFailure};
 use crate::runtime::step::{PageSize, StepContext};
 use bytes::Bytes;
 
 /// The maximum size of a page.
 pub(super) const PAGE_RECORDS_MAX: usize = 1_024;
 const PAGE_BYTES_MAX: usize = 256 << 10;
+/// The walk's budget for one period.
+pub(super) const HEADS_PER_PERIOD: usize = 4 * PAGE_RECORDS_MAX;
+/// A page is charged at least this many heads, which bounds the scans of empty keyspaces in a period.
+const PAGE_CHARGE_MIN: usize = 64;
 /// The maximum number of queued ranges. Beyond that, all keys are walked.
 const RANGES_MAX: usize = 64;
 
@@ -32,13 +38,29 @@ type Range = (Bytes, Bytes);
 pub(super) struct Walk {
     /// The last range is the current one, and starts at the walk's position.
     ranges: Vec<Range>,
-    /// Whether a page is being read.
+    /// Whether a page or the stored position is being read.
     is_reading: bool,
+    /// The number of heads that may still be read in this period.
+    budget: usize,
+    /// The position to store. It is not cleared on disk, because a walk of all keys may begin anywhere.
+    pass: Pass,
+    /// The number of heads read since startup.
+    heads: u64,
 }
 
 impl Walk {
     pub(super) fn is_in_progress(&self) -> bool {
         !self.ranges.is_empty()
+    }
+
+    /// Moves the start of the first walk to the stored position. The keys before it are still visited, because
+    /// their notes were lost in the restart.
+    pub(super) fn resume(&mut self, now: Millis, stored: Option<Record>) {
+        self.is_reading = false;
+        if let Some(at) = Pass::load(stored, now).position {
+            self.ranges = vec![(at, storage_key::objects_all().1)];
+            self.add_all();
+        }
     }
 
     /// Ensures that every key is visited after this call.
@@ -64,6 +86,20 @@ impl Walk {
 }
 
 impl TombstoneGc {
+    /// Schedules the first walk, and reads its position. That walk is in progress from now on, so a roll call
+    /// waits for the next one.
+    pub(super) fn load_walk(&mut self, ctx: &mut StepContext) {
+        self.walk.add_all();
+        self.walk.is_reading = true;
+        let ticket = self.tasks.ticket(ctx, Task::WalkPosition);
+        ctx.effects.push(Effect::Read { ticket, key: storage_key::walk_pass() });
+    }
+
+    /// Returns the number of heads that walks have read since startup.
+    pub(crate) fn heads_walked(&self) -> u64 {
+        self.walk.heads
+    }
+
     /// Schedules a walk of all keys, after an event that may have made any key collectable.
     pub(crate) fn walk_all(&mut self, cluster_view: &GcView) {
         self.walked_deaths = Some(cluster_view.membership.deaths());
@@ -97,17 +133,28 @@ impl TombstoneGc {
         self.walk.add((from.clone(), to.clone()));
     }
 
-    /// Reads the walk's next page.
+    /// Continues the walk with the budget of a new period.
     pub(super) fn continue_walk(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
+        self.walk.budget = HEADS_PER_PERIOD;
+        self.read_walk_page(ctx, cluster_view);
+    }
+
+    fn read_walk_page(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
         let walk = &self.walk;
-        let Some((at, to)) = walk.ranges.last().filter(|_| !walk.is_reading) else { return };
+        let Some((at, to)) = walk.ranges.last().filter(|_| !walk.is_reading && walk.budget > 0) else {
+            return;
+        };
         let within = |(first, end): Range| (first.max(at.clone()), end.min(to.clone()));
         let keyspaces = cluster_view.place.metadata_service.ids_from(storage_key::keyspace_of(at));
         let mut keyspaces = keyspaces.map(|id| within(storage_key::objects(id)));
         let Some((from, to)) = keyspaces.find(|(from, to)| from < to) else {
             self.walk.ranges.pop();
+            self.walk.pass.position = None;
             return self.walk_ended(cluster_view);
         };
+        if self.walk.pass.position.is_none() {
+            self.walk.pass.begin(ctx.now, from.clone());
+        }
         self.walk.is_reading = true;
         let page = PageSize::heads(PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
         self.tasks.scan(ctx, Task::Walk(to.clone()), (from, to), page);
@@ -116,12 +163,17 @@ impl TombstoneGc {
     /// Handles a page of a scan that ends at `to`.
     pub(super) fn walked(
         &mut self,
+        ctx: &mut StepContext,
         cluster_view: &GcView,
         to: Bytes,
         result: Result<ScanPage, StorageFailure>,
     ) {
         self.walk.is_reading = false;
         let Ok(page) = result else { return };
+        // A page that ended at its size limit counts as full.
+        let charge = if page.next.is_some() { PAGE_RECORDS_MAX } else { page.entries.len() };
+        self.walk.budget = self.walk.budget.saturating_sub(charge.max(PAGE_CHARGE_MIN));
+        self.walk.heads += page.entries.len() as u64;
         if !page.damaged.is_empty() {
             self.roll_call.walked(None);
             // The damaged ranges are walked once they are repaired.
@@ -142,7 +194,13 @@ impl TombstoneGc {
         }
         if let Some((at, _)) = self.walk.ranges.last_mut() {
             *at = page.next.unwrap_or(to);
+            self.walk.pass.position = Some(at.clone());
+            let finalized = cluster_view.place.metadata_service.catalog().protocol();
+            if let Some(op) = self.walk.pass.save(storage_key::walk_pass(), ctx.now, finalized) {
+                ctx.write(vec![op], Durability::None);
+            }
         }
+        self.read_walk_page(ctx, cluster_view);
     }
 }
 
@@ -172,7 +230,7 @@ mod tests {
                 vec![(at.clone(), to.clone()), (to, end), (first, at)],
             ),
         ] {
-            let mut walk = Walk { ranges: in_flight, is_reading: false };
+            let mut walk = Walk { ranges: in_flight, ..Walk::default() };
             walk.add_all();
             assert_eq!(ahead(&walk), then);
         }
