@@ -309,16 +309,15 @@ impl<N: Network> Parts<N> {
 
         let plugin_bytes_max = (config.limits.plugin_queue_mb << 20) as usize;
         let plugins = Plugins::start(config.limits.plugin_threads, plugin_bytes_max, &handle, &metrics)?;
-        let (readers, verifier, disk_work) = match background {
+        let (readers, disk_work) = match background {
             Background::Threads { .. } => (
                 Readers::start(config.storage.read_threads, &db, &handle, &metrics)?,
-                Some(Verifier::start(&db, &handle, config.repair.scrub_mb_per_s << 20)?),
                 Some(Arc::new(DiskWork::start(&db)?)),
             ),
             Background::Stepped => {
                 let inline =
                     Readers::Inline { db: db.clone(), driver: handle.clone(), metrics: Arc::clone(&metrics) };
-                (inline, None, None)
+                (inline, None)
             }
         };
         let real_dir = (background != Background::Stepped).then_some(config.storage.dir.as_path());
@@ -332,6 +331,12 @@ impl<N: Network> Parts<N> {
         let access = Arc::new(Access::new(wall, audit, Arc::clone(&metrics)));
         access.follow(node.catalog());
         directory.finalized.set(node.catalog().protocol());
+        let verifier = match background {
+            Background::Threads { .. } => {
+                Some(Verifier::start(&db, &handle, &config, wall, &directory.finalized)?)
+            }
+            Background::Stepped => None,
+        };
         let (topology, topology_seen) = watch::channel(Arc::new(TopologyReply::default()));
         let (host, (exports, orders)) = (plugins.host(), mpsc::unbounded_channel());
         let driver = Driver {

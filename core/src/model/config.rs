@@ -108,8 +108,10 @@ pub struct Config {
     pub view_cache_bytes: usize,
     /// The interval between scrub passes (see `scrub`).
     pub scrub_period_ms: u64,
-    /// The rate limit for data that the scrub reads.
+    /// The rate at which the scrub reads.
     pub scrub_bytes_per_s: u64,
+    /// Whether that rate holds even if a pass then takes longer than its period.
+    pub scrub_rate_is_limit: bool,
     /// The mutant (deliberate bug) to enable, which the simulation must detect.
     #[cfg(any(test, debug_assertions))]
     pub mutant: Option<Mutant>,
@@ -160,6 +162,7 @@ impl Config {
             view_cache_bytes: 16 << 20,
             scrub_period_ms: 7 * 24 * 3_600_000,
             scrub_bytes_per_s: 4 << 20,
+            scrub_rate_is_limit: false,
             #[cfg(any(test, debug_assertions))]
             mutant: None,
         }

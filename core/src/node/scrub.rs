@@ -24,7 +24,7 @@ const OPS_MAX: usize = 1024;
 impl Node {
     /// Returns the status of the scrub.
     pub fn scrub(&self) -> ScrubView {
-        self.scrub.view()
+        self.scrub.view(self.node_services.config.scrub_period_ms)
     }
 
     /// Calls a scrub handler, then runs the actions that it queued.

@@ -100,7 +100,7 @@ impl Node {
     ) {
         match self.node_services.numbers.take_component(ticket) {
             Some(Component::Scrub) => {
-                self.enter_scrub(now, effects, |component, _, _| component.read(ticket, result))
+                self.enter_scrub(now, effects, |component, ctx, _| component.read(ctx, ticket, result))
             }
             Some(Component::Hints) => {
                 self.enter_hints(now, effects, |component, ctx, place| {

@@ -83,9 +83,10 @@ impl Node {
         result
     }
 
-    /// Sets this node's disk usage. Membership changes use the latest value.
+    /// Sets this node's disk usage. Membership changes and the scrub use the latest value.
     pub fn set_disk_usage(&mut self, disk: DiskUse) {
         self.transfers.disk = disk;
+        self.scrub.stored_bytes = disk.stored_bytes;
     }
 
     /// Sets the members whose disks are full, among this node and its linked peers. A put that needs one of

@@ -1,12 +1,21 @@
 //! A background thread that slowly rereads every block and value to detect corruption.
 //!
 //! It reports unreadable ranges to core, which rebuilds them from other replicas. Comparing values between
-//! replicas is the job of core's scrub.
+//! replicas is the job of core's scrub. A pass continues after a restart.
 
+use crate::base::clock::Clock;
+use crate::base::config::Config;
 use crate::base::niceness;
+use crate::cluster::finalized::Finalized;
 use crate::node::inbox::{DriverHandle, Input};
-use merganser_storage::{Damage, Db, VerifyCursor};
-use std::sync::atomic::{AtomicU64, Ordering};
+use crate::node::store;
+use bytes::Bytes;
+use merganser_core::base::id::Millis;
+use merganser_core::model::catalog::Protocol;
+use merganser_core::model::pass::{Pace, Pass};
+use merganser_core::model::storage_key;
+use merganser_storage::{Damage, Db, Durability, VerifyCursor};
+use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -26,25 +35,58 @@ const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// The verifier thread. Dropping it stops the thread.
 pub(crate) struct Verifier {
     stop: Option<mpsc::Sender<()>>,
-    bytes_per_s: Arc<AtomicU64>,
+    shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
+/// What the thread shares with the driver.
+struct Shared {
+    pace: Mutex<Pace>,
+    progress: Mutex<Progress>,
+    finalized: Arc<Finalized>,
+}
+
+/// The progress of the verifier, for operators.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// The bytes that the current or the previous pass has read.
+    pub(crate) bytes: u64,
+    /// When the current pass should end, or `None` between passes.
+    pub(crate) deadline: Option<Millis>,
+}
+
 impl Verifier {
-    pub(crate) fn start(db: &Db, driver: &DriverHandle, bytes_per_s: u64) -> std::io::Result<Verifier> {
+    pub(crate) fn start(
+        db: &Db,
+        driver: &DriverHandle,
+        config: &Config,
+        wall: fn() -> Duration,
+        finalized: &Arc<Finalized>,
+    ) -> std::io::Result<Verifier> {
         let (stop, stopped) = mpsc::channel();
-        let (db, driver) = (db.clone(), driver.clone());
-        let bytes_per_s = Arc::new(AtomicU64::new(bytes_per_s));
-        let pace = Arc::clone(&bytes_per_s);
+        let pace = Mutex::new(Pace {
+            period_ms: config.repair.scrub_period_h * 3_600_000,
+            bytes_per_s: config.repair.scrub_mb_per_s << 20,
+            is_limit: config.scrub_rate_is_limit(),
+        });
+        let shared = Arc::new(Shared { pace, progress: Mutex::default(), finalized: Arc::clone(finalized) });
+        let (db, driver, of_thread) = (db.clone(), driver.clone(), Arc::clone(&shared));
+        let offset_ms = config.node.clock_offset_ms;
         let thread = std::thread::Builder::new()
             .name("verify".into())
-            .spawn(move || run(&db, &driver, &pace, &stopped))?;
-        Ok(Verifier { stop: Some(stop), bytes_per_s, thread: Some(thread) })
+            .spawn(move || run(&db, &driver, &of_thread, Clock::new(wall, offset_ms), &stopped))?;
+        Ok(Verifier { stop: Some(stop), shared, thread: Some(thread) })
     }
 
-    /// Sets the read rate.
-    pub(crate) fn set_pace(&self, bytes_per_s: u64) {
-        self.bytes_per_s.store(bytes_per_s, Ordering::Relaxed);
+    /// Sets the read rate. See [`Pace`].
+    pub(crate) fn set_pace(&self, bytes_per_s: u64, is_limit: bool) {
+        let mut pace = self.shared.pace.lock();
+        pace.bytes_per_s = bytes_per_s;
+        pace.is_limit = is_limit;
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        *self.shared.progress.lock()
     }
 }
 
@@ -58,9 +100,10 @@ impl Drop for Verifier {
     }
 }
 
-fn run(db: &Db, driver: &DriverHandle, bytes_per_s: &AtomicU64, stopped: &mpsc::Receiver<()>) {
+fn run(db: &Db, driver: &DriverHandle, shared: &Shared, mut clock: Clock, stopped: &mpsc::Receiver<()>) {
     niceness::lower_thread_priority();
-    let (mut cursor, mut reports, mut rest) = (VerifyCursor::default(), Reports::default(), Duration::ZERO);
+    let (mut pass, mut reports, mut rest) = (load(db, clock.now()), Reports::default(), Duration::ZERO);
+    let mut total_bytes = db.metrics().table_bytes;
     let began = Instant::now();
     loop {
         // Reads and compactions also find damage, while this thread pauses or before it gets there.
@@ -78,20 +121,49 @@ fn run(db: &Db, driver: &DriverHandle, bytes_per_s: &AtomicU64, stopped: &mpsc::
         if !rest.is_zero() {
             continue;
         }
-        rest = match db.verify_some(cursor, STEP_BYTES) {
-            Ok(progress) => {
-                cursor = progress.cursor.unwrap_or_default();
-                let bytes_per_s = bytes_per_s.load(Ordering::Relaxed).max(1);
-                let pace = Duration::from_millis(progress.bytes.saturating_mul(1_000) / bytes_per_s);
-                if progress.cursor.is_some() { pace } else { pace.max(REST) }
-            }
-            Err(error) => {
-                tracing::debug!(%error, "verify");
-                cursor = VerifyCursor::default();
-                REST
-            }
-        };
+        if pass.position.is_none() {
+            // A pass reads only the tables that exist when it begins.
+            total_bytes = db.metrics().table_bytes;
+        }
+        let step_began = Instant::now();
+        let bytes = step(db, &mut pass, clock.now(), shared.finalized.get(), STEP_BYTES);
+        let pace = *shared.pace.lock();
+        *shared.progress.lock() = Progress { bytes: pass.bytes, deadline: pass.deadline(pace.period_ms) };
+        rest =
+            Duration::from_millis(pace.duration_ms(bytes, total_bytes)).saturating_sub(step_began.elapsed());
+        if pass.position.is_none() {
+            rest = rest.max(REST);
+        }
     }
+}
+
+/// Returns the progress that an earlier process stored.
+fn load(db: &Db, now: Millis) -> Pass {
+    Pass::load(db.get(&storage_key::verifier_pass()).ok().flatten().map(store::to_core), now)
+}
+
+/// Verifies the next blocks, beginning a pass if none is in progress. Returns the number of bytes read.
+fn step(db: &Db, pass: &mut Pass, now: Millis, finalized: Protocol, budget_bytes: u64) -> u64 {
+    let cursor = pass.position.as_deref().and_then(VerifyCursor::decode).unwrap_or_default();
+    if cursor == VerifyCursor::default() {
+        pass.begin(now, cursor.encode().into());
+    }
+    let (bytes, next) = match db.verify_some(cursor, budget_bytes) {
+        Ok(progress) => (progress.bytes, progress.cursor),
+        Err(error) => {
+            tracing::debug!(%error, "verify");
+            (0, None)
+        }
+    };
+    pass.advance(bytes, next.map(|cursor| Bytes::from(cursor.encode())));
+    // The end of a pass is stored only to replace its position, so that a small idle node writes nothing.
+    if (next.is_some() || pass.is_saved())
+        && let Some(op) = pass.save(storage_key::verifier_pass(), now, finalized)
+        && let Err(error) = db.write(vec![store::op(op)], Durability::None)
+    {
+        tracing::debug!(%error, "verify");
+    }
+    bytes
 }
 
 /// Decides which damage to report to core.
@@ -129,7 +201,44 @@ impl Reports {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use merganser_storage::KeySpan;
+    use merganser_core::base::id::KeyspaceId;
+    use merganser_storage::fs::sim::SimFs;
+    use merganser_storage::{KeySpan, NoSink, Op, Options, Record};
+
+    #[test]
+    fn five_restarts_repeat_little_of_a_pass() {
+        let fs = Arc::new(SimFs::new());
+        let open = || {
+            // A compaction would move the data to a table that belongs to the next pass.
+            let options =
+                Options { block_bytes: 256, tier_fanout: 100, garbage_percent: 1_000, ..Options::stepped() };
+            Db::open(fs.clone(), "/db".as_ref(), options, Arc::new(store::CoreFold), Arc::new(NoSink))
+                .unwrap()
+                .0
+        };
+        let put = |n: u32| Op::Put {
+            key: storage_key::object(KeyspaceId(1), &n.to_be_bytes()),
+            record: Record { head: Bytes::new(), body: Bytes::from(vec![7; 100]) },
+        };
+        let mut db = open();
+        db.write((0..300).map(put).collect(), Durability::Sync).unwrap();
+        db.flush().unwrap();
+        let total = db.verify_some(VerifyCursor::default(), u64::MAX).unwrap().bytes;
+        let (mut pass, mut now, mut read, mut restarts) = (Pass::default(), Millis(0), 0, 0);
+        while pass.number == 0 || pass.position.is_some() {
+            if restarts < 5 && now == Millis((restarts + 1) * 10_000) {
+                db.close().unwrap();
+                db = open();
+                pass = load(&db, now);
+                restarts += 1;
+            }
+            now = now.after(1_000);
+            read += step(&db, &mut pass, now, Protocol::V9, 1);
+            assert!(read <= total * 11 / 10, "{read} of {total}");
+        }
+        assert_eq!((restarts, pass.bytes), (5, total));
+        assert_eq!(load(&db, now).position, None);
+    }
 
     #[test]
     fn much_damage_is_reported_as_repairs_make_room_and_again_if_they_stall() {

@@ -30,6 +30,22 @@ pub struct VerifyCursor {
     skipped: u64,
 }
 
+impl VerifyCursor {
+    /// Encodes the position, which stays valid when the database is reopened.
+    pub fn encode(&self) -> Vec<u8> {
+        let fields = [self.table, self.partition as u64, self.block as u64, self.end, self.skipped];
+        fields.map(u64::to_be_bytes).concat()
+    }
+
+    /// Decodes the result of [`VerifyCursor::encode`].
+    pub fn decode(bytes: &[u8]) -> Option<VerifyCursor> {
+        let (fields, []) = bytes.as_chunks::<8>() else { return None };
+        let fields: [[u8; 8]; 5] = fields.try_into().ok()?;
+        let [table, partition, block, end, skipped] = fields.map(u64::from_be_bytes);
+        Some(VerifyCursor { table, partition: partition as usize, block: block as usize, end, skipped })
+    }
+}
+
 /// The result of one verification step.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VerifyProgress {
@@ -142,7 +158,10 @@ impl Inner {
             if cursor.block == 0 {
                 progress.bytes += unless_damaged(table.verify_partition(cursor.partition))?.unwrap_or(0);
             }
-            if let Some(partition) = unless_damaged(table.partition(cursor.partition))? {
+            // A decoded cursor may name any block.
+            if let Some(partition) = unless_damaged(table.partition(cursor.partition))?
+                && cursor.block < partition.index.len()
+            {
                 let (bytes, values) = table.verify_block(&partition, cursor.block)?;
                 cursor.block += 1;
                 progress.bytes += bytes;

@@ -26,8 +26,10 @@ pub enum Order {
     Pace {
         /// The rate limit of repair and, separately, of hint replay.
         repair_bytes_per_s: u64,
-        /// The rate limit of scrub reads.
+        /// The rate of scrub reads.
         scrub_bytes_per_s: u64,
+        /// Whether that rate holds even if a pass then takes longer than its period.
+        scrub_rate_is_limit: bool,
         /// The rate limit of rebalancing transfers from this node.
         transfer_bytes_per_s: u64,
     },

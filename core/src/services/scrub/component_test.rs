@@ -49,7 +49,7 @@ fn a_record_that_rotted_is_told_of_fetched_and_replaced_with_evidence() {
     let answer = fetched(fetch(&effects), &key);
     let effects = alone.step(|ctx, place| scrub.message(ctx, place, PEER, answer));
     let [Effect::Read { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
-    scrub.read(ticket, Ok(Some(rotten)));
+    alone.step(|ctx, _| scrub.read(ctx, ticket, Ok(Some(rotten))));
     let Some(Action::Filter { replacement, state, record }) = scrub.take_actions().pop() else {
         panic!("expected the replacement to be filtered")
     };

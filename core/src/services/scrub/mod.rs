@@ -11,7 +11,7 @@
 //!
 //! Anti-entropy compares only causality, so it cannot detect a nondeterministic plugin or a disk that
 //! corrupts bytes. The scrub covers those cases. It reads all keys of a node, a page at a time and at a
-//! limited rate, then waits for the end of its period. The position of a pass is not persisted. The scrub
+//! limited rate, then waits for the end of its period. A pass continues after a restart. The scrub
 //! also repairs the damaged ranges that other components and the server's verifier report.
 
 mod compare;
@@ -23,6 +23,9 @@ mod progress;
 mod ranges;
 mod rebuild;
 mod replace;
+mod schedule;
+#[cfg(test)]
+mod schedule_test;
 #[cfg(test)]
 mod scrub_test;
 
@@ -32,6 +35,7 @@ pub use evidence::{Evidence, Loss};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
+use crate::model::pass::Pass;
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::KeyState;
@@ -41,10 +45,12 @@ use bytes::Bytes;
 use progress::Rebuild;
 use ranges::Ranges;
 use replace::Replacement;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// The maximum delay between startup and the first pass.
 const FIRST_PASS_MS: u64 = 60_000;
+/// The delay before an interrupted pass continues. It is short, so that a node that restarts often advances.
+const RESUME_MS: u64 = 1_000;
 /// The maximum delay before a failed step is retried.
 const RETRY_MS: u64 = 30_000;
 /// The retry delay for a damaged range. It is short because reads of the range fail and membership changes
@@ -56,8 +62,11 @@ const SERVED_MAX: usize = 8;
 /// The scrub component: its current pass, its repairs, and its counters.
 #[derive(Default)]
 pub(crate) struct Scrub {
-    pass: Option<ScrubPass>,
-    pass_started: Option<Millis>,
+    pass: Pass,
+    /// Whether the stored progress of the pass is being read.
+    is_loading: bool,
+    /// The size of this node's data on disk.
+    pub(crate) stored_bytes: u64,
     timer: Option<Millis>,
     /// The single records that are being fetched from peers.
     fetches: BTreeMap<OpId, replace::Fetching>,
@@ -84,6 +93,8 @@ pub(crate) struct Scrub {
 
 /// The purpose of a pending storage operation.
 enum Task {
+    /// Reads the stored progress of the pass.
+    Pass,
     /// Reads local records to check them against their digests.
     Page(page::OwnPage),
     /// Reads local heads to compare them with a peer's keys.
@@ -127,15 +138,6 @@ pub(crate) enum Action {
     Excise { from: Bytes, to: Bytes, seen: u64, renews: bool },
 }
 
-/// One pass of the scrub over all keys of this node.
-struct ScrubPass {
-    /// The keyspaces that the pass has not started yet.
-    keyspaces: VecDeque<KeyspaceId>,
-    keyspace: KeyspaceId,
-    cursor: Bytes,
-    to: Bytes,
-}
-
 /// Counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScrubCounters {
@@ -156,6 +158,10 @@ pub struct ScrubView {
     pub slot: Option<(KeyspaceId, Slot)>,
     /// When the current or the previous pass began.
     pub pass_started_ms: Option<u64>,
+    /// The bytes that this pass has read, including those before a restart.
+    pub pass_bytes: u64,
+    /// When the current pass should end, or `None` between passes.
+    pub pass_deadline: Option<Millis>,
     /// The number of complete passes since startup.
     pub passes: u64,
     /// The number of records read and checked.
@@ -199,19 +205,26 @@ impl Scrub {
             Some(Task::Fetch(serving)) => self.fetch_read(ctx, place, serving, result),
             Some(Task::Evidence) => self.evidence_counted(result),
             Some(Task::Damage) => self.damage_numbered(ctx, place, result),
-            Some(Task::Own(_)) | None => {}
+            Some(Task::Own(_) | Task::Pass) | None => {}
         }
     }
 
     /// Handles the result of a read that this component started.
-    pub(crate) fn read(&mut self, ticket: Ticket, result: Result<Option<Record>, StorageFailure>) {
-        if let Some(Task::Own(op)) = self.tasks.remove(ticket) {
-            self.own_read(op, result);
+    pub(crate) fn read(
+        &mut self,
+        ctx: &mut StepContext,
+        ticket: Ticket,
+        result: Result<Option<Record>, StorageFailure>,
+    ) {
+        match self.tasks.remove(ticket) {
+            Some(Task::Own(op)) => self.own_read(op, result),
+            Some(Task::Pass) => self.pass_loaded(ctx, result.ok().flatten()),
+            _ => {}
         }
     }
 
     /// Returns the status of the scrub.
-    pub(crate) fn view(&self) -> ScrubView {
+    pub(crate) fn view(&self, period_ms: u64) -> ScrubView {
         let ScrubCounters {
             passes,
             records,
@@ -222,10 +235,12 @@ impl Scrub {
             lost,
             evidence_dropped,
         } = self.seen;
-        let place = |pass: &ScrubPass| (pass.keyspace, storage_key::slot_at(&pass.cursor));
+        let place = |at: &Bytes| (storage_key::keyspace_of(at), storage_key::slot_at(at));
         ScrubView {
-            slot: self.pass.as_ref().map(place),
-            pass_started_ms: self.pass_started.map(|at| at.0),
+            slot: self.pass.position.as_ref().map(place),
+            pass_started_ms: (self.pass.number > 0).then_some(self.pass.began.0),
+            pass_bytes: self.pass.bytes,
+            pass_deadline: self.pass.deadline(period_ms),
             passes,
             records,
             bytes,
@@ -245,6 +260,7 @@ impl Scrub {
         let delay = ctx.random() % first.max(1);
         self.wake_in(ctx, delay);
         self.count_evidence(ctx);
+        self.load_pass(ctx);
     }
 
     /// Schedules the scrub's next step after `delay_ms`.
@@ -262,7 +278,7 @@ impl Scrub {
         self.timer = None;
         self.expire_fetches(ctx.now);
         if !place.members.is_serving {
-            let delay = self.poll_interval_ms(ctx);
+            let delay = if self.pass.position.is_some() { RESUME_MS } else { self.poll_interval_ms(ctx) };
             return self.wake_in(ctx, delay);
         }
         if !self.rebuild_due(ctx, place, leaves_are_known) {
@@ -287,60 +303,4 @@ impl Scrub {
         let most = if self.damaged.len() > 0 { DAMAGE_RETRY_MS } else { RETRY_MS };
         ctx.config.scrub_period_ms.clamp(1, most)
     }
-
-    /// Reads the next page of the pass, starting a pass if one is due.
-    fn continue_pass(&mut self, ctx: &mut StepContext, place: &Placement) {
-        if self.pass.is_none() && !self.begin_pass(ctx, place) {
-            return;
-        }
-        self.read_page(ctx);
-        // Retry in case the page never arrives.
-        self.wake_in(ctx, RETRY_MS);
-    }
-
-    /// Starts a pass. Returns `false` if none is due yet, or there are no keyspaces.
-    fn begin_pass(&mut self, ctx: &mut StepContext, place: &Placement) -> bool {
-        let period = ctx.config.scrub_period_ms.max(1);
-        let begins = self.pass_started.map_or(ctx.now, |at| at.after(period));
-        if ctx.now < begins {
-            let delay = (begins.0 - ctx.now.0).min(self.poll_interval_ms(ctx));
-            self.wake_in(ctx, delay);
-            return false;
-        }
-        let ids = place.metadata_service.all().map(|keyspace| keyspace.id);
-        let mut keyspaces: VecDeque<KeyspaceId> = ids.collect();
-        self.pass_started = Some(ctx.now);
-        let Some(keyspace) = keyspaces.pop_front() else {
-            self.wake_in(ctx, period);
-            return false;
-        };
-        let (cursor, to) = storage_key::objects(keyspace);
-        self.pass = Some(ScrubPass { keyspaces, keyspace, cursor, to });
-        true
-    }
-
-    /// Moves the pass on to `next` or to the next keyspace, or ends it.
-    fn advance_pass(&mut self, next: Option<Bytes>) {
-        let Some(pass) = self.pass.as_mut() else { return };
-        if let Some(next) = next {
-            pass.cursor = next;
-            return;
-        }
-        match pass.keyspaces.pop_front() {
-            Some(keyspace) => {
-                pass.keyspace = keyspace;
-                (pass.cursor, pass.to) = storage_key::objects(keyspace);
-            }
-            None => {
-                self.pass = None;
-                self.seen.passes += 1;
-            }
-        }
-    }
-}
-
-/// Returns how long reading this many bytes should take at the scrub's rate.
-fn pace_ms(ctx: &StepContext, bytes: usize) -> u64 {
-    let rate = ctx.config.scrub_bytes_per_s.max(1);
-    (bytes as u64).saturating_mul(1_000) / rate
 }

@@ -4,8 +4,8 @@
 //! to another primary, which compares their contents (see `compare`).
 
 use super::replace::Reason;
-use super::{RETRY_MS, Scrub, Task, pace_ms};
-use crate::base::id::{KeyspaceId, NodeId};
+use super::{RETRY_MS, Scrub, Task};
+use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::storage_key;
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// The number of records in a page. Processing a page takes a few hundred microseconds.
-const PAGE_RECORDS: usize = 256;
+pub(super) const PAGE_RECORDS: usize = 256;
 /// The size of a page. Hashing these bytes takes most of that time.
 const PAGE_BYTES: usize = 256 << 10;
 const _: () = assert!(PAGE_RECORDS <= KEYS_MAX);
@@ -28,6 +28,7 @@ const _: () = assert!(PAGE_RECORDS <= KEYS_MAX);
 pub(super) struct OwnPage {
     keyspace: KeyspaceId,
     from: Bytes,
+    asked_at: Millis,
 }
 
 /// The result of checking one record.
@@ -40,11 +41,11 @@ struct Checked {
 }
 
 impl Scrub {
-    pub(super) fn read_page(&mut self, ctx: &mut StepContext) {
-        let Some(pass) = self.pass.as_ref() else { return };
-        let (keyspace, from, to) = (pass.keyspace, pass.cursor.clone(), pass.to.clone());
-        let page = PageSize::records(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(ctx, Task::Page(OwnPage { keyspace, from: from.clone() }), (from, to), page);
+    /// Reads the first page of a range within one keyspace.
+    pub(super) fn read_page(&mut self, ctx: &mut StepContext, (from, to): (Bytes, Bytes)) {
+        let read =
+            OwnPage { keyspace: storage_key::keyspace_of(&from), from: from.clone(), asked_at: ctx.now };
+        self.tasks.scan(ctx, Task::Page(read), (from, to), PageSize::records(PAGE_RECORDS, PAGE_BYTES));
     }
 
     /// Checks a page of local records.
@@ -55,8 +56,7 @@ impl Scrub {
         read: OwnPage,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let pass = self.pass.as_ref();
-        if pass.is_none_or(|pass| (pass.keyspace, &pass.cursor) != (read.keyspace, &read.from)) {
+        if self.pass.position.as_ref() != Some(&read.from) {
             // The page arrived after its timeout.
             return;
         }
@@ -100,8 +100,9 @@ impl Scrub {
                 ctx.send(to, Message::Scrub(ctx.plan, check));
             }
         }
-        self.advance_pass(page.next);
-        let delay = pace_ms(ctx, bytes);
+        let next = page.next.unwrap_or_else(|| storage_key::objects(read.keyspace).1);
+        self.advance_pass(ctx, place, bytes as u64, &next);
+        let delay = read.asked_at.after(self.pace_ms(ctx, bytes as u64)).since(ctx.now);
         self.wake_in(ctx, delay);
     }
 
@@ -112,7 +113,7 @@ impl Scrub {
         primaries.contains(&place.own).then_some(())?;
         let others = primaries.iter().copied().filter(|node| *node != place.own);
         let others: Vec<NodeId> = others.filter(|node| place.is_reachable(*node)).collect();
-        let pass = self.seen.passes as usize;
+        let pass = self.pass.number.saturating_sub(1) as usize;
         others.get(pass % others.len().max(1)).copied()
     }
 

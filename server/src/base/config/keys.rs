@@ -283,7 +283,12 @@ pub const KEYS: &[Key] = &[
         "Interval between scrubs, in hours. A scrub rereads all values and compares them with the \
          other replicas.",
     ),
-    key("repair.scrub_mb_per_s", "4", "Read rate limit for the scrub, in MiB/s."),
+    key(
+        "repair.scrub_mb_per_s",
+        "4",
+        "Read rate of the scrub, and separately of the verifier, in MiB/s. If set, it is a limit. \
+         Otherwise they read faster when that is needed to finish within `repair.scrub_period_h`.",
+    ),
     key(
         "repair.collect_period_ms",
         "200",

@@ -345,7 +345,7 @@ pub struct Repair {
     pub hint_h: u64,
     /// Interval between scrubs of all values, in hours.
     pub scrub_period_h: u64,
-    /// Read rate limit for the scrub.
+    /// Read rate of the scrub and of the verifier. It is a limit only if it was set explicitly.
     pub scrub_mb_per_s: u64,
     /// Interval between tombstone GC rounds.
     pub collect_period_ms: u64,

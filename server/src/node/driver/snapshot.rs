@@ -2,6 +2,7 @@
 
 use super::Driver;
 use crate::node::inbox::Snapshot;
+use crate::node::verify::Verifier;
 use crate::observability::metrics::{self, metric};
 use merganser_core::base::id::Millis;
 use merganser_core::model::catalog::{Catalog, Protocol};
@@ -12,6 +13,9 @@ impl Driver {
         let m = &self.metrics;
         let iterations = m.driver_turns.get().max(1) as f64;
         let breakers = self.plugins.breakers();
+        let scrub = self.node.scrub();
+        let verified = self.verifier.as_ref().map(Verifier::progress).unwrap_or_default();
+        let overdue_ms = |deadline: Option<Millis>| deadline.map_or(0, |at| now.since(at)) as f64;
         let mut metrics = vec![
             metric(
                 "events_per_turn",
@@ -29,6 +33,26 @@ impl Driver {
                 "plugin_breakers_open",
                 "Open plugin circuit breakers. There is one breaker per keyspace and plugin.",
                 breakers.iter().filter(|(_, open)| *open).count() as f64,
+            ),
+            metric(
+                "scrub_pass_bytes",
+                "Bytes read in the scrub's current or last pass, across restarts.",
+                scrub.pass_bytes as f64,
+            ),
+            metric(
+                "scrub_overdue_ms",
+                "Time by which the scrub's current pass has exceeded the scrub period. Should be 0.",
+                overdue_ms(scrub.pass_deadline),
+            ),
+            metric(
+                "verifier_pass_bytes",
+                "Bytes read in the verifier's current or last pass, across restarts.",
+                verified.bytes as f64,
+            ),
+            metric(
+                "verifier_overdue_ms",
+                "Time by which the verifier's current pass has exceeded the scrub period. Should be 0.",
+                overdue_ms(verified.deadline),
             ),
         ];
         metrics.extend(m.list());
@@ -55,7 +79,7 @@ impl Driver {
             hints: self.node.hints(now),
             repair: self.node.repair_views(now),
             datacenters: self.node.datacenter_views(now),
-            scrub: self.node.scrub(),
+            scrub,
             collection: self.node.collection(now),
             hot_keys: self.node.hot_keys(now),
             metrics,

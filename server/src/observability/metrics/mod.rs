@@ -114,6 +114,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "appends_per_sync",
     "change_log_bytes",
     "clock_offset_ms",
+    "collection_walking",
     "cost_in_flight_bytes",
     "events_per_turn",
     "feed_requests",
@@ -138,6 +139,8 @@ pub(crate) const GAUGES: &[&str] = &[
     "plugin_breakers_open",
     "plugin_queue_bytes",
     "rebuilding",
+    "scrub_overdue_ms",
+    "scrub_pass_bytes",
     "storage_cache_bytes",
     "storage_compaction_debt_bytes",
     "storage_full",
@@ -152,6 +155,8 @@ pub(crate) const GAUGES: &[&str] = &[
     "storage_value_files",
     "timers",
     "tombstones",
+    "verifier_overdue_ms",
+    "verifier_pass_bytes",
     "view_cache_bytes",
 ];
 
