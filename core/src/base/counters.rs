@@ -37,6 +37,7 @@ pub(crate) struct Counters {
     pub(crate) unvalidated: u64,
     pub(crate) quarantined: u64,
     pub(crate) write_backs: u64,
+    pub(crate) write_backs_overflowed: u64,
     pub(crate) resolutions_logged: u64,
     pub(crate) resolutions_unlogged: u64,
     pub(crate) write_backs_postponed: u64,

@@ -94,6 +94,16 @@ impl Node {
                 c.unvalidated,
             ),
             ("set_aside", "lattice operands quarantined (excluded from merging)", c.quarantined),
+            (
+                "write_backs_scheduled",
+                "conflicting keys that are scheduled for write-back",
+                self.writes.write_backs.scheduled() as u64,
+            ),
+            (
+                "write_backs_overflowed",
+                "times a conflict was left to a later scan because the write-back schedule was full",
+                c.write_backs_overflowed,
+            ),
             ("write_backs", "resolutions stored by this node as owner", c.write_backs),
             (
                 "conflict_log_entries",

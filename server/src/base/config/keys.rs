@@ -182,6 +182,12 @@ pub const KEYS: &[Key] = &[
         "Size of the cache of conflict resolutions and query answers computed by plugins, in MiB.",
     ),
     key(
+        "limits.write_back_keys",
+        "100000",
+        "Maximum number of conflicting keys that are scheduled for write-back. Further ones are found \
+         later, by a scan.",
+    ),
+    key(
         "limits.connections",
         "1024",
         "Maximum number of client connections. At the limit, users share them equally.",

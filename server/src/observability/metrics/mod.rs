@@ -158,6 +158,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "verifier_overdue_ms",
     "verifier_pass_bytes",
     "view_cache_bytes",
+    "write_backs_scheduled",
 ];
 
 /// A monotonically increasing counter.

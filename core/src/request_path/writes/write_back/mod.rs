@@ -12,6 +12,7 @@
 //!
 //! Lattices need none of this, because their joins issue no dot.
 
+mod schedule;
 mod sweep;
 
 use super::driver::at_majority;
@@ -33,17 +34,20 @@ use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer, Timers};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use schedule::Schedule;
+use std::collections::BTreeSet;
 
 /// The maximum number of write-backs of a key without a client write (R11).
 const GENERATIONS_MAX: u32 = 8;
-/// The maximum number of scheduled keys. Beyond it, a key waits until the `sweep` finds it.
-const DUE_MAX: usize = 10_000;
 /// The maximum number of tripped keys that are remembered. Beyond it, some are reported again.
 const TRIPPED_MAX: usize = 10_000;
 /// The minimum cooldown after an attempt, which otherwise equals the key's write-back delay. It prevents a
 /// busy loop when a resolution cannot be stored, for example on a full disk or without a majority.
 const COOLDOWN_MS_MIN: u64 = 100;
+/// The maximum cooldown. The number of cooldowns is limited, so long ones would slow down all write-backs.
+const COOLDOWN_MS_MAX: u64 = 5_000;
+/// The maximum number of ended cooldowns removed in one step.
+const ENDED_COOLDOWNS_MAX: usize = 1_024;
 /// The recheck interval while an earlier primary is unreachable but not known to be down, or while a
 /// missing document is being looked for.
 const DOUBT_MS: u64 = 500;
@@ -55,13 +59,13 @@ const BATCH: usize = 32;
 /// The keys that are scheduled for write-back, and the circuit breaker's state.
 #[derive(Default)]
 pub(crate) struct WriteBacks {
-    due: BTreeMap<Bytes, Millis>,
-    order: BTreeSet<(Millis, Bytes)>,
+    /// A key that does not fit waits until the `sweep` finds it.
+    due: Schedule,
     tripped: BTreeSet<Bytes>,
     /// Keys whose write-backs an operator has resumed. Their generation count restarts.
     rearmed: BTreeSet<Bytes>,
     /// When each recently attempted key may be attempted again.
-    cooldowns: BTreeMap<Bytes, Millis>,
+    cooldowns: Schedule,
     /// When the shared timer fires next.
     next: Option<Millis>,
     /// How many more keys may be examined in this step.
@@ -90,12 +94,9 @@ fn delay_end(now: Millis, latest: Stamp, delay_ms: u32) -> Millis {
 }
 
 impl WriteBacks {
-    fn set_due(&mut self, storage_key: Bytes, at: Millis) {
-        if let Some(before) = self.due.insert(storage_key.clone(), at) {
-            self.order.remove(&(before, storage_key.clone()));
-        }
-        self.order.insert((at, storage_key));
-        debug_assert_eq!(self.due.len(), self.order.len(), "each due key has one entry in the order");
+    /// Returns the number of keys that wait for their write-back.
+    pub(crate) fn scheduled(&self) -> usize {
+        self.due.len()
     }
 
     /// Schedules a write-back for a key whose latest sibling has this timestamp.
@@ -110,13 +111,14 @@ impl WriteBacks {
         if !may_own(cluster_view, cluster_view.primaries(target)) {
             return;
         }
-        if self.due.len() >= DUE_MAX && !self.due.contains_key(&target.storage_key) {
+        if self.due.len() >= ctx.config.write_back_keys_max && self.due.get(&target.storage_key).is_none() {
+            ctx.counters.write_backs_overflowed += 1;
             return self.sweep.request(ctx);
         }
 
-        let cooldown_end = self.cooldowns.get(&target.storage_key).copied().unwrap_or_default();
+        let cooldown_end = self.cooldowns.get(&target.storage_key).unwrap_or_default();
         let at = delay_end(ctx.now, latest, delay_ms).max(ctx.now).max(cooldown_end);
-        self.set_due(target.storage_key.clone(), at);
+        self.due.set(target.storage_key.clone(), at);
         self.wake(ctx.timers(), at);
     }
 
@@ -135,9 +137,14 @@ impl WriteBacks {
     pub(crate) fn woken(&mut self, ctx: &mut StepContext, in_flight: usize) -> bool {
         let (now, config) = (ctx.now, ctx.config);
         (self.next, self.batch_left) = (None, BATCH);
-        self.cooldowns.retain(|_, until| *until > now);
+        for _ in 0..ENDED_COOLDOWNS_MAX {
+            if self.cooldowns.take_due(now).is_none() {
+                break;
+            }
+        }
         // Cooldowns take memory too, so they limit how many reads may start.
-        let yields = ctx.load().is_busy(in_flight, config) || self.cooldowns.len() >= DUE_MAX;
+        let yields =
+            ctx.load().is_busy(in_flight, config) || self.cooldowns.len() >= config.write_back_keys_max;
         if yields {
             self.wake(ctx.timers(), now.after(YIELD_MS));
         }
@@ -153,14 +160,11 @@ impl WriteBacks {
         let now = ctx.now;
         while self.batch_left > 0 {
             self.batch_left -= 1;
-            let at = self.order.first()?.0;
-            if at > now {
+            let Some(storage_key) = self.due.take_due(now) else {
+                let at = self.due.earliest()?;
                 self.wake(ctx.timers(), at);
                 return None;
-            }
-            let (_, storage_key) = self.order.pop_first()?;
-            let due = self.due.remove(&storage_key);
-            debug_assert_eq!(due, Some(at), "a key in the order is due at that time");
+            };
             let Some((keyspace, key)) = storage_key::parse_object(&storage_key) else { continue };
             let entry = cluster_view.metadata_service.by_id(keyspace);
             // Skip a dropped keyspace, so that it can be restored unchanged, conflicts included.
@@ -176,11 +180,12 @@ impl WriteBacks {
                 continue;
             }
             if !owns(cluster_view, &target, primaries) {
-                self.set_due(storage_key, now.after(DOUBT_MS));
+                self.due.set(storage_key, now.after(DOUBT_MS));
                 continue;
             }
-            let cooldown_ms = u64::from(target.write_back_delay_ms().unwrap_or(0)).max(COOLDOWN_MS_MIN);
-            self.cooldowns.insert(storage_key, now.after(cooldown_ms));
+            let cooldown_ms =
+                u64::from(target.write_back_delay_ms().unwrap_or(0)).clamp(COOLDOWN_MS_MIN, COOLDOWN_MS_MAX);
+            self.cooldowns.set(storage_key, now.after(cooldown_ms));
             return Some(at_majority(ctx, cluster_view, Origin::Owner, target));
         }
         self.wake(ctx.timers(), now.after(1));
@@ -232,7 +237,7 @@ impl WriteBacks {
     ) {
         for storage_key in self.stopped_in(metadata_service, keyspace) {
             self.tripped.remove(&storage_key);
-            self.set_due(storage_key.clone(), now);
+            self.due.set(storage_key.clone(), now);
             if self.rearmed.len() >= TRIPPED_MAX {
                 self.rearmed.pop_first();
             }
@@ -271,7 +276,7 @@ impl Writes {
         missing: DotSet,
     ) {
         self.shared.full_reads.search(ctx, cluster_view, &read.target, &read.state, missing);
-        self.write_backs.cooldowns.insert(read.target.storage_key.clone(), ctx.now.after(DOUBT_MS));
+        self.write_backs.cooldowns.set(read.target.storage_key.clone(), ctx.now.after(DOUBT_MS));
         self.write_backs.conflict_seen(ctx, cluster_view, &read.target, read.state.in_conflict_since());
     }
 

@@ -4,7 +4,7 @@
 //! A sweep reads only the heads in slots that count a conflict. It is repeated soon while it finds fewer conflicts
 //! each time, and ever more rarely otherwise, because a resolver may decline some conflicts for good.
 
-use super::{DUE_MAX, WriteBacks, may_own};
+use super::{WriteBacks, may_own};
 use crate::base::id::{KeyspaceId, Millis, Ticket};
 use crate::cluster::view;
 use crate::model::storage_key;
@@ -78,8 +78,8 @@ impl WriteBacks {
         cluster_view: &ClusterView,
         trees: &AntiEntropy,
     ) {
-        let is_behind =
-            self.order.first().is_some_and(|(at, _)| *at < ctx.now) || self.due.len() >= 2 * DUE_MAX;
+        let is_behind = self.due.earliest().is_some_and(|at| at < ctx.now)
+            || self.due.len() >= 2 * ctx.config.write_back_keys_max;
         let sweep = &mut self.sweep;
         sweep.due = None;
         if !cluster_view.membership.is_serving() || !trees.is_loaded() {
@@ -118,15 +118,15 @@ impl WriteBacks {
         self.sweep.read += entries.len().max(1);
         for (storage_key, record) in entries {
             let Some(at) = write_back_time(ctx, cluster_view, &storage_key, &record.head) else { continue };
-            if self.due.contains_key(&storage_key) || self.tripped.contains(&storage_key) {
+            if self.due.get(&storage_key).is_some() || self.tripped.contains(&storage_key) {
                 continue;
             }
             self.sweep.found.0 += 1;
-            if (at <= ctx.now || self.due.len() < DUE_MAX)
-                && self.cooldowns.get(&storage_key).is_none_or(|until| *until <= ctx.now)
+            if (at <= ctx.now || self.due.len() < ctx.config.write_back_keys_max)
+                && self.cooldowns.get(&storage_key).is_none_or(|until| until <= ctx.now)
             {
                 let at = at.max(ctx.now);
-                self.set_due(Bytes::copy_from_slice(&storage_key), at);
+                self.due.set(Bytes::copy_from_slice(&storage_key), at);
                 self.wake(ctx.timers(), at);
             }
         }

@@ -54,6 +54,24 @@ fn a_primary_that_cannot_reach_the_first_one_stores_nothing_while_that_one_lives
     assert_eq!(stored(&cluster, order), [1, 1, 0]);
 }
 
+#[test]
+fn a_full_schedule_only_delays_write_backs() {
+    let mut cluster = Cluster::new(1);
+    let policy = Policy::Resolver(named("union"));
+    cluster.keyspace_with("k", Settings { write_back_delay_ms: Some(20_000), ..Settings::new(policy) });
+    cluster.nodes[0].node_services.config.write_back_keys_max = 1;
+    for key in ["a", "b"] {
+        cluster.key = key.into();
+        conflict(&mut cluster, 0, key);
+    }
+    let metrics = cluster.nodes[0].status().metrics;
+    assert!(metrics.iter().any(|(name, _, value)| *name == "write_backs_scheduled" && *value as u64 == 1));
+    assert!(cluster.nodes[0].node_services.counters.write_backs_overflowed > 0);
+    // The second key does not wait for another whole delay after the first.
+    cluster.run_for(38_000);
+    assert_eq!(cluster.nodes[0].node_services.counters.write_backs, 2);
+}
+
 fn resolves_later(call: &PluginCall) -> Option<MockReply> {
     matches!(call, PluginCall::Resolve { .. }).then_some(MockReply::Hang)
 }
