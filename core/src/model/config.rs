@@ -106,6 +106,8 @@ pub struct Config {
     pub shared_reads_per_s: u32,
     /// Size of the cache of plugin results, in bytes.
     pub view_cache_bytes: usize,
+    /// Size of the cache of recent values that serve as bases of three-way merges.
+    pub base_cache_bytes: usize,
     /// Maximum number of keys that are scheduled for write-back.
     pub write_back_keys_max: usize,
     /// The interval between scrub passes (see `scrub`).
@@ -162,6 +164,7 @@ impl Config {
             cost_in_flight_max: 256 << 20,
             shared_reads_per_s: 500,
             view_cache_bytes: 16 << 20,
+            base_cache_bytes: 16 << 20,
             write_back_keys_max: 100_000,
             scrub_period_ms: 7 * 24 * 3_600_000,
             scrub_bytes_per_s: 4 << 20,

@@ -85,7 +85,9 @@ impl Node {
                     component.log_resolution(ctx, resolved)
                 }),
                 Action::Recheck(storage_key, at) => self.coordinator.watches.recheck(&storage_key, at),
-                Action::Shown(shown, value) => self.writes.shared.shown_values.insert(shown, &value),
+                Action::Shown(shown, value) => {
+                    self.writes.shared.shown_values.insert(&self.node_services.config, shown, &value)
+                }
                 Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
                 Action::ProcessOperands(target) => self.enter_replica(now, effects, |component, ctx, _| {
                     component.schedule_operands(ctx, &target)

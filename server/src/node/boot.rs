@@ -91,6 +91,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         scrub_rate_is_limit: config.scrub_rate_is_limit(),
         cost_in_flight_max: limits.in_flight_mb << 20,
         view_cache_bytes: (limits.view_cache_mb << 20) as usize,
+        base_cache_bytes: (limits.base_cache_mb << 20) as usize,
         write_back_keys_max: limits.write_back_keys as usize,
         in_flight_max: limits.in_flight as usize,
         ..CoreConfig::new(this, config.core_members(), secret.as_bytes().to_vec())

@@ -3,12 +3,11 @@
 //! These are the plugin results that this node gave to readers and, in keyspaces that merge at write, the values
 //! that it was sent or has stored. A put that carries no base finds it here.
 
+use crate::model::config::Config;
 use crate::model::version::Shown;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The oldest values are dropped beyond this size.
-const BYTES_MAX: usize = 16 << 20;
 /// The approximate overhead of an entry.
 const ENTRY_BYTES: usize = 128;
 
@@ -21,7 +20,7 @@ pub(crate) struct ShownValues {
 }
 
 impl ShownValues {
-    pub(crate) fn insert(&mut self, shown: Shown, value: &[u8]) {
+    pub(crate) fn insert(&mut self, config: &Config, shown: Shown, value: &[u8]) {
         if self.values.contains_key(&shown) {
             return;
         }
@@ -29,7 +28,7 @@ impl ShownValues {
         // A slice would keep the whole buffer alive in which the value arrived.
         self.values.insert(shown, Bytes::copy_from_slice(value));
         self.order.push_back(shown);
-        while self.bytes > BYTES_MAX
+        while self.bytes > config.base_cache_bytes
             && let Some(oldest) = self.order.pop_front().and_then(|oldest| self.values.remove(&oldest))
         {
             self.bytes -= oldest.len() + ENTRY_BYTES;
@@ -38,5 +37,23 @@ impl ShownValues {
 
     pub(super) fn get(&self, shown: Shown) -> Option<&Bytes> {
         self.values.get(&shown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::NodeId;
+
+    #[test]
+    fn the_oldest_values_leave_at_the_configured_size() {
+        let mut config = Config::new(NodeId(1), Vec::new(), Vec::new());
+        config.base_cache_bytes = 2 * (1 + ENTRY_BYTES);
+        let mut cache = ShownValues::default();
+        let values: [Bytes; 3] = ["a", "b", "c"].map(Bytes::from);
+        for value in &values {
+            cache.insert(&config, Shown::of(Some(value)), value);
+        }
+        assert_eq!(values.map(|value| cache.get(Shown::of(Some(&value))).is_some()), [false, true, true]);
     }
 }

@@ -178,6 +178,7 @@ impl Config {
             ("limits.gossip_period_ms", limits.gossip_period_ms, 10, 60_000),
             ("limits.in_flight_mb", limits.in_flight_mb, 1, 65_536),
             ("limits.view_cache_mb", limits.view_cache_mb, 0, 65_536),
+            ("limits.base_cache_mb", limits.base_cache_mb, 16, 65_536),
             ("limits.write_back_keys", u64::from(limits.write_back_keys), 1, 100_000_000),
             ("repair.period_ms", self.repair.period_ms, 100, 3_600_000),
             ("repair.mb_per_s", self.repair.mb_per_s, 1, 65_536),

@@ -182,6 +182,11 @@ pub const KEYS: &[Key] = &[
         "Size of the cache of conflict resolutions and query answers computed by plugins, in MiB.",
     ),
     key(
+        "limits.base_cache_mb",
+        "16",
+        "Size of the cache of recent values that serve as bases of three-way merges, in MiB.",
+    ),
+    key(
         "limits.write_back_keys",
         "100000",
         "Maximum number of conflicting keys that are scheduled for write-back. Further ones are found \

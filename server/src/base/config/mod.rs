@@ -270,6 +270,8 @@ pub struct Limits {
     pub in_flight_mb: u64,
     /// Size of the cache of conflict resolutions computed by plugins.
     pub view_cache_mb: u64,
+    /// Size of the cache of recent values that serve as bases of three-way merges.
+    pub base_cache_mb: u64,
     /// Maximum number of keys that are scheduled for write-back.
     pub write_back_keys: u32,
     /// Maximum number of client connections.
@@ -310,6 +312,7 @@ impl Default for Limits {
             in_flight: 20_000,
             in_flight_mb: 256,
             view_cache_mb: 16,
+            base_cache_mb: 16,
             write_back_keys: 100_000,
             connections: 1_024,
             streams: 1_024,

@@ -42,7 +42,7 @@ impl Document {
             pasts.push(Past::of(*dot, version));
         }
         // The base is looked up before the put waits, because earlier puts may evict it.
-        cx.write.find_base(&mut cx.shared.shown_values, &mut pasts);
+        cx.write.find_base(cx.ctx.config, &mut cx.shared.shown_values, &mut pasts);
         if !cx.shared.turns.enter(&cx.write.target.storage_key, cx.op) {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }

@@ -1,6 +1,7 @@
 //! Finds a put's base: the value that its client had before the edit.
 
 use super::{Change, Write};
+use crate::model::config::Config;
 use crate::model::plugin::Base;
 use crate::model::version::{DotSet, Parent, Past, Shown};
 use crate::request_path::writes::shown_values::ShownValues;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 
 impl Write {
     /// Looks for the base in this node's cache and among the kept values, unless the put has it already.
-    pub(super) fn find_base(&mut self, shown_values: &mut ShownValues, pasts: &mut [Past]) {
+    pub(super) fn find_base(&mut self, config: &Config, shown_values: &mut ShownValues, pasts: &mut [Past]) {
         // Neither of these overwrites a later value with one that its client has merely left as it was.
         let accepts_any_join = self.is_patch() || self.merge_options().refuse_overlap;
         let parent = self.context.as_ref().and_then(|context| context.parent.as_deref());
@@ -21,7 +22,7 @@ impl Write {
         }
         // Other clients may have read the same value.
         if let (Some(base), Shown::Value(_)) = (base, parent.shown) {
-            shown_values.insert(parent.shown, base);
+            shown_values.insert(config, parent.shown, base);
         }
     }
 

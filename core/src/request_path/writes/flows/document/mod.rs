@@ -84,7 +84,7 @@ impl Document {
                 if let PluginAnswer::Keep { value, .. } | PluginAnswer::Value(value) = &answer {
                     cx.shared.turns.count_finished(&cx.write.target.storage_key);
                     // Readers are about to get this value.
-                    cx.shared.shown_values.insert(Shown::of(Some(value)), value);
+                    cx.shared.shown_values.insert(cx.ctx.config, Shown::of(Some(value)), value);
                 }
                 self.run_stage(cx, work, |merger, ctx| merger.answered(ctx, call, answer))
             }
@@ -209,7 +209,7 @@ impl Document {
             Some(stored) if write.details.merge.is_none() => stored,
             _ => Shown::of(Some(value)),
         };
-        shared.shown_values.insert(sent, value);
+        shared.shown_values.insert(ctx.config, sent, value);
         // A lineage that was too long has become a new era, which could never be joined with the siblings. The editor
         // continues as after a merge instead, and this version stays until the join.
         let is_cut_off = *siblings > 1
