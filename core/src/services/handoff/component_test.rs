@@ -81,3 +81,12 @@ fn what_is_kept_of_a_key_is_joined_for_whoever_asks() {
     };
     assert_eq!(gathered.digest(), Fixture::state().digest());
 }
+
+#[test]
+fn a_busy_node_replays_a_large_backlog_faster() {
+    let mut alone = Fixture::new(1, 3);
+    alone.node_services.client_work.note(alone.now);
+    for (backlog, mib_per_s) in [(1, 4), (1_500_000, 16), (u64::MAX, 32)] {
+        alone.step(|ctx, _| assert_eq!(replay::replay_rate(ctx, backlog), mib_per_s << 20));
+    }
+}

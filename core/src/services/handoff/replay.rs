@@ -11,7 +11,7 @@
 //! That happens when its target is unreachable and the hint is too old, this node is draining, or this node
 //! has left the key's scope. It happens at once if the target no longer holds the key.
 
-use super::hint_store::HintId;
+use super::hint_store::{HintId, HintStore};
 use super::record::{self, Hint};
 use super::{Action, Hints, Task, report_damaged};
 use crate::base::budget::KEY_COST_BYTES;
@@ -47,6 +47,8 @@ const GIVE_UP_PERIOD_MS: u64 = 60_000;
 const WAN_WINDOW_FACTOR: usize = 8;
 /// The maximum number of removals in one write.
 const REMOVALS_MAX: usize = 64;
+/// A busy node adds one share of the rate limit for every so many hints that it stores for the target.
+const HINTS_PER_SHARE: u64 = 500_000;
 
 /// Identifies a replay pass by its target and number.
 #[derive(Clone, Copy, Debug)]
@@ -133,7 +135,7 @@ impl Hints {
     /// Returns whether a draining node has handed off every hint, or has found no recipient for it in a
     /// finished pass.
     pub(crate) fn are_settled(&self, is_pass_finished: impl Fn(NodeId) -> bool) -> bool {
-        let is_settled = |(target, hint_store): (&NodeId, &super::hint_store::HintStore)| {
+        let is_settled = |(target, hint_store): (&NodeId, &HintStore)| {
             hint_store.is_empty() || (is_pass_finished(*target) && hint_store.is_idle())
         };
         self.counted && self.stores.iter().all(is_settled)
@@ -256,7 +258,7 @@ impl Hints {
             if !window {
                 return;
             }
-            let rate = ctx.background_rate(ctx.config.hint_rate_bytes_per_s);
+            let rate = replay_rate(ctx, self.stores.get(&target).map_or(0, HintStore::count));
             if let Err(at) = self.budget.check(ctx.now, rate) {
                 return self.wake(ctx.timers(), at);
             }
@@ -540,6 +542,15 @@ impl Hints {
             ctx.effects.push(Effect::Notice(Notice::HintsReplayed { target }));
         }
     }
+}
+
+/// Returns the rate limit for a target with `backlog` hints.
+///
+/// It follows their number, not their size. Only a small cluster has many hints on one node. In a large one,
+/// nearly all members replay at once, and a higher rate would overload the target.
+pub(super) fn replay_rate(ctx: &StepContext, backlog: u64) -> u64 {
+    let limit = ctx.config.hint_rate_bytes_per_s;
+    ctx.background_rate(limit).saturating_mul(1 + backlog / HINTS_PER_SHARE).min(limit)
 }
 
 /// Returns the primaries of a key other than `target` whose disks are not lost. Returns none unless all of

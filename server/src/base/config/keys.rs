@@ -267,7 +267,7 @@ pub const KEYS: &[Key] = &[
         "repair.mb_per_s",
         "32",
         "Send rate limit for repair, and separately for hint replay, in MiB/s. Reduced to one eighth \
-         while the node is serving clients.",
+         while the node is serving clients. Replay gets another eighth for every 500,000 hints.",
     ),
     key(
         "repair.transfer_mb_per_s",
