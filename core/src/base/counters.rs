@@ -33,6 +33,7 @@ pub(crate) struct Counters {
     pub(crate) merges_unreported: u64,
     pub(crate) merges_unlogged: u64,
     pub(crate) joins: u64,
+    pub(crate) joins_overflowed: u64,
     pub(crate) plugin_failures: u64,
     pub(crate) unvalidated: u64,
     pub(crate) quarantined: u64,

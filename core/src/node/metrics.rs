@@ -87,6 +87,16 @@ impl Node {
             ),
             ("merges_unlogged", "lossy merges at write that are not in the conflict log", c.merges_unlogged),
             ("joins", "lattice states joined by a plugin", c.joins),
+            (
+                "joins_scheduled",
+                "lattice keys that are scheduled for a later join",
+                self.replica.scheduled_joins() as u64,
+            ),
+            (
+                "joins_overflowed",
+                "times a lattice key was left unjoined because the schedule of joins was full",
+                c.joins_overflowed,
+            ),
             ("plugin_failures", "failed plugin calls; the siblings were kept", c.plugin_failures),
             (
                 "unvalidated",

@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::id::{ClientTicket, RequestId};
 use crate::cluster::membership::MemberState;
-use crate::model::catalog::{DeleteSemantics, Policy, Settings};
+use crate::model::catalog::{DeleteSemantics, Policy, Restore, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Resolution, Want};
 use crate::model::target::Target;
 use crate::protocol::event::Notice;
@@ -330,4 +330,18 @@ fn a_node_that_lost_data_takes_a_new_actor_before_it_writes_again() {
     for node in 0..3 {
         assert_eq!(values(&cluster.get(node, Level::All)), ["two"]);
     }
+}
+
+#[test]
+fn a_restore_leaves_no_join_scheduled() {
+    let mut cluster = Cluster::new(3);
+    let restore = Some(Restore { source: "backup".into(), epoch: 7, is_complete: false });
+    cluster.keyspace_with("k", Settings { restore, ..Settings::new(Policy::Lattice(named("join"))) });
+    let target = Target::new(cluster.nodes[0].metadata_service.all().next().unwrap(), b"key");
+    cluster.nodes[0].enter_replica(cluster.now, &mut Default::default(), |replica, ctx, _| {
+        replica.schedule_operands(ctx, &target)
+    });
+    assert_eq!(cluster.nodes[0].replica.scheduled_joins(), 1);
+    cluster.run_for(1_000);
+    assert_eq!(cluster.nodes[0].replica.scheduled_joins(), 0);
 }

@@ -40,6 +40,10 @@ struct Backoff {
 }
 
 impl Backoffs {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(super) fn is_backing_off(&self, now: Millis, storage_key: &Bytes) -> bool {
         self.entries.get(storage_key).is_some_and(|backoff| now < backoff.until)
     }
@@ -81,6 +85,7 @@ impl Backoffs {
             && let Some((_, oldest)) = self.order.pop_first()
         {
             self.entries.remove(&oldest);
+            ctx.counters.joins_overflowed += 1;
         }
         let until = backoff.until;
         self.order.insert((until, storage_key.clone()));
@@ -98,7 +103,12 @@ impl Backoffs {
     /// Schedules a key that was seen with unjoined operands.
     pub(super) fn seen(&mut self, ctx: &mut StepContext, target: &Target) {
         let now = ctx.now;
-        if !self.entries.contains_key(&target.storage_key) && self.entries.len() < ENTRIES_MAX {
+        if self.entries.contains_key(&target.storage_key) {
+            return;
+        }
+        if self.entries.len() >= ENTRIES_MAX {
+            ctx.counters.joins_overflowed += 1;
+        } else {
             let until = now.after(SEEN_DELAY_MS);
             let backoff = Backoff { tried_at: now, until, failures: 0, reason: "not attempted yet".into() };
             self.set(ctx, target.storage_key.clone(), backoff);

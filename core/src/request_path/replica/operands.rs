@@ -220,6 +220,11 @@ impl Replica {
         self.backoffs.seen(ctx, target);
     }
 
+    /// Returns the number of keys whose operands will be processed later.
+    pub(crate) fn scheduled_joins(&self) -> usize {
+        self.backoffs.len()
+    }
+
     /// Registers a stored state that the write path has not seen, or saw with outdated information.
     pub(crate) fn found_on_disk(
         &mut self,
@@ -251,6 +256,8 @@ impl Replica {
         for _ in 0..WOKEN_MAX {
             let Some(name) = self.backoffs.take_due(ctx) else { return };
             match own_key(&components.cluster_view(), &name) {
+                // Nothing is joined during a restore, and the entry would keep the key from being scheduled again.
+                Some(target) if target.entry.settings.is_restoring() => self.backoffs.end(&name),
                 Some(target) if !components.cluster_view().is_foreign(&target) => {
                     self.enqueue(ctx, components, target, Destination::Object, Job::ProcessOperands)
                 }

@@ -125,6 +125,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "hint_bytes",
     "hints",
     "in_flight",
+    "joins_scheduled",
     "chain_forked",
     "chain_version",
     "chain_voters_unlisted",
