@@ -13,6 +13,7 @@ pub(crate) struct Counters {
     pub(crate) uncertain: u64,
     pub(crate) refused: u64,
     pub(crate) shed: u64,
+    pub(crate) shed_by_ids: u64,
     pub(crate) late: u64,
     pub(crate) clock_refused: u64,
     pub(crate) too_hot: u64,

@@ -37,6 +37,11 @@ impl Node {
                 "requests rejected because the cost of requests in flight was at its limit",
                 c.shed,
             ),
+            (
+                "requests_shed_by_ids",
+                "writes rejected because the table of recent request ids was full",
+                c.shed_by_ids,
+            ),
             ("requests_late", "writes rejected because their deadline had passed on arrival", c.late),
             (
                 "requests_clock_refused",
