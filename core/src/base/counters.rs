@@ -38,6 +38,7 @@ pub(crate) struct Counters {
     pub(crate) plugin_failures: u64,
     pub(crate) unvalidated: u64,
     pub(crate) quarantined: u64,
+    pub(crate) checkpoints_evicted: u64,
     pub(crate) write_backs: u64,
     pub(crate) write_backs_overflowed: u64,
     pub(crate) resolutions_logged: u64,

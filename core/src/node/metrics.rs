@@ -102,6 +102,11 @@ impl Node {
                 "times a lattice key was left unjoined because the schedule of joins was full",
                 c.joins_overflowed,
             ),
+            (
+                "checkpoints_evicted",
+                "lattice checkpoints forgotten before their dead actors were retired; they are repeated",
+                c.checkpoints_evicted,
+            ),
             ("plugin_failures", "failed plugin calls; the siblings were kept", c.plugin_failures),
             (
                 "unvalidated",

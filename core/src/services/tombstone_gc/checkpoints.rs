@@ -15,6 +15,7 @@
 //! `docs/decisions/lattice-retirement.md` explains why it is needed.
 
 use super::{Action, GcView, TombstoneGc, to_retire};
+use crate::base::counters::Counters;
 use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
 use crate::base::mutant::mutant;
 use crate::model::target::Target;
@@ -24,15 +25,18 @@ use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// The maximum number of keys whose checkpoints are remembered. An evicted key is checkpointed again.
-const CHECKPOINTS_MAX: usize = 10_000;
+/// The number of keys in each of the two generations that are remembered. An evicted key is checkpointed again.
+const GENERATION_KEYS: usize = 5_000;
 /// The maximum number of times that the backoff doubles after failed checkpoints.
 const DOUBLINGS_MAX: u32 = 7;
 
 /// The checkpoints that this node requested or wrote, by storage key.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
-    known: BTreeMap<Bytes, Checkpoint>,
+    current: BTreeMap<Bytes, Checkpoint>,
+    previous: BTreeMap<Bytes, Checkpoint>,
+    /// The key with which the current generation began.
+    first: Bytes,
 }
 
 struct Checkpoint {
@@ -51,23 +55,47 @@ struct Written {
 }
 
 impl Checkpoints {
-    fn tried(&mut self, key: Bytes, delay_ms: u64, now: Millis) {
-        let tries = self.known.get(&key).map_or(0, |checkpoint| checkpoint.tries);
-        if self.known.len() >= CHECKPOINTS_MAX && !self.known.contains_key(&key) {
-            self.known.pop_first();
+    fn get(&self, key: &Bytes) -> Option<&Checkpoint> {
+        self.current.get(key).or_else(|| self.previous.get(key))
+    }
+
+    /// A known key stays in its generation, so that retries cannot rewind the scan again and again.
+    fn insert(&mut self, key: Bytes, checkpoint: Checkpoint) {
+        if let Some(known) = self.previous.get_mut(&key) {
+            *known = checkpoint;
+            return;
         }
+        if self.current.is_empty() {
+            self.first = key.clone();
+        }
+        self.current.insert(key, checkpoint);
+    }
+
+    /// Begins a new generation if the current one is full, and returns the full one's first key.
+    fn rotate(&mut self, counters: &mut Counters) -> Option<Bytes> {
+        if self.current.len() < GENERATION_KEYS {
+            return None;
+        }
+        counters.checkpoints_evicted += self.previous.len() as u64;
+        self.previous = std::mem::take(&mut self.current);
+        Some(std::mem::take(&mut self.first))
+    }
+
+    fn tried(&mut self, key: Bytes, delay_ms: u64, now: Millis) {
+        let tries = self.get(&key).map_or(0, |checkpoint| checkpoint.tries);
         let until = now.after(delay_ms << tries.min(DOUBLINGS_MAX));
-        self.known.insert(key, Checkpoint { set: None, tries: tries + 1, until });
+        self.insert(key, Checkpoint { set: None, tries: tries + 1, until });
     }
 
     /// Records that a key's checkpoint was written under `dot`, replacing the dots `did` of `actors`.
     pub(crate) fn set(&mut self, key: Bytes, dot: Dot, actors: Vec<ActorId>, did: DotSet) {
         let (set, until) = (Some(Written { dot, actors, did }), Millis(0));
-        self.known.insert(key, Checkpoint { set, tries: 0, until });
+        self.insert(key, Checkpoint { set, tries: 0, until });
     }
 
     pub(super) fn forget(&mut self, key: &Bytes) {
-        self.known.remove(key);
+        self.current.remove(key);
+        self.previous.remove(key);
     }
 }
 
@@ -91,7 +119,7 @@ impl TombstoneGc {
         if mutant!(ctx, RetireAtOnce) && fragments.iter().all(outlives) {
             return Ok(GcAction::Retire(dead));
         }
-        let Some(checkpoint) = self.checkpoints.known.get(key) else { return Ok(GcAction::Agree) };
+        let Some(checkpoint) = self.checkpoints.get(key) else { return Ok(GcAction::Agree) };
         match &checkpoint.set {
             None if ctx.now < checkpoint.until => Err(checkpoint.until),
             Some(set)
@@ -125,7 +153,41 @@ impl TombstoneGc {
         let target = Target::new(entry, &subject.key);
         let delay_ms = self.rescan_time(ctx).since(ctx.now).max(ctx.config.timeout_ms);
         self.checkpoints.tried(target.storage_key.clone(), delay_ms, ctx.now);
+        // Finish these keys first. In a large backlog, they would be evicted before the scan came around again.
+        if let Some(first) = self.checkpoints.rotate(ctx.counters) {
+            self.index.rewind(&first);
+        }
         let did = done_by(&state.seen(), &actors);
         self.actions.push(Action::Checkpoint { target, actors, did });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_of_a_large_backlog_is_checkpointed_once() {
+        const KEYS: usize = 3 * GENERATION_KEYS;
+        let keys = Vec::from_iter((0..KEYS).map(|number| Bytes::copy_from_slice(&number.to_be_bytes())));
+        for is_failing in [false, true] {
+            let (mut checkpoints, mut counters) = (Checkpoints::default(), Counters::default());
+            let (mut cursor, mut visits) = (0, 0);
+            while let Some(key) = keys.get(cursor) {
+                cursor += 1;
+                visits += 1;
+                assert!(visits <= 2 * KEYS, "the scan must get past keys that keep failing");
+                if checkpoints.get(key).is_some() && !is_failing {
+                    checkpoints.forget(key);
+                } else {
+                    checkpoints.tried(key.clone(), 1, Millis(0));
+                }
+                if let Some(first) = checkpoints.rotate(&mut counters) {
+                    cursor = keys.binary_search(&first).unwrap();
+                }
+            }
+            assert_eq!(visits, 2 * KEYS);
+            assert_eq!(counters.checkpoints_evicted > 0, is_failing);
+        }
     }
 }

@@ -158,6 +158,12 @@ impl Index {
         self.cursor = place.1.clone();
     }
 
+    /// Moves the cursor back, so that the next scan begins with the note of `key`.
+    pub(super) fn rewind(&mut self, key: &Bytes) {
+        let before = self.notes.range::<Bytes, _>(..=key).next_back();
+        self.cursor = before.map_or(key, |(first, _)| first).clone();
+    }
+
     /// Drops the notes of a keyspace that no longer exists.
     pub(super) fn forget(&mut self, (from, to): (Bytes, Bytes)) {
         self.notes.extract_if(from..to, |_, _| true).for_each(drop);
