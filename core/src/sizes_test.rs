@@ -85,7 +85,7 @@ fn cluster(nodes: usize) -> Cluster {
 }
 
 /// Writes and deletes `keys` keys through the first node.
-fn leave_tombstones(cluster: &mut Cluster, keys: usize) {
+pub(crate) fn leave_tombstones(cluster: &mut Cluster, keys: usize) {
     for key in 0..keys {
         cluster.key = key.to_string().into();
         let basis = Basis::Context(cluster.wrote(0, Level::All, "v", Basis::Blind).context);
@@ -96,7 +96,7 @@ fn leave_tombstones(cluster: &mut Cluster, keys: usize) {
 }
 
 /// Returns the keys that any disk holds.
-fn stored(cluster: &Cluster) -> BTreeSet<bytes::Bytes> {
+pub(crate) fn stored(cluster: &Cluster) -> BTreeSet<bytes::Bytes> {
     let keys = cluster.disks.iter().flat_map(BTreeMap::keys).filter_map(storage_key::parse_object);
     keys.map(|(_, key)| key).collect()
 }

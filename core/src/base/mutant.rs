@@ -201,6 +201,8 @@ pub enum Mutant {
     HintDiesWithLeaver,
     /// Tombstones are collected while members that are not primaries hold copies.
     CollectsWhileMoving,
+    /// Tombstones are collected during a change that gives their key other fallback replicas.
+    ComparesOnlyPrimaries,
     /// A change completes while a member still holds a hint for a key whose scope it has left.
     HintOutlivesScope,
     /// A tombstone GC round consults a key's primaries but not its fallback replicas.
@@ -426,7 +428,7 @@ impl Mutant {
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.
-    pub const ALL: [Mutant; 139] = [
+    pub const ALL: [Mutant; 140] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -493,6 +495,7 @@ impl Mutant {
         Mutant::DropBeforeProven,
         Mutant::HintDiesWithLeaver,
         Mutant::CollectsWhileMoving,
+        Mutant::ComparesOnlyPrimaries,
         Mutant::HintOutlivesScope,
         Mutant::StrayNotAsked,
         Mutant::PassBeforeJoin,

@@ -81,7 +81,7 @@ impl Node {
         self.hints.replan(now, &mut self.node_services.timers);
         self.enter_scrub(now, effects, |component, ctx, _| component.replan(ctx));
         self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
-            component.replan(ctx, cluster_view)
+            component.replan(ctx, cluster_view, has_other_holders)
         });
         self.enter_coordinator(now, effects, Coordinator::abandon_gatherings);
         let displaced = self

@@ -1,7 +1,8 @@
 //! Connects tombstone garbage collection to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::base::id::{Millis, NodeId};
+use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::ring::RingToken;
 use crate::cluster::placement::Placement;
 use crate::protocol::event::{Effect, Effects};
 use crate::protocol::message::Message;
@@ -135,6 +136,12 @@ impl Node {
     #[cfg(test)]
     pub(crate) fn writes_in_flight(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
         tombstone_gc::Writes::among(&WritesInFlight(&self.replica, &self.writes, &self.proposer), objects)
+    }
+
+    /// Returns whether tombstone GC assumes that no node outside a key's present scope has a state of it.
+    pub fn has_stable_scope(&self, keyspace: KeyspaceId, token: RingToken) -> bool {
+        let Some(entry) = self.metadata_service.by_id(keyspace) else { return false };
+        tombstone_gc::has_stable_scope(&self.node_services.config, &self.metadata_service, &entry, token)
     }
 
     /// Returns the status of tombstone GC.

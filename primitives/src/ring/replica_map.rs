@@ -103,7 +103,7 @@ pub struct LocalReplicas<'a> {
 impl Side {
     fn new(ring: &Ring, factor: &ReplicationFactor, fallbacks_max: usize) -> Side {
         let part = |(datacenter, n)| {
-            let local = ring.locals.iter().find(|it| it.datacenter == datacenter && it.holders > 0)?;
+            let local = ring.local_ring(datacenter)?;
             Some((local.clone(), n as usize))
         };
         let mut parts: Vec<_> = factor.iter().filter_map(part).collect();
@@ -164,6 +164,36 @@ impl Ring {
         let mut parts = first.parts.iter().chain(next.iter().flat_map(|(side, _)| &side.parts));
         let spans_datacenters = parts.any(|(local, _)| local.datacenter != first.parts[0].0.datacenter);
         ReplicaMap { factors: (factor, next_factor), first, next, spans_datacenters }
+    }
+
+    /// Returns whether this ring and `other` give `token` the same primaries, and the same first `fallbacks` fallback
+    /// replicas in each datacenter, all in the same order. The ring that either is moving to is ignored.
+    pub fn has_same_replicas(
+        &self,
+        other: &Ring,
+        factor: &ReplicationFactor,
+        fallbacks: usize,
+        token: RingToken,
+    ) -> bool {
+        let slot = token.slot();
+        for (datacenter, n) in factor.iter() {
+            let (Some(ours), Some(theirs)) = (self.local_ring(datacenter), other.local_ring(datacenter))
+            else {
+                return false;
+            };
+            let (ours, theirs) = (ours.walked(n as usize), theirs.walked(n as usize));
+            let has_same_fallbacks =
+                ours.fallbacks(slot).iter().take(fallbacks).eq(theirs.fallbacks(slot).iter().take(fallbacks));
+            if !has_same_fallbacks || ours.at(slot).primaries != theirs.at(slot).primaries {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns the ring of a datacenter, if any of its members holds keys.
+    fn local_ring(&self, datacenter: Datacenter) -> Option<&Arc<LocalRing>> {
+        self.locals.iter().find(|it| it.datacenter == datacenter && it.holders > 0)
     }
 }
 

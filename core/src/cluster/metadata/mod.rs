@@ -18,7 +18,7 @@ use crate::base::ring::{PlanVersion, ReplicaMap, Ring};
 use crate::cluster::membership::Membership;
 use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry, Policy};
 use crate::model::config::Config;
-use crate::model::layout::{Layout, Ledger, Metadata};
+use crate::model::layout::{Layout, Ledger, Metadata, OtherScopes};
 use crate::model::plugin::World;
 use crate::model::version::TokenSigner;
 use crate::protocol::admin::AdminProblem;
@@ -295,6 +295,11 @@ impl MetadataService {
     /// Returns the current replicas of a keyspace, even if `entry` is outdated.
     pub(crate) fn replica_map(&self, entry: &KeyspaceEntry) -> &ReplicaMap {
         self.replica_maps.of(entry)
+    }
+
+    /// Returns where a membership change may leave the states of keys.
+    pub(crate) fn other_scopes(&self) -> &OtherScopes {
+        &self.replica_maps.other_scopes
     }
 
     /// Returns the distinct replica maps of all keyspaces.

@@ -6,7 +6,7 @@
 use crate::base::id::KeyspaceId;
 use crate::base::ring::{Factors, ReplicaMap, ReplicationFactor, Ring};
 use crate::model::catalog::KeyspaceEntry;
-use crate::model::layout::Metadata;
+use crate::model::layout::{Metadata, OtherScopes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,13 +21,15 @@ pub(super) struct ReplicaMaps {
     unused: BTreeMap<Factors, Arc<ReplicaMap>>,
     /// For such work after a plan change, which has made it start over.
     last_resort: ReplicaMap,
+    pub(super) other_scopes: OtherScopes,
 }
 
 impl ReplicaMaps {
     pub(super) fn new(metadata: &Metadata, ring: &Ring) -> ReplicaMaps {
         let last_resort = ring.replica_map(ReplicationFactor::of(1), None);
         let (by_id, used, unused) = Default::default();
-        let mut maps = ReplicaMaps { by_id, used, unused, last_resort };
+        let other_scopes = metadata.layout.other_scopes(ring);
+        let mut maps = ReplicaMaps { by_id, used, unused, last_resort, other_scopes };
         maps.follow_catalog(metadata, ring);
         maps
     }

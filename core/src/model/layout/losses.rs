@@ -8,6 +8,7 @@
 //!   Settled          keys have only lost primaries ─▶ former replicas keep them ─▶ the next change replaces this one
 //! ```
 
+use super::scopes::REPLACED;
 use super::{Admission, Edit, Layout, Metadata, Phase, QUEUED_EDITS_MAX};
 use crate::base::id::{DiskId, Millis, NodeId};
 use crate::base::ring::{
@@ -204,7 +205,7 @@ impl Layout {
         let mut leavers = BTreeSet::new();
         if let Some(moving) = &mut ended.moving {
             leavers = std::mem::take(&mut moving.leavers);
-            moving.record.summary.push_str("; replaced because members were lost");
+            moving.record.summary.push_str(REPLACED);
         }
         ended.advance(at, |_| Vec::new());
         let mut next = ended.edited(edits, at, disk_of)?;

@@ -9,7 +9,7 @@
 //!
 //! This file defines members and voters. Read it first, then [`Metadata`] and [`Decree`], [`Proposer`] (how
 //! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving`, `queue`,
-//! `losses` and `datacenters` cover membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
+//! `losses`, `scopes` and `datacenters` cover membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
 
 mod codec;
 mod datacenters;
@@ -23,6 +23,7 @@ mod moving_codec;
 mod paxos;
 mod preview;
 mod queue;
+mod scopes;
 
 pub(crate) use datacenters::Holders;
 pub use document::{ChangeId, Decree, HISTORY_MAX, Head, InvalidChangeId, Metadata, Relation};
@@ -35,6 +36,7 @@ pub use paxos::{Away, Ballot, Electorate, Offer, Progress, Proposer, Vote, VoteC
 pub use preview::Forecast;
 pub(crate) use queue::QUEUED_EDITS_MAX;
 pub use queue::Queued;
+pub(crate) use scopes::OtherScopes;
 
 use crate::base::id::{DiskId, NodeId};
 use crate::base::ring::{Datacenter, PlanVersion, RingNode, TokenFunction};

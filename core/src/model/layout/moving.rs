@@ -135,7 +135,7 @@ impl Layout {
         ring.with_version(self.plan)
     }
 
-    fn ring_with(&self, roles: &BTreeMap<NodeId, RingNode>, earlier: &Ring) -> Ring {
+    pub(super) fn ring_with(&self, roles: &BTreeMap<NodeId, RingNode>, earlier: &Ring) -> Ring {
         let roles = self.members.iter().map(|member| roles.get(&member.ring.id).unwrap_or(&member.ring));
         earlier.rebuild(roles.map(|role| self.tokens.apply(role)).collect())
     }

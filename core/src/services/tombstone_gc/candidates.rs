@@ -29,7 +29,7 @@ const PAGES_MAX: usize = 128;
 /// The maximum number of members in a round, unless a single scope has more. Each member costs two syncs and
 /// can block the round.
 const MEMBERS_MAX: usize = 32;
-/// The maximum number of ranges skipped for one batch because a member of their scope is down.
+/// The maximum number of ranges skipped for one batch because their scope is changing or a member of it is down.
 const SKIPPED_MAX: usize = 256;
 /// The maximum size of a batch.
 const BATCH_BYTES_MAX: usize = 48 << 10;
@@ -97,10 +97,12 @@ impl TombstoneGc {
                 self.index.forget(storage_key::objects(keyspace));
                 continue;
             };
-            let scope = cluster_view.scope(&entry, storage_key::slot_at(&place.0).first_token());
+            let token = storage_key::slot_at(&place.0).first_token();
+            let is_paused = entry.settings.is_restoring() || !cluster_view.may_collect(&entry, token);
+            let scope = cluster_view.scope(&entry, token);
             let away: Vec<NodeId> =
                 scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
-            if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || entry.settings.is_restoring() {
+            if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || is_paused {
                 self.coordinator.blocked_by.extend(away);
                 self.index.skip(&place, again);
                 gathering.skipped += 1;

@@ -117,7 +117,7 @@ impl TombstoneGc {
     }
 
     fn begin_gathering(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        if !self.index.any_due(ctx.now) || !cluster_view.may_collect() {
+        if !self.index.any_due(ctx.now) || cluster_view.is_paused() {
             return;
         }
         let until = ctx.now.after(round_timeout_ms(ctx.config));

@@ -92,11 +92,8 @@ impl TombstoneGc {
     ) {
         match message {
             TombstoneGcMessage::Confirm { round, members, keyspace, subjects } => {
-                let keyspace = cluster_view
-                    .place
-                    .metadata_service
-                    .by_id(keyspace)
-                    .filter(|_| cluster_view.may_collect());
+                let keyspace =
+                    cluster_view.place.metadata_service.by_id(keyspace).filter(|_| !cluster_view.is_paused());
                 self.on_confirm(cluster_view, (from, round), &members, keyspace, subjects);
             }
             TombstoneGcMessage::Hold { round, keyspace, keys, ticks } => {
@@ -160,6 +157,7 @@ impl TombstoneGc {
             confirmed[index] =
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
             confirmed[index] &= self.gc_markers.has_share_for(&subject.action, bytes_max);
+            confirmed[index] &= cluster_view.may_collect(&entry, target.token);
             if let Some(KeyState::Atomic(acceptor)) = outline.as_ref().filter(|_| confirmed[index]) {
                 self.actions.push(Action::RaiseBallotFloor(acceptor.promised));
             }
@@ -216,7 +214,8 @@ impl TombstoneGc {
             let is_quiet = !in_flight.contains(&target.storage_key)
                 && self.is_quiescent(ctx, cluster_view, target, of.1);
             request.confirmed[index] &= is_quiet || may_be_busy(cluster_view, target, subject);
-            if request.confirmed[index] && cluster_view.is_primary(target) {
+            let may_store = cluster_view.is_primary(target) || cluster_view.may_store_former_copies();
+            if request.confirmed[index] && may_store {
                 reads.push((index, target.storage_key.clone()));
             }
         }
@@ -248,7 +247,11 @@ impl TombstoneGc {
     ) {
         let Some(mut request) = self.member.asked.remove(&of) else { return };
         let (target, outline, subject) = &request.subjects[index];
-        let held = ctx.state_of(target.entry.settings.policy.kind(), &target.storage_key, result).ok();
+        // A fallback replica must have no record, because `Close` would not remove it.
+        let is_primary = cluster_view.is_primary(target);
+        let is_empty_fallback = !is_primary && matches!(result, Ok(None));
+        let kind = target.entry.settings.policy.kind();
+        let held = if is_primary { ctx.state_of(kind, &target.storage_key, result).ok() } else { None };
         // By each primary's own clock, an expired value must be expired and an `lww` timestamp must be in the
         // past.
         let now = ctx.now.min(cluster_view.membership.wall_time(ctx.now));
@@ -267,8 +270,8 @@ impl TombstoneGc {
                 (action, ..) => held.digest() == outline.digest() && (*action != GcAction::Remove || is_due),
             }
         });
-        request.confirmed[index] &=
-            agrees && (may_be_busy || self.is_quiescent(ctx, cluster_view, target, of.1));
+        request.confirmed[index] &= (agrees || is_empty_fallback)
+            && (may_be_busy || self.is_quiescent(ctx, cluster_view, target, of.1));
         request.unread = request.unread.map(|unread| unread.saturating_sub(1));
         self.member.asked.insert(of, request);
         self.answer_if_complete(cluster_view, of);

@@ -26,6 +26,7 @@ mod gc_marker;
 mod gc_markers;
 mod index;
 mod member;
+mod pause;
 mod roll_call;
 mod view;
 mod walk;
@@ -53,6 +54,7 @@ pub(crate) use gc_markers::GcMarkers;
 use index::{Index, KeyRange};
 pub(crate) use member::CloseOutcome;
 use member::{Member, RoundId};
+pub(crate) use pause::has_stable_scope;
 use std::collections::BTreeSet;
 use walk::Walk;
 
@@ -75,7 +77,7 @@ pub(crate) struct GcView<'a> {
     pub(crate) hints: &'a Hints,
     pub(crate) writes: &'a dyn Writes,
     /// Whether no membership change is in progress and this disk holds only keys for which this node is a
-    /// primary. Nothing is collected otherwise.
+    /// primary. `pause` decides what is collected otherwise.
     pub(crate) is_settled: bool,
 }
 
@@ -187,12 +189,6 @@ impl GcView<'_> {
         scope
     }
 
-    /// Returns whether collection is safe: a key for which this node is not a primary is certainly not on its
-    /// disk, and will not arrive there.
-    fn may_collect(&self) -> bool {
-        self.is_settled || mutant!(self.config, CollectsWhileMoving)
-    }
-
     /// Returns the needed members that are unreachable.
     fn members_away(&self) -> Vec<NodeId> {
         let mut members = self.members_needed();
@@ -297,13 +293,17 @@ impl TombstoneGc {
     }
 
     /// Handles a plan change: abandons the rounds in progress, and rescans because this node may now
-    /// coordinate other slots. Markers that are not closed are dropped, as in a restart, because they would
-    /// keep a key from reaching a node that gains it.
-    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
+    /// coordinate other slots.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &GcView, has_other_holders: bool) {
         self.abandon_round(ctx);
+        // The new plan ended that round, not the members that had yet to answer.
+        self.coordinator.silent.clear();
         self.drop_confirm_requests();
         self.roll_call.forget_own_call();
-        self.gc_markers.forget_unclosed(|_, _| true);
+        // This visits all markers, and most plans of a change only advance an arc.
+        if has_other_holders {
+            self.forget_paused_markers(cluster_view);
+        }
         if cluster_view.place.metadata_service.layout().moving.is_none() {
             self.walk_all(cluster_view);
         }

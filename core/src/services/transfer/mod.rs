@@ -19,6 +19,8 @@
 #[cfg(test)]
 mod arcs_test;
 mod batch;
+#[cfg(test)]
+mod collection_test;
 mod copy;
 #[cfg(test)]
 mod dropped_test;
@@ -170,8 +172,8 @@ impl Transfers {
         }
     }
 
-    /// Returns whether this disk is known to hold no key for which this node is not a primary. Tombstone GC
-    /// is paused until then.
+    /// Returns whether this disk is known to hold no key for which this node is not a primary. Outside a
+    /// change, tombstone GC is paused until then.
     pub(crate) fn is_swept(&self, plan: PlanVersion) -> bool {
         self.swept == Arcs::ALL || plan == PlanVersion::FIRST
     }
