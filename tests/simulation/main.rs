@@ -153,7 +153,12 @@ fn clients_notice_no_change_of_members_where_nothing_fails() {
 
 #[test]
 fn all_properties_hold_when_tombstone_gc_involves_only_some_members() {
-    let outcomes = ["a replica collected a key", "hint kept", "a former replica dropped a key"];
+    let outcomes = [
+        "a replica collected a key",
+        "collection confirmed during a change",
+        "hint kept",
+        "a former replica dropped a key",
+    ];
     assert_profile_holds(Profile::Scopes, 150, &outcomes.map(|what| (what, 50)));
 }
 

@@ -1,4 +1,4 @@
-//! C24, scope: outside membership changes, only nodes in a key's scope store, keep or send its state.
+//! C24, scope: only nodes in a key's scope store, keep or send its state, unless a change pauses its collection.
 //!
 //! Tombstone GC queries only the scope, so its safety depends on this property. A node is checked against its
 //! own metadata and ring whenever it writes or sends a state, and its disk is checked whenever it learns that
@@ -19,8 +19,10 @@ pub fn on_state(
     key: KeyIndex,
 ) -> Check {
     let facts = &history.keys[key];
-    let is_in_scope = || replicas.is_in_scope(id, token(facts.keyspace_id, &facts.key));
-    if node.metadata().layout.moving.is_some() || is_in_scope() {
+    let token = token(facts.keyspace_id, &facts.key);
+    let is_paused =
+        || node.metadata().layout.moving.is_some() && !node.has_stable_scope(facts.keyspace_id, token);
+    if replicas.is_in_scope(id, token) || is_paused() {
         return Ok(());
     }
     violated("C24", format!("{name} has a state of key {key}, but is outside the key's scope"))

@@ -150,6 +150,10 @@ impl Profile {
                 options.marks_retries = seed % 2;
                 if rng.chance(600) {
                     options.tune_for_moves(rng);
+                    if rng.chance(500) {
+                        // With more holders than a scope has, some keys are collected during a change.
+                        (options.founders, options.keys) = (options.nodes, options.keys.max(6));
+                    }
                 }
             }
             Profile::Operators => {

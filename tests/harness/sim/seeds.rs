@@ -288,7 +288,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
             options.collect_period_ms = 20;
         }
     }
-    if bug == Bug::Core(Mutant::HintOutlivesScope) {
+    if let Bug::Core(Mutant::HintOutlivesScope | Mutant::ComparesOnlyPrimaries) = bug {
         // Hint replay is slow while members change.
         let rng = &mut SeededRng::new(options.seed).fork(9);
         options.tune_for_scopes(rng);

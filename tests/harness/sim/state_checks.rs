@@ -188,6 +188,10 @@ impl World {
                 })
             }
             Message::TombstoneGc(_, TombstoneGcMessage::Hold { keyspace, keys, .. }) => {
+                let sender = self.machines[node].process.as_ref();
+                if sender.is_some_and(|process| process.node.metadata().layout.moving.is_some()) {
+                    self.count("collection confirmed during a change");
+                }
                 for key in keys {
                     if let Some(index) = self.key_of_name.get(&(*keyspace, key.clone())) {
                         self.first_round_us.entry(*index).or_insert(self.now_us);
@@ -211,7 +215,7 @@ impl World {
         let machine = &self.machines[node];
         let Some(process) = &machine.process else { return Ok(()) };
         // A node that could not store the metadata that began a change may restart with copies but without
-        // that metadata. The change waits for the node's report, and tombstone GC is paused meanwhile.
+        // that metadata. The change waits for the node's report, and those keys are not collected meanwhile.
         let chosen = &self.moves.layout;
         if chosen.moving.is_some() && process.node.metadata().layout.placed < chosen.placed {
             return Ok(());
