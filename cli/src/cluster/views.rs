@@ -174,9 +174,11 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
 pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let answers = query_all(&admin, async |address| admin.collection_of(&address).await).await?;
+    let is_changing = admin.status().await?.members.is_some_and(|members| members.moving.is_some());
     let rows = |node: &str, reply: &CollectionReply| {
         let state = match reply.waiting_for.as_slice() {
             _ if reply.looking_back => "scanning all keys".into(),
+            [] if is_changing => "limited by a membership change".into(),
             [] => "on".into(),
             missing => format!("waiting for {}", missing.join(", ")),
         };
