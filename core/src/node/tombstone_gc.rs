@@ -69,6 +69,11 @@ impl Node {
                     to,
                     message: Message::TombstoneGc(self.node_services.plan, message),
                 }),
+                Action::SendEntries(to, members) => self.membership.send_entries(
+                    &mut self.node_services.step_context(now, effects),
+                    to,
+                    &members,
+                ),
                 Action::Tick(behind) => {
                     let tick = self.enter_membership(now, effects, |component, ctx| component.bump_tick(ctx));
                     self.tombstone_gc.ticked(behind, tick);

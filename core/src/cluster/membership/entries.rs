@@ -46,9 +46,15 @@ impl Membership {
 
     /// Sends this node's entry to a member.
     pub(crate) fn send_own_entry(&self, ctx: &mut StepContext, to: NodeId) {
-        if self.join_state.has_read_records() {
-            let gossip = Gossip::News { news: vec![self.own.clone()] };
-            ctx.send(to, Message::Gossip(gossip));
+        self.send_entries(ctx, to, &[self.own.node]);
+    }
+
+    /// Sends another member the entries of these members, except its own.
+    pub(crate) fn send_entries(&self, ctx: &mut StepContext, to: NodeId, members: &[NodeId]) {
+        if to != self.own.node && self.join_state.has_read_records() {
+            let others = members.iter().filter(|node| **node != to);
+            let news = others.filter_map(|node| self.entry(*node)).cloned().collect();
+            ctx.send(to, Message::Gossip(Gossip::News { news }));
         }
     }
 

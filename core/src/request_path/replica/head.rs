@@ -2,6 +2,7 @@
 //! decompression and a place in the cache.
 //!
 //! - A write that replaces all siblings needs their dots, but not their values.
+//! - So does tombstone GC, to remove an expired key.
 //! - A peer that already has this state needs only to hear that the digests are equal.
 //!
 //! If the head shows that the values are needed after all, or cannot be read, the whole record is read. That read
@@ -23,6 +24,7 @@ impl ActiveKey {
         match self.jobs.first() {
             Some(Job::Sync { state, .. }) => state.kind() == Kind::Causal,
             Some(Job::Write(_)) => self.draft.target.keeps_plain_siblings(),
+            Some(Job::Close(_)) => self.call.is_none(),
             _ => false,
         }
     }
@@ -47,14 +49,20 @@ impl Replica {
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let Some(active) = self.active.get(&name) else { return };
+        let kind = active.draft.target.entry.settings.policy.kind();
         let outline = match result {
-            Ok(None) => Some((KeyState::empty(Kind::Causal), 0)),
+            Ok(None) => Some((KeyState::empty(kind), 0)),
             Ok(Some(record)) => codec::outline_with_size(&record.head).ok(),
             Err(_) => None,
         };
-        let Some((KeyState::Causal(stored), value_bytes)) = outline else {
+        let Some((state, value_bytes)) = outline.filter(|(state, _)| state.kind() == kind) else {
             return self.load_whole(ctx, name);
         };
+        let is_closing = matches!(active.jobs.first(), Some(Job::Close(_))) && active.may_need_only_head();
+        if is_closing && components.gc_markers().removes(&name, &state) {
+            return self.loaded(ctx, components, &name, Ok(state), value_bytes);
+        }
+        let KeyState::Causal(stored) = state else { return self.load_whole(ctx, name) };
         if value_bytes == 0 || mutant!(ctx, HeadKeepsSiblings) {
             return self.loaded(ctx, components, &name, Ok(KeyState::Causal(stored)), value_bytes);
         }

@@ -34,6 +34,7 @@ use crate::base::counters::Counters;
 use crate::base::id::{Dot, Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::PlanVersion;
+use crate::base::wire::Malformed;
 use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::model::version::{KeyState, Kind, codec};
@@ -193,9 +194,29 @@ impl StepContext<'_> {
         storage_key: &Bytes,
         result: Result<Option<Record>, StorageFailure>,
     ) -> Result<KeyState, String> {
+        self.decode(kind, storage_key, result, codec::state)
+    }
+
+    /// Like [`StepContext::state_of`], for a record that was read without its values.
+    pub(crate) fn outline_of(
+        &mut self,
+        kind: Kind,
+        storage_key: &Bytes,
+        result: Result<Option<Record>, StorageFailure>,
+    ) -> Result<KeyState, String> {
+        self.decode(kind, storage_key, result, |record| codec::outline(&record.head))
+    }
+
+    fn decode(
+        &mut self,
+        kind: Kind,
+        storage_key: &Bytes,
+        result: Result<Option<Record>, StorageFailure>,
+        decode: impl Fn(&Record) -> Result<KeyState, Malformed>,
+    ) -> Result<KeyState, String> {
         let reason = match result {
             Ok(None) => return Ok(KeyState::empty(kind)),
-            Ok(Some(record)) => match codec::state(&record) {
+            Ok(Some(record)) => match decode(&record) {
                 Ok(state) if state.kind() == kind => return Ok(state),
                 Ok(_) => "the record's type does not match its keyspace".to_owned(),
                 Err(malformed) => malformed.to_string(),

@@ -1,12 +1,12 @@
-//! Finds the keys for a GC round by scanning the due ranges of the index, a page at a time and in storage key
-//! order.
+//! Finds the keys for a GC round by reading the due ranges of the index, several at once.
 //!
 //! Only heads are read, never values. Each scan adds keys to the batch, and tells the index what remains in
 //! its range.
 
 use super::batch::Batch;
 use super::gc_coordinator::Stage;
-use super::index::{KeyRange, Note};
+use super::index::{KeyRange, Note, Scan, is_one_key};
+use super::pace::proposal_bytes_max;
 use super::{Action, GcView, Task, TombstoneGc, to_retire};
 use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::mutant::mutant;
@@ -15,158 +15,234 @@ use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{KeyState, codec};
-use crate::protocol::event::{ScanPage, StorageFailure};
+use crate::protocol::event::{Effect, ScanPage, StorageFailure};
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, KEYS_MAX};
 use crate::runtime::step::{PageSize, StepContext};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// The maximum size of a page, which lies within one slot.
-const PAGE_RECORDS_MAX: usize = 512;
+const PAGE_RECORDS_MAX: usize = KEYS_MAX;
 const PAGE_BYTES_MAX: usize = 128 << 10;
-/// The maximum number of pages scanned for one batch.
-const PAGES_MAX: usize = 128;
+/// The maximum number of ranges read for one batch.
+const RANGES_MAX: usize = 1_024;
+/// The maximum number of ranges that are read at once.
+const READS_MAX: usize = 16;
+/// Beginning a scan takes about as long as reading this many heads.
+const SCAN_COST_HEADS: usize = 8;
 /// The maximum number of members in a round, unless a single scope has more. Each member costs two syncs and
 /// can block the round.
 const MEMBERS_MAX: usize = 32;
-/// The maximum number of ranges skipped for one batch because their scope is changing or a member of it is down.
+/// The maximum number of slots skipped for one batch because their scope is changing or a member of it is down.
 const SKIPPED_MAX: usize = 256;
 /// The maximum size of a batch.
 const BATCH_BYTES_MAX: usize = 48 << 10;
-/// The extra size charged for a key that still has a value, because every replica reads it once.
+/// The extra size charged for a key whose value every replica has to read.
 const VALUE_WEIGHT_BYTES: usize = 2 << 10;
 /// The size charged for an atomic key that needs a round, which bounds how many run at once.
 const ROUND_WEIGHT_BYTES: usize = 256;
 /// The number of periods after which a range that had a round is scanned again.
-const RESCAN_PERIODS: u64 = 5;
+pub(super) const RESCAN_PERIODS: u64 = 5;
+/// How often in a marker's lifetime a key is read whose retirement waits for memory.
+const CHECKS_PER_MARKER_LIFETIME: u64 = 10;
 
 /// The state of gathering a batch, whose keys all belong to one keyspace.
+#[derive(Default)]
 pub(super) struct Gathering {
+    /// The first keyspace is being searched. The others follow if it has nothing to collect.
+    keyspaces: VecDeque<KeyspaceId>,
+    /// Whether the search of that keyspace has no further note to offer.
+    is_exhausted: bool,
     batch: Option<Batch>,
-    /// The union of the batch's scopes.
+    /// The union of the scopes of the batch and of the ranges that were read for it.
     members: BTreeSet<NodeId>,
-    /// The number of ranges skipped.
+    /// The number of slots skipped.
     skipped: usize,
     bytes: usize,
-    /// The range that each scanned page covered.
+    /// The ranges that were read or are being read.
     ranges: BTreeSet<KeyRange>,
-    /// The number of the scan whose page is being read.
-    scan: Option<u64>,
+    /// The numbers of the scans in progress.
+    scans: BTreeSet<u64>,
+    /// The number of keys that the last page added, or `None` before the first.
+    last_yield: Option<usize>,
     pub(super) until: Millis,
 }
 
 impl Gathering {
-    pub(super) fn new(until: Millis) -> Gathering {
-        let (batch, members, ranges, scan) = Default::default();
-        Gathering { batch, members, skipped: 0, bytes: 0, ranges, scan, until }
+    pub(super) fn new(keyspaces: VecDeque<KeyspaceId>, until: Millis) -> Gathering {
+        Gathering { keyspaces, until, ..Gathering::default() }
+    }
+
+    fn keys(&self) -> usize {
+        self.batch.as_ref().map_or(0, Batch::len)
+    }
+
+    fn is_batch_full(&self) -> bool {
+        self.keys() >= KEYS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
     fn is_full(&self) -> bool {
-        self.batch.as_ref().is_some_and(|batch| batch.len() >= KEYS_MAX) || self.bytes >= BATCH_BYTES_MAX
+        self.is_batch_full() || self.ranges.len() >= RANGES_MAX
     }
 
-    /// Returns whether the keys of a range may join the batch. No key may be in a batch twice.
-    fn accepts(&self, (from, to): &KeyRange) -> bool {
-        let has_capacity = !self.is_full() && self.ranges.len() < PAGES_MAX && self.skipped < SKIPPED_MAX;
-        has_capacity
-            && self.batch.as_ref().is_none_or(|batch| batch.keyspace == storage_key::keyspace_of(from))
-            && self.ranges.iter().all(|(first, end)| end <= from || to <= first)
+    /// Returns whether to start another read. Those in progress may be enough to fill the batch.
+    fn wants_more(&self) -> bool {
+        let expected = self.keys() + self.scans.len() * self.last_yield.unwrap_or(KEYS_MAX);
+        !self.is_full() && self.skipped < SKIPPED_MAX && self.scans.len() < READS_MAX && expected < KEYS_MAX
+    }
+
+    /// Returns whether a part of a range was read already. No key may be in a batch twice.
+    fn overlaps(&self, (from, to): &KeyRange) -> bool {
+        self.ranges.range(..(to.clone(), Bytes::new())).next_back().is_some_and(|(_, end)| end > from)
     }
 
     fn has_capacity_for(&self, scope: &Scope) -> bool {
         let further = scope.iter().filter(|node| !self.members.contains(node)).count();
         self.members.is_empty() || further == 0 || self.members.len() + further <= MEMBERS_MAX
     }
-
-    fn add(&mut self, keyspace: KeyspaceId, subject: GcCandidate, scope: Scope) {
-        self.members.extend(&scope);
-        self.batch.get_or_insert_with(|| Batch::new(keyspace)).add(subject, scope);
-    }
 }
 
 impl TombstoneGc {
-    /// Scans the next due range, or begins a round with the keys found so far.
-    pub(super) fn gather_next(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        let again = self.rescan_time(ctx);
-        let Stage::Gathering(gathering) = &mut self.coordinator.stage else { return };
-        while let Some(place) =
-            self.index.next(ctx.now, PAGE_RECORDS_MAX).filter(|place| gathering.accepts(place))
-        {
-            let keyspace = storage_key::keyspace_of(&place.0);
-            let Some(entry) = cluster_view.place.metadata_service.by_id(keyspace) else {
-                self.index.forget(storage_key::objects(keyspace));
-                continue;
-            };
-            let token = storage_key::slot_at(&place.0).first_token();
-            let is_paused = entry.settings.is_restoring() || !cluster_view.may_collect(&entry, token);
-            let scope = cluster_view.scope(&entry, token);
-            let away: Vec<NodeId> =
-                scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
-            if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || is_paused {
-                self.coordinator.blocked_by.extend(away);
-                self.index.skip(&place, again);
-                gathering.skipped += 1;
-                continue;
-            }
-            if !gathering.has_capacity_for(&scope) {
-                break;
-            }
-            let scan = self.index.begin_scan(&place, |from, to| cluster_view.writes.any_within(from, to));
-            gathering.scan = Some(scan);
-            let page = PageSize::heads(PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
-            return self.tasks.scan(ctx, Task::Candidates(scan, place.clone()), place, page);
-        }
-        self.finish_gathering(ctx, cluster_view);
-    }
-
-    /// Begins a round with the gathered batch, if there is one.
-    fn finish_gathering(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        let Stage::Gathering(gathering) = std::mem::take(&mut self.coordinator.stage) else { return };
-        match gathering.batch {
-            Some(batch) => self.begin_round(ctx, cluster_view, batch, gathering.ranges),
-            None => {
-                self.coordinator.counts.blocked += u64::from(gathering.skipped > 0);
-                self.coordinator.silent.clear();
-            }
-        }
-    }
-
-    /// Handles the page of a candidate scan.
-    pub(super) fn on_candidates_scanned(
+    /// Reads further due ranges, or begins a round with the keys found so far.
+    pub(super) fn gather_next(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &GcView,
-        (scan, (from, to)): (u64, KeyRange),
-        result: Result<ScanPage, StorageFailure>,
+        mut gathering: Gathering,
     ) {
-        if !matches!(&self.coordinator.stage, Stage::Gathering(gathering) if gathering.scan == Some(scan)) {
-            return;
-        }
-        let entry = cluster_view.place.metadata_service.by_id(storage_key::keyspace_of(&from));
-        let (Some(entry), Ok(page)) = (entry, result) else {
-            self.index.postpone(&(from, to), self.rescan_time(ctx));
-            return self.gather_next(ctx, cluster_view);
-        };
-        let Stage::Gathering(mut gathering) = std::mem::take(&mut self.coordinator.stage) else { return };
-        let (mut place, mut found) = ((from, page.next.unwrap_or(to)), None::<(Bytes, Note)>);
-        for (storage_key, record) in page.entries {
-            if gathering.is_full() {
-                place.1 = storage_key;
+        while gathering.wants_more()
+            && self.coordinator.pace.may_search()
+            && let Some(&keyspace) = gathering.keyspaces.front()
+        {
+            if gathering.batch.is_none() && gathering.scans.is_empty() {
+                gathering.members.clear();
+            }
+            if self.read_next(ctx, cluster_view, keyspace, &mut gathering) {
+                continue;
+            }
+            if gathering.batch.is_some() || !gathering.scans.is_empty() {
                 break;
             }
-            match (
-                self.consider(ctx, cluster_view, &entry, &storage_key, &record.head, &mut gathering),
-                &mut found,
-            ) {
+            gathering.keyspaces.pop_front();
+            gathering.is_exhausted = false;
+        }
+        if gathering.scans.is_empty() {
+            self.finish_gathering(ctx, cluster_view, gathering);
+        } else {
+            self.coordinator.stage = Stage::Gathering(gathering);
+        }
+    }
+
+    /// Reads or skips the keyspace's next due range. Returns `false` if the batch can take none.
+    fn read_next(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &GcView,
+        keyspace: KeyspaceId,
+        gathering: &mut Gathering,
+    ) -> bool {
+        let Some(entry) = cluster_view.place.metadata_service.by_id(keyspace) else { return false };
+        let mut range = self.index.unfinished(keyspace);
+        if range.is_none() && !gathering.is_exhausted {
+            range = self.index.next(keyspace, ctx.now);
+        }
+        let Some(range) = range.filter(|range| !gathering.overlaps(range)) else {
+            gathering.is_exhausted = true;
+            return false;
+        };
+        let token = storage_key::slot_at(&range.0).first_token();
+        let is_paused = entry.settings.is_restoring() || !cluster_view.may_collect(&entry, token);
+        let scope = cluster_view.scope(&entry, token);
+        let away: Vec<NodeId> =
+            scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
+        if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || is_paused {
+            self.coordinator.blocked_by.extend(away);
+            self.index.skip_slot(range.0, self.rescan_time(ctx));
+            gathering.skipped += 1;
+            return true;
+        }
+        if !gathering.has_capacity_for(&scope) {
+            return false;
+        }
+        let scan = self.index.begin_scan(range.clone(), |from, to| cluster_view.writes.any_within(from, to));
+        gathering.members.extend(scope);
+        gathering.scans.insert(scan.number);
+        gathering.ranges.insert(range.clone());
+        let ticket = self.tasks.ticket(ctx, Task::Candidates(scan));
+        if is_one_key(&range.0, &range.1) {
+            self.coordinator.pace.searched(1);
+            ctx.effects.push(Effect::ReadHead { ticket, key: range.0 });
+        } else {
+            self.coordinator.pace.searched(SCAN_COST_HEADS);
+            ctx.effects.push(PageSize::heads(PAGE_RECORDS_MAX, PAGE_BYTES_MAX).of(ticket, range));
+        }
+        true
+    }
+
+    /// Begins a round with the gathered batch, if there is one.
+    pub(super) fn finish_gathering(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &GcView,
+        gathering: Gathering,
+    ) {
+        let is_full = gathering.is_full();
+        if let Some(&keyspace) = gathering.keyspaces.front() {
+            self.coordinator.pace.gathered(keyspace, is_full);
+        }
+        if let Some(batch) = gathering.batch {
+            return self.begin_round(ctx, cluster_view, batch, gathering.ranges, is_full);
+        }
+        self.coordinator.counts.blocked += u64::from(gathering.skipped > 0);
+        self.coordinator.silent.clear();
+        // Nothing else limits how many rounds of atomic keys run at once, so those wait for the next period.
+        if is_full && gathering.bytes == 0 {
+            self.begin_gathering(ctx, cluster_view);
+        }
+    }
+
+    /// Handles the heads that were read from a range.
+    pub(super) fn on_candidates_read(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &GcView,
+        scan: Scan,
+        result: Result<ScanPage, StorageFailure>,
+    ) {
+        // The notes of a scan that comes too late are still due.
+        if !matches!(&self.coordinator.stage, Stage::Gathering(it) if it.scans.contains(&scan.number)) {
+            return;
+        }
+        let Stage::Gathering(mut gathering) = std::mem::take(&mut self.coordinator.stage) else { return };
+        gathering.scans.remove(&scan.number);
+        let entry = cluster_view.place.metadata_service.by_id(storage_key::keyspace_of(&scan.range.0));
+        let (Some(entry), Ok(page)) = (entry, result) else {
+            self.index.postpone(&scan.range, self.rescan_time(ctx));
+            return self.gather_next(ctx, cluster_view, gathering);
+        };
+        let mut end = page.next.unwrap_or_else(|| scan.range.1.clone());
+        let mut found = None::<(Bytes, Note)>;
+        let (keys_before, mut heads) = (gathering.keys(), 0);
+        for (storage_key, record) in page.entries {
+            if gathering.is_batch_full() {
+                end = storage_key;
+                break;
+            }
+            heads += 1;
+            let noted = self.consider(ctx, cluster_view, &entry, &storage_key, &record.head, &mut gathering);
+            match (noted, &mut found) {
                 (Some(noted), Some((_, all))) => all.join(noted),
                 (Some(noted), None) => found = Some((storage_key, noted)),
                 (None, _) => {}
             }
         }
-        gathering.ranges.insert(place.clone());
-        self.coordinator.stage = Stage::Gathering(gathering);
-        self.index.end_scan(scan, place, found, self.rescan_time(ctx));
-        self.gather_next(ctx, cluster_view);
+        let added = gathering.keys() - keys_before;
+        self.coordinator.pace.searched(heads - added);
+        gathering.last_yield = Some(added);
+        gathering.ranges.remove(&scan.range);
+        gathering.ranges.insert((scan.range.0.clone(), end.clone()));
+        self.index.end_scan(scan, end, found, self.rescan_time(ctx));
+        self.gather_next(ctx, cluster_view, gathering);
     }
 
     /// Adds a key to the batch if it can be collected now. Returns a note if the key must be scanned again
@@ -185,36 +261,43 @@ impl TombstoneGc {
         if state.kind() != entry.settings.policy.kind() || !cluster_view.collects(&target) {
             return None;
         }
-        let (action, noted) = match state.collectable_at() {
-            Some(at) if at <= ctx.now && matches!(&state, KeyState::Atomic(it) if !it.is_removable()) => {
+        let (now, again) = (ctx.now, self.rescan_time(ctx));
+        let later = state.collectable_at().filter(|at| *at > now);
+        let note =
+            |due: Millis| Note::of(storage_key, later.map_or(due, |at| at.min(due))).counting(&state, now);
+        let action = if state.collectable_at().is_some_and(|at| at <= now) {
+            if matches!(&state, KeyState::Atomic(it) if !it.is_removable()) {
                 gathering.bytes += ROUND_WEIGHT_BYTES;
                 self.actions.push(Action::GetAtomic(target));
-                return Some(Note::of(storage_key, self.rescan_time(ctx), Some(at)));
+                return Some(note(again));
             }
-            Some(at) if at <= ctx.now => {
-                let since = at.max(Millis(state.stamp().millis));
-                (GcAction::Remove, Note::of(storage_key, self.rescan_time(ctx), Some(since)))
+            // The previous round may be removing the key at this moment.
+            if cluster_view.place.copies.is_busy(storage_key) {
+                return Some(note(again));
             }
-            later => {
-                let due = |due: Millis| Note::of(storage_key, later.map_or(due, |at| at.min(due)), None);
-                let dead = to_retire(cluster_view.membership, &state);
-                if dead.is_empty() {
-                    return later.map(due);
-                }
-                match self.next_retirement_step(ctx, storage_key, &state, dead) {
-                    Ok(action) => (action, due(self.rescan_time(ctx))),
-                    Err(not_before) => return Some(due(not_before)),
-                }
+            GcAction::Remove
+        } else {
+            let dead = to_retire(cluster_view.membership, &state);
+            if dead.is_empty() {
+                return later.map(note);
+            }
+            match self.next_retirement_step(ctx, storage_key, &state, dead) {
+                Ok(action) => action,
+                Err(not_before) => return Some(note(not_before)),
             }
         };
+        if !self.gc_markers.has_share_for(&action, proposal_bytes_max(ctx.config)) {
+            return Some(note(now.after(ctx.config.gc_marker_ms / CHECKS_PER_MARKER_LIFETIME)));
+        }
         let outline = codec::record(&state);
         gathering.bytes += target.key.len() + outline.head.len();
-        if state.has_values() {
+        if state.has_values() && (action != GcAction::Remove || !cluster_view.all_pack_markers()) {
             gathering.bytes += VALUE_WEIGHT_BYTES;
         }
         let scope = cluster_view.scope(&target.entry, target.token);
-        gathering.add(entry.id, GcCandidate { key: target.key, outline, action }, scope);
-        Some(noted)
+        let batch = gathering.batch.get_or_insert_with(|| Batch::new(entry.id));
+        batch.add(GcCandidate { key: target.key, outline, action }, scope);
+        Some(note(again))
     }
 
     /// Returns when a range in which something was found is scanned again.

@@ -13,6 +13,7 @@
 use super::batch::Batch;
 use super::candidates::Gathering;
 use super::index::KeyRange;
+use super::pace::{Pace, proposal_bytes_max};
 use super::{Action, GcView, TombstoneGc};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
@@ -20,7 +21,7 @@ use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use crate::runtime::step::StepContext;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of times that the backoff doubles after rounds that collect nothing.
 const FRUITLESS_MAX: u32 = 5;
@@ -29,6 +30,8 @@ const TIMEOUT_PERIODS: u64 = 10;
 const TIMEOUT_MS_MIN: u64 = 2_000;
 /// The maximum number of rounds whose `Close` is being repeated.
 const CLOSING_MAX: usize = 16;
+/// With this many, the next round waits for a period, because the members' disks do not keep up.
+const CLOSING_TO_WAIT: usize = 4;
 /// The number of periods for which a `Close` is repeated. A member that still misses it gets it when it sends
 /// collected data.
 const CLOSES_MAX: u32 = 20;
@@ -42,6 +45,7 @@ pub(super) fn round_timeout_ms(config: &Config) -> u64 {
 #[derive(Default)]
 pub(super) struct GcCoordinator {
     pub(super) stage: Stage,
+    pub(super) pace: Pace,
     closing: BTreeMap<OpId, Ending>,
     pub(super) counts: Counts,
     /// The number of consecutive rounds that collected nothing, for example because of a pending hint or a
@@ -82,6 +86,8 @@ pub(super) struct Round {
     /// The tick that each member reported when it confirmed.
     ticks: Vec<(NodeId, u64)>,
     until: Millis,
+    /// Whether more keys are likely to be ready, so that the next round should follow at once.
+    has_backlog: bool,
 }
 
 /// A round that all members held, and whose `Close` is being delivered.
@@ -105,24 +111,34 @@ impl Ending {
 impl TombstoneGc {
     /// Drives this node's own rounds once per period: starts one, times it out, or repeats `Hold`.
     pub(crate) fn own_period(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        let until = match &self.coordinator.stage {
-            Stage::Idle => return self.begin_gathering(ctx, cluster_view),
-            Stage::Gathering(gathering) => gathering.until,
-            Stage::Confirming(round, _) | Stage::Holding(round, _) => round.until,
-        };
-        if until <= ctx.now {
-            return self.abandon_round(ctx);
+        let may_gather = self.coordinator.pace.period();
+        match &mut self.coordinator.stage {
+            Stage::Idle if may_gather => self.begin_gathering(ctx, cluster_view),
+            Stage::Gathering(gathering) if gathering.until <= ctx.now => {
+                // A slow disk must not keep what was found from being collected.
+                let gathering = std::mem::take(gathering);
+                self.coordinator.stage = Stage::Idle;
+                self.finish_gathering(ctx, cluster_view, gathering);
+            }
+            Stage::Confirming(round, _) | Stage::Holding(round, _) if round.until <= ctx.now => {
+                self.abandon_round(ctx)
+            }
+            _ => self.send_hold(),
         }
-        self.send_hold();
     }
 
-    fn begin_gathering(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        if !self.index.any_due(ctx.now) || cluster_view.is_paused() {
+    pub(super) fn begin_gathering(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
+        let keyspaces = VecDeque::from_iter(self.index.due_keyspaces(ctx.now, self.coordinator.pace.turn()));
+        if keyspaces.is_empty() || cluster_view.is_paused() || !self.coordinator.pace.may_search() {
+            return;
+        }
+        if self.gc_markers.bytes() >= proposal_bytes_max(ctx.config) {
+            self.coordinator.counts.blocked += 1;
+            self.member.counts.refusals += 1;
             return;
         }
         let until = ctx.now.after(round_timeout_ms(ctx.config));
-        self.coordinator.stage = Stage::Gathering(Gathering::new(until));
-        self.gather_next(ctx, cluster_view);
+        self.gather_next(ctx, cluster_view, Gathering::new(keyspaces, until));
     }
 
     /// Begins a round by sending `Confirm` to the members of a batch.
@@ -132,10 +148,11 @@ impl TombstoneGc {
         cluster_view: &GcView,
         batch: Batch,
         ranges: BTreeSet<KeyRange>,
+        has_backlog: bool,
     ) {
         self.coordinator.counts.rounds += 1;
         let (id, members, until) = (ctx.op(), batch.members(), ctx.now.after(round_timeout_ms(ctx.config)));
-        let round = Round { id, batch, ranges, members, ticks: Vec::new(), until };
+        let round = Round { id, batch, ranges, members, ticks: Vec::new(), until, has_backlog };
         if mutant!(ctx, ReapByTime) {
             return self.commit_round(ctx, cluster_view, round);
         }
@@ -187,7 +204,11 @@ impl TombstoneGc {
         let Stage::Confirming(mut round, answers) = std::mem::take(&mut self.coordinator.stage) else {
             return;
         };
+        let proposed = round.batch.len();
         round.batch.keep_confirmed(answers.iter().map(|(node, (answer, _))| (*node, &answer[..])));
+        let is_mostly_refused = 2 * round.batch.len() < proposed;
+        round.has_backlog =
+            self.coordinator.pace.confirmed(answers.len(), round.has_backlog, is_mostly_refused);
         let agreed = round.batch.take(&GcAction::Agree);
         agreed
             .iter()
@@ -204,12 +225,14 @@ impl TombstoneGc {
         self.send_hold();
     }
 
-    /// Sends `Hold` to the members that have not replied to it. They reply only once they know all the ticks.
+    /// Sends `Hold` to the members that have not replied to it. They reply only once they know all the ticks, so
+    /// the members' entries go first.
     fn send_hold(&mut self) {
         let Stage::Holding(round, answers) = &self.coordinator.stage else { return };
         for &to in round.members.difference(answers) {
             let keys = round.batch.part_of(to).map(|subject| subject.key.clone()).collect();
             let (keyspace, ticks) = (round.batch.keyspace, round.ticks.clone());
+            self.actions.push(Action::SendEntries(to, Vec::from_iter(round.members.iter().copied())));
             self.actions
                 .push(Action::Send(to, TombstoneGcMessage::Hold { round: round.id, keyspace, keys, ticks }));
         }
@@ -242,7 +265,7 @@ impl TombstoneGc {
 
     /// Commits a round that all members have held, by sending `Close`.
     fn commit_round(&mut self, ctx: &mut StepContext, cluster_view: &GcView, round: Round) {
-        let Round { id, batch, ranges, members, .. } = round;
+        let Round { id, batch, ranges, members, has_backlog, .. } = round;
         if let Some(entry) = cluster_view.place.metadata_service.by_id(batch.keyspace) {
             let ended = batch.subjects().map(|subject| Target::new(entry.clone(), &subject.key));
             ended.for_each(|target| self.checkpoints.forget(&target.storage_key));
@@ -259,6 +282,10 @@ impl TombstoneGc {
         self.coordinator.closing.insert(id, ending);
         // Scan these ranges once more soon, to establish that nothing is left in them.
         self.postpone_ranges(ctx, &ranges);
+        if has_backlog && cluster_view.all_pack_markers() && self.coordinator.closing.len() < CLOSING_TO_WAIT
+        {
+            self.begin_gathering(ctx, cluster_view);
+        }
     }
 
     /// Handles a member's acknowledgement of `Close`.

@@ -223,7 +223,7 @@ impl TombstoneGc {
         self.member.asked.insert(of, request);
         for (index, key) in reads {
             let ticket = self.tasks.ticket(ctx, Task::Check(of, index));
-            ctx.effects.push(Effect::Read { ticket, key });
+            ctx.effects.push(Effect::ReadHead { ticket, key });
         }
         self.answer_if_complete(cluster_view, of);
     }
@@ -251,7 +251,7 @@ impl TombstoneGc {
         let is_primary = cluster_view.is_primary(target);
         let is_empty_fallback = !is_primary && matches!(result, Ok(None));
         let kind = target.entry.settings.policy.kind();
-        let held = if is_primary { ctx.state_of(kind, &target.storage_key, result).ok() } else { None };
+        let held = if is_primary { ctx.outline_of(kind, &target.storage_key, result).ok() } else { None };
         // By each primary's own clock, an expired value must be expired and an `lww` timestamp must be in the
         // past.
         let now = ctx.now.min(cluster_view.membership.wall_time(ctx.now));
@@ -290,6 +290,7 @@ impl TombstoneGc {
             }
         }
         self.member.answered.insert(coordinator, (round, confirmed.clone(), tick));
+        self.actions.push(Action::SendEntries(coordinator, vec![cluster_view.place.own]));
         self.send(coordinator, TombstoneGcMessage::Confirmed { round, confirmed, tick });
     }
 
@@ -336,7 +337,7 @@ impl TombstoneGc {
         if !self.holds_gc_markers(cluster_view, of.1, keyspace, &keys) {
             return self.send(of.0, TombstoneGcMessage::Held { round: of.1, held: false });
         }
-        // Gossip delivers missing ticks, and the coordinator repeats its request.
+        // If entries were lost, gossip delivers the missing ticks, and the coordinator repeats its request.
         let known = |(node, tick): &(NodeId, u64)| {
             cluster_view.membership.boot_info_of(*node).is_some_and(|boot_info| boot_info.tick >= *tick)
         };

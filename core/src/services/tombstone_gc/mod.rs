@@ -4,7 +4,7 @@
 //! ```text
 //!   write path, walk ─▶ key ranges with something to collect                    index, walk
 //!   GC coordinator   ─▶ scans the heads of a range ─▶ a batch of keys           candidates
-//!                    ─▶ Confirm ─▶ Hold ─▶ Close, with the keys' scopes         gc_coordinator
+//!                    ─▶ Confirm ─▶ Hold ─▶ Close, with the keys' scopes         gc_coordinator, pace
 //!                    ─▶ checkpoints a lattice before its dead actors retire     checkpoints
 //!   each member      ─▶ nothing in flight, nothing older: a GC marker           member, gc_markers
 //!                    ─▶ what a marker covers is neither accepted nor sent       gc_marker, gate
@@ -17,6 +17,7 @@
 //! Nothing is collected by age alone, because that resurrects data. Hiding expired values from readers is the
 //! job of `model::version::expiry`.
 
+mod backlog;
 mod batch;
 mod candidates;
 mod checkpoints;
@@ -26,6 +27,7 @@ mod gc_marker;
 mod gc_markers;
 mod index;
 mod member;
+mod pace;
 mod pause;
 mod roll_call;
 mod view;
@@ -40,7 +42,7 @@ use crate::base::ring::{RingToken, Scope};
 use crate::cluster::membership::{Membership, RunningIdentity};
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::placement::Placement;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::model::version::{Ballot, DotSet, FIRST_ATTEMPTS, KeyState};
@@ -51,7 +53,7 @@ use bytes::Bytes;
 pub(crate) use checkpoints::Checkpoints;
 use gc_coordinator::GcCoordinator;
 pub(crate) use gc_markers::GcMarkers;
-use index::{Index, KeyRange};
+use index::{Index, Note, Scan};
 pub(crate) use member::CloseOutcome;
 use member::{Member, RoundId};
 pub(crate) use pause::has_stable_scope;
@@ -97,6 +99,8 @@ pub(crate) trait Writes {
 pub(crate) enum Action {
     /// Send a message to a member, which may be this node.
     Send(NodeId, TombstoneGcMessage),
+    /// Send a member the gossip entries of these members, which hold their ticks.
+    SendEntries(NodeId, Vec<NodeId>),
     /// Make this node's next tick durable, after all writes submitted so far.
     Tick(TickWaiter),
     /// Persist what is known about the members, with a write under this ticket.
@@ -127,8 +131,8 @@ pub(crate) enum TickWaiter {
 
 /// The purpose of a pending storage operation.
 enum Task {
-    /// Reads a page of heads for a batch. Holds the number of the candidate scan, and its range.
-    Candidates(u64, KeyRange),
+    /// Reads the heads of a range for a batch.
+    Candidates(Scan),
     /// Reads a page of a walk that ends at this storage key.
     Walk(Bytes),
     /// Reads the walk's stored position.
@@ -187,6 +191,12 @@ impl GcView<'_> {
             scope.retain(|node| replica_map.holds(*node, token));
         }
         scope
+    }
+
+    /// Returns whether all members pack their markers and remove a key without reading its value. The full pace would
+    /// fill the memory of an older release.
+    fn all_pack_markers(&self) -> bool {
+        self.place.metadata_service.catalog().protocol() >= Protocol::V9
     }
 
     /// Returns the needed members that are unreachable.
@@ -275,6 +285,7 @@ impl TombstoneGc {
         }
         let away = cluster_view.members_away();
         self.gc_markers.age(passed_ms, &away, TombstoneGc::gc_marker_ms(ctx.config));
+        self.index.retain_keyspaces(|keyspace| cluster_view.place.metadata_service.by_id(keyspace).is_some());
         self.coordinator.blocked_by.retain(|node| away.contains(node));
         let forgotten: Vec<NodeId> =
             cluster_view.members().filter(|node| cluster_view.place.is_forgotten(*node)).collect();
@@ -318,9 +329,7 @@ impl TombstoneGc {
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Candidates(search, place)) => {
-                self.on_candidates_scanned(ctx, cluster_view, (search, place), result)
-            }
+            Some(Task::Candidates(scan)) => self.on_candidates_read(ctx, cluster_view, scan, result),
             Some(Task::Walk(to)) => self.walked(ctx, cluster_view, to, result),
             Some(Task::Check(..) | Task::MembersPersisted(..) | Task::WalkPosition) | None => {}
         }
@@ -336,6 +345,13 @@ impl TombstoneGc {
     ) {
         match self.tasks.remove(ticket) {
             Some(Task::Check(of, index)) => self.on_state_read(ctx, cluster_view, of, index, result),
+            Some(Task::Candidates(scan)) => {
+                let page = result.map(|record| ScanPage {
+                    entries: Vec::from_iter(record.map(|record| (scan.range.0.clone(), record))),
+                    ..ScanPage::default()
+                });
+                self.on_candidates_read(ctx, cluster_view, scan, page);
+            }
             Some(Task::WalkPosition) => self.walk.resume(ctx.now, result.ok().flatten()),
             _ => {}
         }
@@ -378,9 +394,8 @@ impl TombstoneGc {
         if (gone_at.is_none() && !may_retire) || !collects() {
             return;
         }
-        let since = gone_at.filter(|at| *at <= now).map(|at| at.max(Millis(state.stamp().millis)));
         let due = if may_retire { now } else { gone_at.unwrap_or(now).max(now) };
-        self.index.note(&target.storage_key, due, since);
+        self.index.note(&target.storage_key, Note::of(&target.storage_key, due).counting(state, now));
     }
 }
 

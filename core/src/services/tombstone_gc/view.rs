@@ -64,21 +64,20 @@ impl TombstoneGc {
         let is_on = config.collect_period_ms > 0;
         let mut keyspaces: Vec<CollectionProgress> = Vec::new();
         let (mut tombstones_known, mut oldest) = (0, None::<Millis>);
-        let mut before = None;
-        for (first, noted) in self.index.iter() {
-            let Some(entry) = known.by_id(storage_key::keyspace_of(first)) else { continue };
-            if keyspaces.last().is_none_or(|progress| progress.keyspace != entry.name) {
-                let keyspace = entry.name.clone();
-                keyspaces.push(CollectionProgress { keyspace, slots: 0, keys: 0 });
+        let mut notes = self.index.iter().peekable();
+        while let Some((first, _)) = notes.peek() {
+            let id = storage_key::keyspace_of(first);
+            let (mut slots, mut keys, mut last_slot) = (0, 0, None);
+            while let Some((first, noted)) = notes.next_if(|(first, _)| storage_key::keyspace_of(first) == id)
+            {
+                let slot = storage_key::slot_at(first);
+                slots += u64::from(last_slot.replace(slot) != Some(slot));
+                keys += noted.backlog.waiting(now);
+                oldest = oldest.into_iter().chain(noted.backlog.since(now)).min();
             }
-            if let Some(progress) = keyspaces.last_mut() {
-                let is_counted = before.replace(first).is_some_and(|key| storage_key::share_slot(key, first));
-                progress.slots += u64::from(!is_counted);
-                progress.keys += noted.keys;
-            }
-            tombstones_known += noted.keys;
-            if let Some(since) = noted.since.filter(|_| noted.keys > 0) {
-                oldest = Some(oldest.map_or(since, |oldest| oldest.min(since)));
+            if let Some(entry) = known.by_id(id) {
+                tombstones_known += keys;
+                keyspaces.push(CollectionProgress { keyspace: entry.name.clone(), slots, keys });
             }
         }
         let (owner, member) = (&self.coordinator, &self.member);

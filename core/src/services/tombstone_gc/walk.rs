@@ -10,6 +10,7 @@
 //! The walk adds notes to `index`, finds lattices that need merging, and tells `roll_call` which actors the
 //! contexts name.
 
+use super::index::Note;
 use super::{Action, GcView, Task, TombstoneGc};
 use crate::base::id::Millis;
 use crate::model::pass::Pass;
@@ -116,7 +117,7 @@ impl TombstoneGc {
     /// read the states that they replace. A candidate scan accounts for writes that it may miss.
     fn note_writes_in_flight(&mut self, cluster_view: &GcView) {
         if cluster_view.config.collect_period_ms > 0 {
-            cluster_view.writes.own().iter().for_each(|key| self.index.note(key, Millis(0), None));
+            cluster_view.writes.own().iter().for_each(|key| self.index.note(key, Note::of(key, Millis(0))));
         }
     }
 
