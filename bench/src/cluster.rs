@@ -6,6 +6,7 @@
 
 use crate::{point::Policy, wan::Wan};
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use merganser_client::{Client, Error, Tls, proto as v1};
 use merganser_ports::Port;
 use serde_json::{Value, json};
@@ -26,6 +27,29 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The `statfs` type of tmpfs, where a sync costs nothing.
 const TMPFS_MAGIC: i64 = 0x0102_1994;
+
+/// The options of a benchmark that runs three nodes with default settings.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterOptions {
+    /// The `merganser` program to measure [default: the one beside this program].
+    #[arg(long, value_name = "FILE")]
+    server: Option<PathBuf>,
+    /// Directory for the nodes' temporary data; must be on a disk, not in memory.
+    #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
+    dir: PathBuf,
+}
+
+impl ClusterOptions {
+    /// Starts the nodes, and connects a client with default settings.
+    pub(crate) async fn start(&self) -> Result<(Cluster, Client)> {
+        let server = self.server.clone().map_or_else(binary, Ok)?;
+        let dir =
+            self.dir.canonicalize().with_context(|| format!("failed to find {}", self.dir.display()))?;
+        let cluster = Cluster::start(&server, &dir, json!({}), false).await?;
+        let client = Client::connect(cluster.addresses()).await?;
+        Ok((cluster, client))
+    }
+}
 
 /// A running cluster.
 pub(crate) struct Cluster {

@@ -6,6 +6,7 @@ use crate::{
     point::Policy,
     process,
     runner::Settings,
+    workload::random_value,
 };
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{FeedEvent, Keyspace, Write, proto::KeyspaceSettings};
-use rand::{Rng as _, RngCore as _};
+use rand::Rng as _;
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},
@@ -124,12 +125,6 @@ async fn create(cluster: &Cluster, policy: Policy, retention_ms: u64) -> Result<
 
 fn key(number: u32) -> Bytes {
     format!("key-{number}").into()
-}
-
-fn random_value(bytes: usize) -> Bytes {
-    let mut value = vec![0; bytes];
-    rand::rng().fill_bytes(&mut value);
-    value.into()
 }
 
 /// Gives these keys new values.

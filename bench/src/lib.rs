@@ -21,6 +21,7 @@ mod backup;
 mod baseline;
 mod caller;
 mod cluster;
+mod collection;
 mod compare;
 mod conflicts;
 mod datacenters;
@@ -177,6 +178,8 @@ enum Command {
     },
     /// Record latency over time beside flushes, compactions, log rotations and syncs.
     Timeline(timeline::Timeline),
+    /// Measure whether garbage collection keeps up with keys that expire or are deleted.
+    Collection(collection::Collection),
     /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -226,6 +229,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Compare(compare) => compare.run().await,
         Command::Atomic { dir, times } => compare::atomic::run(Settings { dir, times }).await,
         Command::Timeline(timeline) => timeline.run().await,
+        Command::Collection(collection) => collection.run().await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }

@@ -16,6 +16,7 @@ use crate::{
     workload::{Records, Sampler},
 };
 use bytes::Bytes;
+use futures::{StreamExt as _, future::ready, stream};
 use hdrhistogram::Histogram;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
 use rand::{Rng, RngCore, rngs::SmallRng};
@@ -32,6 +33,10 @@ use tokio::{sync::mpsc, task::JoinHandle};
 
 /// Request timeout, long enough that requests in flight at the end of a run do not time out.
 const TIMEOUT_MS: u32 = 10_000;
+/// The operations in flight with which [`drive`] saturates a cluster.
+const CLOSED_IN_FLIGHT: usize = 64;
+/// Beyond this many operations in flight, [`drive`] starts the next ones late.
+const OPEN_IN_FLIGHT_MAX: usize = 1_024;
 
 /// State shared by all load tasks.
 pub(crate) struct Load {
@@ -309,6 +314,26 @@ async fn open_loop(load: Rc<Load>, rate: u32) {
         let _ = last.await;
     }
     let _ = pacer.join();
+}
+
+/// Runs `rate` operations a second for `duration`, or a closed loop if `rate` is 0, and waits for the last one.
+/// An operation gets its number and the time at which it was due.
+pub(crate) async fn drive<F: Future<Output = ()>>(
+    rate: u32,
+    duration: Duration,
+    operation: impl Fn(u64, Instant) -> F,
+) {
+    let began = Instant::now();
+    let (due_times, in_flight) = if rate == 0 {
+        (stream::repeat_with(Instant::now).boxed_local(), CLOSED_IN_FLIGHT)
+    } else {
+        // The channel holds at most the start times of one run. The thread ends when the receiver is dropped.
+        let (starts, mut receiver) = mpsc::unbounded_channel::<Instant>();
+        std::thread::spawn(move || pace(rate, &AtomicBool::new(false), &starts));
+        (stream::poll_fn(move |context| receiver.poll_recv(context)).boxed_local(), OPEN_IN_FLIGHT_MAX)
+    };
+    let numbered = due_times.take_while(|_| ready(began.elapsed() < duration)).enumerate();
+    numbered.for_each_concurrent(in_flight, |(number, due)| operation(number as u64, due)).await;
 }
 
 /// Sends each request's scheduled start time when that time arrives.

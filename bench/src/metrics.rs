@@ -149,6 +149,16 @@ pub(crate) fn sum(nodes: &[Vec<Metric>], name: &str) -> f64 {
     nodes.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
 }
 
+/// Returns the highest value of one metric on any node, or `None` if no node has the metric.
+pub(crate) fn highest(nodes: &[Vec<Metric>], name: &str) -> Option<f64> {
+    nodes.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).reduce(f64::max)
+}
+
+/// Formats a value that may not have been measured.
+pub(crate) fn or_dash(value: Option<f64>, decimals: usize) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| format!("{value:.decimals$}"))
+}
+
 /// Returns `part / whole`, or 0 if `whole` is not positive.
 pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
     if whole > 0.0 { part / whole } else { 0.0 }

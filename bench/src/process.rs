@@ -65,6 +65,15 @@ pub(crate) fn exact_cpu_us(pids: &[u32]) -> Result<f64> {
     Ok(ns as f64 / 1e3)
 }
 
+/// Returns the resident memory of a process, in MB.
+pub(crate) fn resident_mb(pid: u32) -> Result<f64> {
+    let path = format!("/proc/{pid}/statm");
+    let statm = fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))?;
+    let pages: f64 =
+        statm.split(' ').nth(1).with_context(|| format!("{path} is not as expected"))?.parse()?;
+    Ok(pages * rustix::param::page_size() as f64 / 1e6)
+}
+
 /// Returns the machine's cumulative CPU usage.
 pub(crate) fn machine() -> Result<Machine> {
     let stat = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;

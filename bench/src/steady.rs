@@ -1,9 +1,8 @@
 //! Clients that send requests at a steady rate and record latency and errors per phase. The `outage` and
 //! `beside` benchmarks disturb the cluster while they run.
 
-use crate::metrics::Latency;
+use crate::{load::drive, metrics::Latency};
 use anyhow::Result;
-use futures::{StreamExt as _, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace};
 use serde_json::{Value, json};
@@ -16,8 +15,6 @@ use std::{
 
 /// Number of keys that the clients use.
 const KEYS: u64 = 10_000;
-/// The requests in flight with which the clients saturate a cluster.
-const IN_FLIGHT: usize = 64;
 
 /// The latency and errors that the clients saw in one phase.
 pub(crate) struct PhaseStats {
@@ -87,9 +84,7 @@ impl Clients {
     /// Returns the most requests per second that the cluster answers for such clients.
     pub(crate) async fn saturation(keys: Keyspace, window: Duration) -> f64 {
         let (clients, began) = (Clients::new(keys), Instant::now());
-        let numbers = (0..).take_while(|_| began.elapsed() < window);
-        let send = |number| clients.send_request(number, Instant::now());
-        stream::iter(numbers).for_each_concurrent(IN_FLIGHT, send).await;
+        drive(0, window, |number, due| clients.send_request(number, due)).await;
         let PhaseStats { gets, puts, .. } = clients.phase();
         (gets.len() + puts.len()) as f64 / began.elapsed().as_secs_f64()
     }

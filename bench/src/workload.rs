@@ -13,6 +13,13 @@ use std::cell::{Cell, RefCell};
 const POOL_BYTES: usize = 4 << 20;
 const ZIPF_EXPONENT: f64 = 0.99;
 
+/// Returns an incompressible value.
+pub(crate) fn random_value(bytes: usize) -> Bytes {
+    let mut value = vec![0; bytes];
+    rand::rng().fill_bytes(&mut value);
+    value.into()
+}
+
 /// The records of one keyspace that hold values of one size.
 pub(crate) struct Records {
     pub(crate) policy: Policy,
