@@ -36,6 +36,7 @@ mod open_conflicts;
 mod outage;
 mod point;
 mod process;
+mod queue_head;
 mod replicated_types;
 mod report;
 mod runner;
@@ -180,6 +181,8 @@ enum Command {
     Timeline(timeline::Timeline),
     /// Measure whether garbage collection keeps up with keys that expire or are deleted.
     Collection(collection::Collection),
+    /// Measure the peer traffic and the time to read a queue's head behind many tombstones.
+    QueueHead(queue_head::QueueHead),
     /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -230,6 +233,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Atomic { dir, times } => compare::atomic::run(Settings { dir, times }).await,
         Command::Timeline(timeline) => timeline.run().await,
         Command::Collection(collection) => collection.run().await,
+        Command::QueueHead(queue_head) => queue_head.run().await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
