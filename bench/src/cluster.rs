@@ -202,11 +202,22 @@ impl Cluster {
 
     /// Returns the size of all nodes' tables and value files, including those that are being written.
     pub(crate) fn stored_bytes(&self) -> Result<u64> {
+        self.file_bytes(|name| {
+            name.starts_with(|first: char| first.is_ascii_digit()) && !name.contains(".wal")
+        })
+    }
+
+    /// Returns the size of all nodes' files, except the space that they reserve for a full disk.
+    pub(crate) fn disk_bytes(&self) -> Result<u64> {
+        self.file_bytes(|name| name != "BALLAST")
+    }
+
+    fn file_bytes(&self, is_counted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut bytes = 0;
         for node in &self.nodes {
             for file in fs::read_dir(node.config.with_file_name("data"))?.flatten() {
                 let name = file.file_name().to_string_lossy().into_owned();
-                if name.starts_with(|first: char| first.is_ascii_digit()) && !name.contains(".wal") {
+                if is_counted(&name) {
                     // A compaction may have removed the file meanwhile.
                     bytes += file.metadata().map_or(0, |file| file.len());
                 }

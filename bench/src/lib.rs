@@ -41,6 +41,7 @@ mod replicated_types;
 mod report;
 mod runner;
 mod running;
+mod soak;
 mod steady;
 mod timeline;
 mod wan;
@@ -183,6 +184,8 @@ enum Command {
     Collection(collection::Collection),
     /// Measure the peer traffic and the time to read a queue's head behind many tombstones.
     QueueHead(queue_head::QueueHead),
+    /// Run a long mixed load with an outage, check its data, and plot memory, disk use, backlogs and latency.
+    Soak(soak::Soak),
     /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -234,6 +237,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Timeline(timeline) => timeline.run().await,
         Command::Collection(collection) => collection.run().await,
         Command::QueueHead(queue_head) => queue_head.run().await,
+        Command::Soak(soak) => Box::pin(soak.run()).await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }

@@ -3,7 +3,7 @@
 //! The load is two gets to one put of uniformly chosen keys, in an open loop. Every put overwrites a value, so
 //! the run also shows how much a replica writes and keeps for each byte of data.
 
-mod plot;
+pub(crate) mod plot;
 mod summary;
 
 use crate::{

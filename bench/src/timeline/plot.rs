@@ -4,16 +4,16 @@ use super::{EVENTS, Second};
 use anyhow::Result;
 use plotters::prelude::*;
 
-const WIDTH: u32 = 900;
+pub(crate) const WIDTH: u32 = 900;
 const CHART_HEIGHT: u32 = 280;
 const ROW_HEIGHT: u32 = 18;
 const LABELS_WIDTH: u32 = 90;
-const FONT: (&str, u32) = ("sans-serif", 15);
+pub(crate) const FONT: (&str, u32) = ("sans-serif", 15);
 /// The lower end of the logarithmic axis.
 const LATENCY_MS_MIN: f64 = 0.1;
-const BLUE: RGBColor = RGBColor(0, 114, 178);
-const ORANGE: RGBColor = RGBColor(213, 94, 0);
-const GREY: RGBColor = RGBColor(170, 170, 170);
+pub(crate) const BLUE: RGBColor = RGBColor(0, 114, 178);
+pub(crate) const ORANGE: RGBColor = RGBColor(213, 94, 0);
+pub(crate) const GREY: RGBColor = RGBColor(170, 170, 170);
 
 pub(super) fn svg(seconds: &[Second]) -> Result<String> {
     let mut svg = String::new();
