@@ -60,6 +60,8 @@ macro_rules! counters {
             pub resident_bytes: u64,
             /// Keys in all tables. A key counts once for each run that holds it.
             pub table_keys: u64,
+            /// The part of those keys that are removes.
+            pub table_removes: u64,
             /// 1 while the disk is full and writes with values are rejected, otherwise 0.
             pub full: u64,
             /// Bytes in the write queue.

@@ -285,3 +285,17 @@ fn after_a_power_loss_a_chunk_is_whole_or_absent_and_a_removed_key_is_in_no_olde
         }
     }
 }
+
+#[test]
+fn removes_are_kept_while_a_run_may_grow() {
+    let ((from, _), (to, _)) = (filled(&SimFs::new(), 1), open_with(&SimFs::new(), unmerged()).unwrap());
+    copy(&from, &to, vec![span(0, 50)], 100);
+    for (now_ms, key) in [(0, "kept"), (3_600_000, "dropped")] {
+        to.set_clock(now_ms);
+        to.write(vec![Op::Remove { key: key.into() }], Durability::Sync).unwrap();
+        to.flush().unwrap();
+        assert_eq!((to.metrics().runs, to.metrics().table_removes), (2, 1));
+    }
+    copy(&from, &to, vec![span(50, 100)], 100);
+    assert_eq!(to.metrics().runs, 3, "the first run is closed");
+}

@@ -277,3 +277,24 @@ fn removing_a_tenth_ends_a_full_disk() {
         assert!(!db.is_full(), "values of {len} bytes: {} bytes are lacking", db.lacking_bytes());
     }
 }
+
+/// Queues and hints remove what they wrote a moment ago. Their removes must not wait for a merge with the oldest run.
+#[test]
+fn only_removes_that_shadow_data_are_kept() {
+    let remove = |key: &str| Op::Remove { key: key.to_owned().into() };
+    for bloom_bits in [0, 10] {
+        let fs = SimFs::new();
+        let (db, _) = open_with(&fs, Options { bloom_bits, ..unmerged() }).unwrap();
+        db.write(vec![put("a", "1"), put("b", ""), put("z", "1")], Durability::Sync).unwrap();
+        db.flush().unwrap();
+        db.write(vec![put("m", "1")], Durability::Sync).unwrap();
+        db.write(vec![remove("m")], Durability::Sync).unwrap();
+        db.flush().unwrap();
+        assert_eq!((db.metrics().runs, db.metrics().table_removes), (1, 0));
+        db.write(vec![remove("b"), remove("n")], Durability::Sync).unwrap();
+        db.flush().unwrap();
+        assert_eq!(db.metrics().table_removes, 1);
+        let (db, _) = open_with(&fs.crash_image(1), unmerged()).unwrap();
+        assert_eq!(Vec::from_iter(contents(&db).unwrap().0.into_keys()), ["a", "z"]);
+    }
+}

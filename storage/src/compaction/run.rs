@@ -15,7 +15,7 @@ use crate::metrics::Counters;
 use crate::record::Fold;
 use crate::table::builder::{TableBuilder, TableOptions};
 use crate::table::files::Files;
-use crate::table::sorted_run::stored_bytes;
+use crate::table::sorted_run::{is_absent, stored_bytes};
 use crate::table::{ReadMode, SortedRun, TableMeta};
 
 /// Shadowed bytes are estimated for each of a table's first keys. After every this many keys, the distance
@@ -30,6 +30,8 @@ pub(crate) struct Target<'a> {
     pub(crate) older: &'a [SortedRun],
     /// Whether the output is bottommost, so that no older data of its keys exists.
     pub(crate) bottom: bool,
+    /// Whether an ingested table may join the runs below it during the merge.
+    pub(crate) older_may_grow: bool,
     /// The value files that the output must not point into.
     pub(crate) victims: &'a BTreeSet<u64>,
     pub(crate) table: TableOptions,
@@ -81,6 +83,12 @@ impl Merger<'_> {
             if reduced.fragments.is_empty() {
                 continue;
             }
+            // A remove that shadows nothing frees no space, so it would never trigger a compaction. Short-lived
+            // keys would leave millions of them above a large run, and every scan would step over them.
+            let is_remove = reduced.fragments[0].kind == Kind::Remove;
+            if is_remove && !target.older_may_grow && is_absent(target.older, &key) {
+                continue;
+            }
             if let Some(full) =
                 builder.take_if(|builder| builder.is_full() || key >= self.zones[zone].keys.to)
             {
@@ -94,7 +102,7 @@ impl Merger<'_> {
                     none.insert(TableBuilder::create(self.files, target.table)?)
                 }
             };
-            if self.is_thorough || reduced.fragments[0].kind == Kind::Remove {
+            if self.is_thorough || is_remove {
                 // A few removes can free most of the space, which neither a sample nor a mean would show.
                 builder.add_shadowed_bytes(stored_bytes(target.older, &key));
             } else if !target.bottom {

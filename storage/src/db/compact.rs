@@ -104,7 +104,8 @@ impl Inner {
         }
         let level = if bottom { self.options.bottom_zstd_level } else { self.options.block_zstd_level };
         let (sequences, table) = (runs[runs.len() - 1].sequences(), self.table_options(level));
-        merger.merge(sources, &Target { sequences, older, bottom, victims: &job.victims, table })
+        let (older_may_grow, victims) = (self.keep_ingested_runs_open(), &*job.victims);
+        merger.merge(sources, &Target { sequences, older, bottom, older_may_grow, victims, table })
     }
 
     pub(super) fn compact_all(&self) -> Result<(), Error> {

@@ -32,6 +32,8 @@ use crate::table::builder::TableBuilder;
 
 /// A run that received a table within this time is expected to receive more.
 const GROWING_MS: u64 = 30_000;
+/// After this long without an ingestion, further tables begin a new run.
+const OPEN_MS: u64 = 3_600_000;
 
 /// A table that is being built for ingestion and is not yet visible to reads.
 pub struct StagedTable {
@@ -112,6 +114,17 @@ impl Inner {
             && self.pacing.runs.load(Ordering::Relaxed) < self.options.runs_max / 2
     }
 
+    /// Returns whether tables may still join the existing runs, and closes those runs if not. Until then a merge
+    /// keeps all removes: an ingested record that one of them has shadowed must not appear later.
+    pub(super) fn keep_ingested_runs_open(&self) -> bool {
+        let (mut schedule, now_ms) = (self.schedule.lock(), self.now_ms.load(Ordering::Relaxed));
+        let is_open = schedule.last_ingestion_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < OPEN_MS);
+        if !is_open {
+            schedule.ingested.clear();
+        }
+        is_open
+    }
+
     /// Checks that the disk is not full and still has space for a flush.
     fn check_disk_space(&self, path: &Path) -> Result<(), Error> {
         let lacking = (self.options.memtable_bytes as u64).saturating_sub(self.available_bytes());
@@ -131,6 +144,7 @@ impl Inner {
     /// so that it still exists when the table joins it.
     fn claim_target_run(&self, keys: &KeySpan) -> Option<Area> {
         let mut schedule = self.schedule.lock();
+        schedule.last_ingestion_ms = Some(self.now_ms.load(Ordering::Relaxed));
         let read_state = self.read_state();
         let area = |run: &SortedRun| Area::of(KeySpan::all(), std::slice::from_ref(run));
         let has_gap = |run: &&SortedRun| {

@@ -52,6 +52,7 @@ impl Inner {
             sequences: (first, flushed.max(first)),
             older: &read_state.runs,
             bottom: read_state.runs.is_empty(),
+            older_may_grow: self.keep_ingested_runs_open(),
             victims: &BTreeSet::new(),
             // Use the fast compression level even at the bottom, because a flushed table is soon compacted.
             table: self.table_options(self.options.block_zstd_level),

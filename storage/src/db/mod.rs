@@ -430,6 +430,7 @@ impl Inner {
             metrics.tables += 1;
             metrics.table_bytes += table.meta().file_bytes;
             metrics.table_keys += table.meta().properties.keys;
+            metrics.table_removes += table.meta().properties.removes;
             metrics.resident_bytes += table.resident_bytes();
             metrics.damaged_pieces += table.health().damage().len() as u64;
         }

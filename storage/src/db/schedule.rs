@@ -36,6 +36,8 @@ pub(super) struct Schedule {
     /// For each run that further ingested tables may join, keyed by sequence number: when its last table was
     /// added.
     pub(super) ingested: BTreeMap<u64, u64>,
+    /// When the latest ingestion began.
+    pub(super) last_ingestion_ms: Option<u64>,
     /// The zone in which the search for a new plan begins, so that none is starved.
     next_zone: usize,
 }

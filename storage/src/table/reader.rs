@@ -148,6 +148,7 @@ impl Table {
     }
 
     /// Returns the disk space of a key's data, including its bodies in value files. Reads no such body.
+    /// The result is 0 only if the table has no fragment of the key.
     pub(crate) fn stored_bytes(self: &Arc<Self>, key: &[u8]) -> Result<u64, Error> {
         if !blocking(self.may_hold(key, ReadMode::Blocking))? {
             return Ok(0);
@@ -157,14 +158,14 @@ impl Table {
         let block = blocking(self.cached_block(&partition, at, ReadMode::Blocking))?;
         let (mut inside, mut outside) = (0, 0);
         for fragment in self.find(&partition, at, &block, key)? {
-            inside += (key.len() + fragment.head.len()) as u64;
+            inside += (key.len() + fragment.head.len()).max(1) as u64;
             match fragment.value {
                 Value::Held(body) => inside += body.stored.len() as u64,
                 Value::At(_, frame) => outside += u64::from(frame.len),
             }
         }
         // A block is compressed as a whole.
-        Ok(outside + inside * partition.index.handle(at).len / block.len() as u64)
+        Ok(outside + (inside * partition.index.handle(at).len).div_ceil(block.len() as u64))
     }
 
     /// Reads a block through the cache. Returns `None` if a non-blocking read would block.

@@ -127,3 +127,12 @@ pub(crate) fn stored_bytes(runs: &[SortedRun], key: &[u8]) -> u64 {
     }
     bytes
 }
+
+/// Returns whether it is certain that these runs have no fragment of a key. What cannot be read may have one.
+pub(crate) fn is_absent(runs: &[SortedRun], key: &[u8]) -> bool {
+    runs.iter().filter_map(|run| run.table_for(key)).all(|table| {
+        let health = table.health();
+        let is_readable = !health.is_damaged() && !health.is_excised(key) && !health.is_removed(key);
+        is_readable && matches!(table.stored_bytes(key), Ok(0))
+    })
+}
