@@ -89,6 +89,8 @@ pub struct Config {
     /// Rebalancing proceeds in arcs of which this node stores at most about this many bytes. Must be at least
     /// 1.
     pub arc_bytes_max: u64,
+    /// The percentage of the disk that all change logs together may take.
+    pub change_log_percent: u64,
     /// How often to scan for tombstones to collect. 0 disables the scan.
     pub collect_period_ms: u64,
     /// How long a GC marker is kept. Must be longer than any message or request can be in flight.
@@ -155,6 +157,7 @@ impl Config {
             anti_entropy_period_ms: 10_000,
             repair_bytes_per_s: 32 << 20,
             transfer_bytes_per_s: 256 << 20,
+            change_log_percent: 5,
             arc_bytes_max: 4 << 30,
             collect_period_ms: 200,
             gc_marker_ms: 300_000,

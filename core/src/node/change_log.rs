@@ -47,10 +47,16 @@ impl Node {
         }
     }
 
+    /// Returns the maximum size of all logs, or 0 while the size of the disk is unknown.
+    pub(super) fn change_log_bytes_limit(&self) -> u64 {
+        let disk_bytes = self.transfers.disk.stored_bytes.saturating_add(self.transfers.disk.available_bytes);
+        disk_bytes / 100 * self.node_services.config.change_log_percent
+    }
+
     /// Trims and copies the logs, and notes where those of another node end. Runs once per gossip period.
     pub(super) fn change_log_period(&mut self, now: Millis, effects: &mut Effects) {
-        let disk_bytes = self.transfers.disk.stored_bytes.saturating_add(self.transfers.disk.available_bytes);
-        self.enter_change_logs(now, effects, |logs, ctx, view| logs.period(ctx, view, disk_bytes));
+        let limit_bytes = self.change_log_bytes_limit();
+        self.enter_change_logs(now, effects, |logs, ctx, view| logs.period(ctx, view, limit_bytes));
         self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
             component.ask_log_end(ctx, cluster_view)
         });

@@ -78,6 +78,8 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         transfer_bytes_per_s: config.repair.transfer_mb_per_s << 20,
         arc_bytes_max: config.repair.arc_mb << 20,
         gossip_period_ms: limits.gossip_period_ms,
+        change_log_percent: config.storage.change_log_percent,
+        gc_marker_bytes: (config.repair.gc_marker_mb << 20) as usize,
         forget_ms: config.repair.forget_h * 3_600_000,
         collect_period_ms: config.repair.collect_period_ms,
         gc_marker_ms: config.repair.grave_s * 1_000,

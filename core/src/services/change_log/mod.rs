@@ -270,8 +270,8 @@ impl ChangeLogs {
         }
     }
 
-    /// Runs once per gossip period. `disk_bytes` is the size of the disk, or 0 if it is unknown.
-    pub(crate) fn period(&mut self, ctx: &mut StepContext, view: LogView, disk_bytes: u64) {
+    /// Runs once per gossip period. `limit_bytes` is the maximum size of all logs, or 0 if it is unknown.
+    pub(crate) fn period(&mut self, ctx: &mut StepContext, view: LogView, limit_bytes: u64) {
         self.follow_boots(ctx, view.membership);
         let running_ms = view.membership.running_ms();
         // A process that was paused has served nobody meanwhile.
@@ -279,7 +279,7 @@ impl ChangeLogs {
         self.period_ms = running_ms;
         self.write_gaps(ctx);
         if self.continue_loading(ctx) {
-            self.trim(ctx, passed_ms, disk_bytes);
+            self.trim(ctx, passed_ms, limit_bytes);
             self.continue_copying(ctx, view);
         }
     }

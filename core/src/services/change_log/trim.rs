@@ -15,8 +15,6 @@ use crate::protocol::event::{Durability, Effect, WriteOp};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
-/// The share of the disk that all logs together may take.
-const DISK_PERCENT_MAX: u64 = 5;
 /// A block ends when it spans one part in this many of the retention, or of the size limit.
 const BLOCKS: u64 = 16;
 /// How often the clock of a log is stored. After a crash, entries are kept longer by at most this.
@@ -61,8 +59,8 @@ impl Log {
 
 impl ChangeLogs {
     /// Ages the logs by `passed_ms`, and takes the next step in trimming each.
-    pub(super) fn trim(&mut self, ctx: &mut StepContext, passed_ms: u64, disk_bytes: u64) {
-        let bytes_max = if disk_bytes == 0 { u64::MAX } else { disk_bytes / 100 * DISK_PERCENT_MAX };
+    pub(super) fn trim(&mut self, ctx: &mut StepContext, passed_ms: u64, limit_bytes: u64) {
+        let bytes_max = if limit_bytes == 0 { u64::MAX } else { limit_bytes };
         for log in self.logs.values_mut() {
             log.state.clock_ms += passed_ms;
             let Some(retention_ms) = log.retention_ms else {

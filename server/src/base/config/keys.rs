@@ -163,6 +163,12 @@ pub const KEYS: &[Key] = &[
         "10",
         "Longest time before writes with `interval` durability are synced to disk.",
     ),
+    key(
+        "storage.change_log_percent",
+        "5",
+        "Percentage of the disk that the logs of all change feeds may take. Beyond it, the largest log \
+         loses its oldest entries before their retention ends.",
+    ),
     key("storage.compaction_threads", "1", "Maximum number of concurrent compactions."),
     key("storage.read_threads", "2", "Maximum number of concurrent reads that block on the disk."),
     key(
@@ -310,6 +316,12 @@ pub const KEYS: &[Key] = &[
         "300",
         "Lifetime of a GC marker (`grave`), which rejects late copies of a collected key, in \
          seconds. Must be at least twice `limits.timeout_ms_max`.",
+    ),
+    key(
+        "repair.gc_marker_mb",
+        "80",
+        "Maximum memory for GC markers, in MiB. It limits how many keys can be collected within \
+         `repair.grave_s`; further keys wait on disk.",
     ),
     key(
         "repair.forget_h",

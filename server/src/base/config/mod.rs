@@ -237,6 +237,8 @@ pub struct Storage {
     pub log_file_mb: u64,
     /// Disk space reserved for when the disk is full.
     pub ballast_mb: u64,
+    /// Percentage of the disk that all change logs together may take.
+    pub change_log_percent: u64,
     /// Longest time before writes with `interval` durability are synced.
     pub sync_interval_ms: u64,
     /// Maximum number of concurrent compactions.
@@ -253,6 +255,7 @@ impl Default for Storage {
             cache_mb: 128,
             log_file_mb: 64,
             ballast_mb: 128,
+            change_log_percent: 5,
             sync_interval_ms: 10,
             compaction_threads: 1,
             read_threads: 2,
@@ -357,6 +360,8 @@ pub struct Repair {
     pub collect_period_ms: u64,
     /// How long a GC marker is kept after its key was collected, in seconds.
     pub grave_s: u64,
+    /// Maximum memory for GC markers.
+    pub gc_marker_mb: u64,
     /// Hours offline after which a member is forgotten and must rejoin with an empty disk.
     pub forget_h: u64,
 }
@@ -374,6 +379,7 @@ impl Default for Repair {
             scrub_mb_per_s: 4,
             collect_period_ms: 200,
             grave_s: 300,
+            gc_marker_mb: 80,
             forget_h: 168,
         }
     }

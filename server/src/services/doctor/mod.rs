@@ -193,12 +193,13 @@ fn files(config: &Config) -> Finding {
 
 fn memory(config: &Config) -> Option<Finding> {
     let total_mb = memory::available_mb()?;
-    let Config { storage, limits, cluster, .. } = config;
+    let Config { storage, limits, cluster, repair, .. } = config;
     let wanted_mb = MEMTABLES * storage.memtable_mb
         + storage.cache_mb
         + limits.in_flight_mb
         + limits.view_cache_mb
         + limits.plugin_queue_mb
+        + repair.gc_marker_mb
         + limits.peer_queue_mb * cluster.members.len().saturating_sub(1) as u64;
     let what = format!("the node may use up to {wanted_mb} MiB of {total_mb} MiB");
     if wanted_mb * 100 > total_mb * MEMORY_PERCENT {
