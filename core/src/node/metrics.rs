@@ -161,6 +161,11 @@ impl Node {
             ),
             ("change_log_bytes", "size of this node's change logs, in bytes", self.change_logs.size_bytes()),
             (
+                "change_log_bytes_limit",
+                "size at which the change logs are trimmed early, in bytes; 0 if it is unknown",
+                self.change_log_bytes_limit(),
+            ),
+            (
                 "change_log_early_trims",
                 "times that entries were removed before their retention, because of size or damage",
                 c.log_early_trims,
@@ -251,6 +256,11 @@ impl Node {
                 "keyspaces_purged",
                 "dropped keyspaces whose data was deleted from this disk",
                 c.keyspaces_purged,
+            ),
+            (
+                "purges_stalled",
+                "dropped keyspaces whose data is still on this disk after several attempts to delete it",
+                self.purge.stalled(),
             ),
             (
                 "contexts_retired",

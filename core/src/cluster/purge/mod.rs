@@ -18,12 +18,16 @@ const PERIOD_MS: u64 = 5_000;
 /// How long to wait for operations that were in flight at the drop. Also the delay before checking again
 /// after a removal.
 const QUIET_MS: u64 = 15_000;
+/// A purge normally needs one attempt. From this many on, it counts as stalled.
+const STALLED_ATTEMPTS: u64 = 4;
 
 /// The progress of purging dropped keyspaces.
 #[derive(Default)]
 pub(crate) struct Purge {
     /// Keyspaces that may still have data, and when each is checked next.
     due: BTreeMap<KeyspaceId, Millis>,
+    /// How often each of those has been removed, or could not be checked.
+    attempts: BTreeMap<KeyspaceId, u64>,
     /// Keyspaces of which nothing is left.
     done: BTreeSet<KeyspaceId>,
     in_progress: Option<KeyspaceId>,
@@ -65,7 +69,13 @@ impl Purge {
         }
         // A keyspace that was restored in time is not purged.
         self.due.retain(|keyspace, _| gone.contains(keyspace));
+        self.attempts.retain(|keyspace, _| self.due.contains_key(keyspace));
         self.begin(ctx);
+    }
+
+    /// Returns the number of keyspaces that several attempts have not purged.
+    pub(crate) fn stalled(&self) -> u64 {
+        self.attempts.values().filter(|attempts| **attempts >= STALLED_ATTEMPTS).count() as u64
     }
 
     fn begin(&mut self, ctx: &mut StepContext) {
@@ -118,7 +128,33 @@ impl Purge {
 
     /// Schedules another check, which finds anything that was written meanwhile.
     fn schedule_recheck(&mut self, ctx: &mut StepContext) {
-        self.due.extend(self.in_progress.take().map(|keyspace| (keyspace, ctx.now.after(QUIET_MS))));
+        if let Some(keyspace) = self.in_progress.take() {
+            self.due.insert(keyspace, ctx.now.after(QUIET_MS));
+            *self.attempts.entry(keyspace).or_default() += 1;
+        }
         self.begin(ctx);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::step::Fixture;
+
+    #[test]
+    fn a_failing_purge_is_stalled_until_it_succeeds() {
+        let (mut fixture, mut purge) = (Fixture::new(1, 1), Purge::default());
+        let mut period = |fails: bool| {
+            fixture.now = fixture.now.after(QUIET_MS);
+            let mut effects = fixture.step(|ctx, _| purge.on_timer(ctx, &[KeyspaceId(7)]));
+            while let [Effect::Scan { ticket, .. }] = effects[..] {
+                let result = if fails { Err(StorageFailure::Overloaded) } else { Ok(ScanPage::default()) };
+                effects = fixture.step(|ctx, _| purge.on_scanned(ctx, ticket, result));
+            }
+            purge.stalled()
+        };
+        assert_eq!([true; 5].map(&mut period), [0, 0, 0, 0, 1]);
+        period(false);
+        assert_eq!(period(false), 0);
     }
 }

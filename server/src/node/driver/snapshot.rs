@@ -4,7 +4,8 @@ use super::Driver;
 use crate::node::inbox::Snapshot;
 use crate::node::verify::Verifier;
 use crate::observability::metrics::{self, metric};
-use merganser_core::base::id::Millis;
+use merganser_core::base::id::{Millis, NodeId};
+use merganser_core::cluster::membership::MemberState;
 use merganser_core::model::catalog::{Catalog, Protocol};
 
 impl Driver {
@@ -62,7 +63,7 @@ impl Driver {
         metrics::add_deprecated(&mut metrics);
         let (layout, mut members) = (self.node.metadata().layout.clone(), self.node.members(now));
         members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
-        Snapshot {
+        let mut snapshot = Snapshot {
             layout,
             remedy: self.node.metadata().remedy(),
             is_new_cluster: *self.node.catalog() == Catalog::default()
@@ -86,6 +87,33 @@ impl Driver {
             damaged_pieces: of_storage.damaged_pieces,
             syncs: of_storage.sync_times,
             breakers,
-        }
+        };
+        add_backlog_ages(&mut snapshot, self.directory.started.elapsed().as_millis() as u64);
+        snapshot
+    }
+}
+
+/// Adds the ages of the oldest waiting work to the metrics. Hints and repair cannot proceed for a member that is down.
+fn add_backlog_ages(snapshot: &mut Snapshot, uptime_ms: u64) {
+    let is_up =
+        |node: NodeId| snapshot.members.iter().any(|it| it.node == node && it.state != MemberState::Down);
+    let hints = snapshot.hints.iter().filter(|view| is_up(view.target));
+    let hint_ms = hints.filter_map(|view| view.oldest_ms).max();
+    let repairs = snapshot.repair.iter().filter(|view| view.branches > 0 && is_up(view.peer));
+    let repair_ms = repairs.map(|view| view.proven_equal_ms_ago.unwrap_or(uptime_ms)).max();
+    for (name, help, age_ms) in [
+        (
+            "tombstone_age_ms",
+            "Age of the oldest tombstone that is waiting for garbage collection.",
+            snapshot.collection.oldest_ms,
+        ),
+        ("member_hint_age_max_ms", "Age of the oldest hint for any member that is up.", hint_ms),
+        (
+            "repair_behind_max_ms",
+            "Longest time since anti-entropy proved this node equal to a member that is up.",
+            repair_ms,
+        ),
+    ] {
+        snapshot.metrics.push(metric(name, help, age_ms.unwrap_or(0) as f64));
     }
 }

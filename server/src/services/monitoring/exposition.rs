@@ -319,12 +319,6 @@ impl Families {
             self.counter(name, help, [(vec![], value as f64)]);
         }
         self.one("scrub_damaged", "Damaged ranges that are waiting for repair.", scrub.damaged as f64);
-        let oldest = snapshot.collection.oldest_ms.unwrap_or(0) as f64 / 1e3;
-        self.one(
-            "tombstone_age_seconds",
-            "Age of the oldest tombstone that is waiting for garbage collection.",
-            oldest,
-        );
     }
 
     fn machine(&mut self, machine: &Machine) {

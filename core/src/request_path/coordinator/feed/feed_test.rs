@@ -355,12 +355,16 @@ fn a_trim_resets_only_consumers_behind_it() {
     let by_size: Trim = |cluster| {
         cluster.nodes[1].set_disk_usage(DiskUse { stored_bytes: 1_000, keys: 0, available_bytes: 1_000 })
     };
+    let by_setting: Trim = |cluster| {
+        cluster.nodes[1].node_services.config.change_log_percent = 1;
+        cluster.nodes[1].set_disk_usage(DiskUse { stored_bytes: 1_000, keys: 0, available_bytes: 29_000 })
+    };
     let by_damage: Trim = |cluster| {
         let ranges = vec![(entries(cluster, 1)[3].clone(), entries(cluster, 1)[6].clone())];
         cluster.damage[1].clone_from(&ranges);
         cluster.queue.push_back((1, Event::Damaged { ranges }));
     };
-    for trim in [by_age, by_size, by_damage] {
+    for trim in [by_age, by_size, by_setting, by_damage] {
         let mut cluster = lww(3);
         let mut behind = Consumer::after_listing(&mut cluster);
         write(&mut cluster, 0, 0..20);
