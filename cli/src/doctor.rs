@@ -8,7 +8,7 @@
 use crate::{
     args::Global,
     cluster::{
-        datacenters,
+        backlogs, datacenters,
         foreign::{self, Foreign},
     },
     connect,
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &DoctorArgs, global: &Global, output: Output) -> Result<
             let name = config.node.name.clone();
             merganser_server::examine(&config)
                 .into_iter()
-                .map(|it| (name.clone(), from_startup_check(it)))
+                .map(|it| (name.clone(), from_local_check(it)))
                 .collect()
         }
         None => connect::block_on(async { examine(&global.admin().await?).await })?,
@@ -104,7 +104,7 @@ fn verdict_name(verdict: Verdict) -> &'static str {
     }
 }
 
-fn from_startup_check(finding: merganser_server::Finding) -> Finding {
+fn from_local_check(finding: merganser_server::Finding) -> Finding {
     let verdict = match finding.verdict {
         merganser_server::Verdict::Sound => Verdict::Sound,
         merganser_server::Verdict::Warning => Verdict::Warning,
@@ -139,6 +139,9 @@ async fn examine(admin: &Admin) -> Result<Vec<NodeFinding>> {
         statuses.extend(status);
     }
     found.extend(check_versions(&statuses).map(|finding| (String::new(), finding)));
+    for (node, behind) in backlogs::examine(admin, statuses).await {
+        found.extend(behind.into_iter().map(|finding| (node.clone(), from_local_check(finding))));
+    }
     // A node that cannot list the keyspaces has a finding of its own already.
     for keyspace in admin.keyspaces().await.unwrap_or_default() {
         found.extend(check_copies(&keyspace, &asked).map(|finding| (String::new(), finding)));

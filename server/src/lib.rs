@@ -40,5 +40,6 @@ pub use net::tls::{Holder, Identity};
 pub use node::resolve::COMPILE_COMMAND;
 pub use observability::metrics::alerts::{Alert, METRIC_GUIDES, MetricGuide};
 pub use run::{Running, run_within, serve, start};
+pub use services::doctor::backlogs::{NodeSample, examine_backlogs};
 pub use services::doctor::{Finding, Verdict, examine};
 pub use transports::http::console_file;

@@ -3,6 +3,7 @@
 //! `cluster status` queries every node directly, because the other nodes notice a hung node only after a
 //! delay. The other subcommands are in submodules.
 
+pub(crate) mod backlogs;
 pub(crate) mod datacenters;
 mod disks;
 mod drain;

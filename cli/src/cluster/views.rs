@@ -3,7 +3,7 @@
 //! Every node is queried directly, and the output names those that do not respond. The output is a table, or
 //! JSON with an entry for each node.
 
-use super::age;
+use super::{age, backlogs};
 use crate::{
     args::Global,
     failure::Exit,
@@ -15,6 +15,7 @@ use merganser_client::{
     Admin, Error,
     proto::{CollectionReply, HintsReply, HotKeysReply, RepairReply},
 };
+use merganser_server::Finding;
 use serde_json::{Map, Value, json};
 
 /// Each node's name and its response.
@@ -39,6 +40,7 @@ fn print_answers<R>(
     rows: impl Fn(&str, &R) -> Vec<Vec<String>>,
     json: impl Fn(&R) -> Value,
     nothing: &str,
+    notes: &[String],
 ) -> Result<Exit> {
     let text = || {
         let mut lines = Vec::new();
@@ -52,6 +54,7 @@ fn print_answers<R>(
         let mut parts =
             vec![if lines.is_empty() { nothing.into() } else { table(header, lines.into_iter()) }];
         parts.extend(silent);
+        parts.extend_from_slice(notes);
         parts.join("\n")
     };
     let all = || {
@@ -104,6 +107,7 @@ pub(super) async fn hints(global: &Global, output: Output) -> Result<Exit> {
         rows,
         json,
         "no node holds hints: no write is waiting to be replayed",
+        &[],
     )
 }
 
@@ -168,18 +172,37 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
         "KEYS SENT",
         "BYTES SENT",
     ];
-    print_answers(&answers, output, &header, rows, json, "there is no keyspace to compare yet")
+    print_answers(&answers, output, &header, rows, json, "there is no keyspace to compare yet", &[])
+}
+
+/// Returns each node's progress in collection, with the reasons why it is behind.
+async fn query_collection(admin: &Admin) -> Result<Answers<(CollectionReply, Vec<Finding>)>> {
+    let answers = query_all(admin, async |address| {
+        let reply = admin.collection_of(&address).await?;
+        admin.status_of(&address).await.map(|status| (reply, status))
+    })
+    .await?;
+    let replies = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    let mut findings = backlogs::examine(admin, replies.map(|(_, status)| status.clone()).collect()).await;
+    let mut explained = Vec::new();
+    for (node, answer) in answers {
+        let mut behind = findings.remove(&node).unwrap_or_default();
+        behind.retain(|finding| finding.area == "collection");
+        explained.push((node, answer.map(|(reply, _)| (reply, behind))));
+    }
+    Ok(explained)
 }
 
 pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let answers = query_all(&admin, async |address| admin.collection_of(&address).await).await?;
+    let answers = query_collection(&admin).await?;
     let is_changing = admin.status().await?.members.is_some_and(|members| members.moving.is_some());
-    let rows = |node: &str, reply: &CollectionReply| {
+    let rows = |node: &str, (reply, behind): &(CollectionReply, Vec<Finding>)| {
         let state = match reply.waiting_for.as_slice() {
             _ if reply.looking_back => "scanning all keys".into(),
             [] if is_changing => "limited by a membership change".into(),
-            [] => "on".into(),
+            [] if behind.is_empty() => "on".into(),
+            [] => "behind".into(),
             missing => format!("waiting for {}", missing.join(", ")),
         };
         vec![vec![
@@ -193,7 +216,7 @@ pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> 
             reply.refused.to_string(),
         ]]
     };
-    let json = |reply: &CollectionReply| {
+    let json = |(reply, behind): &(CollectionReply, Vec<Finding>)| {
         let of = |progress: &merganser_client::proto::CollectionProgress| {
             json!({
                 "keyspace": progress.keyspace,
@@ -205,6 +228,7 @@ pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> 
             "tombstones": reply.tombstones,
             "oldest_ms": reply.oldest_ms,
             "waiting_for": reply.waiting_for,
+            "behind": behind.iter().map(|it| json!({ "what": it.what, "advice": it.advice })).collect::<Vec<_>>(),
             "rounds": reply.rounds,
             "rounds_blocked": reply.rounds_blocked,
             "confirmed": reply.confirmed,
@@ -220,7 +244,13 @@ pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> 
     };
     let header =
         ["NODE", "STATE", "TOMBSTONES", "OLDEST", "LAST ROUND", "COLLECTED", "RETIRED", "REFUSED LATE"];
-    print_answers(&answers, output, &header, rows, json, "no node responded")
+    let mut notes = Vec::new();
+    for (node, answer) in &answers {
+        if let Ok((_, behind)) = answer {
+            notes.extend(behind.iter().map(|it| format!("{node}: {}\n  → {}", it.what, it.advice)));
+        }
+    }
+    print_answers(&answers, output, &header, rows, json, "no node responded", &notes)
 }
 
 pub(super) async fn hot(global: &Global, output: Output) -> Result<Exit> {
@@ -252,7 +282,7 @@ pub(super) async fn hot(global: &Global, output: Output) -> Result<Exit> {
         reply.keys.iter().map(of).collect()
     };
     let header = ["NODE", "KEYSPACE", "KEY", "READS/S", "WRITES/S", "SHARE"];
-    print_answers(&answers, output, &header, rows, json, "no hot keys")
+    print_answers(&answers, output, &header, rows, json, "no hot keys", &[])
 }
 
 fn bytes(bytes: u64) -> String {

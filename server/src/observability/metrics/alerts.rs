@@ -4,7 +4,8 @@
 //!   this table ─▶ docs/reference/alerts.md, ops/alarms.yaml, ops/dashboard.json
 //! ```
 //!
-//! A test checks that these files match the table. `docs/reference/metrics.md` lists all metrics.
+//! A test checks that these files match the table. `docs/reference/metrics.md` lists all metrics. An alert for
+//! background work that is behind also has a row in `services/doctor/backlogs/table.rs`.
 
 /// Operator guidance for one metric or a group of related metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -229,7 +230,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`storage_pressure`",
         "< 0.5",
         "The disk or compaction cannot keep up. At 0.95, client writes fail with `OVERLOADED` (see \
-         `requests_shed`).",
+         `requests_shed`). If the disk is not busy, raise `storage.compaction_threads`.",
         Some(alert(
             "StorageBehind",
             "merganser_storage_pressure > 0.8",
@@ -486,8 +487,8 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`change_log_early_trims`",
         "0",
         "A change log lost entries before their retention ended, so consumers that were behind must list their \
-         keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention \
-         with `merganser keyspace set NAME --change-feed 1h`, or add nodes.",
+         keyspaces again. The logs have reached `storage.change_log_percent`, unless the disk is damaged. Raise it, \
+         shorten the retention with `merganser keyspace set NAME --change-feed 1h`, or add nodes.",
         Some(alert(
             "ChangeLogTrimmed",
             happened!("change_log_early_trims", "1h"),
@@ -592,11 +593,182 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         )),
     ),
     guide(
-        "`tombstones`",
-        "falls while all members are up",
-        "Tombstone garbage collection is blocked by a member that is down or is not collecting. \
-         `cluster collection` names it.",
-        None,
+        "`tombstone_age_ms`, `tombstones`",
+        "the oldest is a few minutes old",
+        "Deleted and expired keys take disk space and slow down scans. `cluster collection` names the \
+         cause. If collection is just too slow, check that `repair.collect_period_ms` is neither 0 nor \
+         raised, then delete or expire fewer keys a second, or add nodes.",
+        Some(alert(
+            "CollectionBehind",
+            "merganser_tombstone_age_seconds > 600 unless on (cluster) merganser_member_up == 0",
+            "15m",
+            "warning",
+            "The oldest tombstone of {{ $labels.node }} has waited for {{ $value | humanizeDuration }}. \
+             `merganser cluster collection` says why.",
+        )),
+    ),
+    guide(
+        "`gc_marker_bytes`, `gc_marker_bytes_limit`, `gc_marker_refusals`",
+        "below the limit, without refusals",
+        "The node refuses rounds of tombstone collection until older markers expire. Raise \
+         `repair.gc_marker_mb`, and restart the node.",
+        Some(alert(
+            "GcMarkersFull",
+            "(merganser_gc_marker_bytes > 0) / (merganser_gc_marker_bytes_limit > 0) > 0.95 or \
+             increase(merganser_gc_marker_refusals_total[5m]) > 0",
+            "15m",
+            "warning",
+            "The GC markers of {{ $labels.node }} fill `repair.gc_marker_mb`, which limits tombstone \
+             collection.",
+        )),
+    ),
+    guide(
+        "`member_hint_age_seconds`",
+        "minutes, while the member is up",
+        "Keys with hints are not collected. `cluster hints` names the member. Check its disk, or raise \
+         `repair.mb_per_s`.",
+        Some(alert(
+            "HintsBehind",
+            "merganser_member_hint_age_seconds > 3600 and merganser_member_up == 1 unless on (cluster) \
+             merganser_storage_full == 1",
+            "15m",
+            "warning",
+            "{{ $labels.node }} has hints for {{ $labels.member }} that are {{ $value | humanizeDuration }} \
+             old.",
+        )),
+    ),
+    guide(
+        "`hints_dropped`",
+        "0",
+        "Anti-entropy repairs the keys of dropped hints, but more slowly. `cluster hints` names the member. \
+         Bring it back, or raise `repair.hint_mb`.",
+        Some(alert(
+            "HintsDropped",
+            "increase(merganser_hints_dropped_total[5m]) > 0",
+            "0m",
+            "warning",
+            "The hints on {{ $labels.node }} have reached `repair.hint_mb`.",
+        )),
+    ),
+    guide(
+        "`scrub_overdue_ms`, `verifier_overdue_ms`",
+        "0",
+        "Corrupt data is found later than planned. Unless the node was down for long, raise or unset \
+         `repair.scrub_mb_per_s`, or raise `repair.scrub_period_h` if the disk is busy.",
+        Some(alert(
+            "ScrubOverdue",
+            "merganser_scrub_overdue_seconds > 3600 or merganser_verifier_overdue_seconds > 3600",
+            "1h",
+            "warning",
+            "A pass of the scrub or the verifier on {{ $labels.node }} is overdue by {{ $value | \
+             humanizeDuration }}.",
+        )),
+    ),
+    guide(
+        "`write_backs_scheduled`, `write_backs_overflowed`",
+        "no overflow",
+        "Further conflicts wait for a slow scan. Raise `limits.write_back_keys`, or shorten the keyspace's \
+         write-back delay.",
+        Some(alert(
+            "WriteBackBehind",
+            "increase(merganser_write_backs_overflowed_total[5m]) > 0",
+            "15m",
+            "warning",
+            "More conflicts wait for write-back on {{ $labels.node }} than `limits.write_back_keys` allows.",
+        )),
+    ),
+    guide(
+        "`conflict_log_misses`, `write_backs_postponed`",
+        "0",
+        "Siblings stay until their resolution is logged. Look for failing puts, and for clients that cause \
+         many conflicts by writing without a context.",
+        Some(alert(
+            "ConflictLogBehind",
+            "increase(merganser_conflict_log_misses_total[5m]) > 0 or \
+             increase(merganser_write_backs_postponed_total[5m]) > 0",
+            "15m",
+            "warning",
+            "{{ $labels.node }} keeps failing to write to a conflict log.",
+        )),
+    ),
+    guide(
+        "`joins_scheduled`, `joins_overflowed`",
+        "few, and no overflow",
+        "Beyond 10,000 waiting lattice keys, a key is joined only when it is next used. See the log for \
+         plugin failures, or raise `limits.plugin_threads`.",
+        Some(alert(
+            "JoinsBehind",
+            "merganser_joins_scheduled > 9000 or increase(merganser_joins_overflowed_total[5m]) > 0",
+            "15m",
+            "warning",
+            "Many lattice keys on {{ $labels.node }} are waiting to be joined.",
+        )),
+    ),
+    guide(
+        "`checkpoints_evicted`",
+        "0",
+        "Lattice checkpoints are repeated, which costs writes but loses nothing. See the log for plugin \
+         failures, and `cluster collection`.",
+        Some(alert(
+            "RetirementBehind",
+            "increase(merganser_checkpoints_evicted_total[5m]) > 0",
+            "1h",
+            "warning",
+            "{{ $labels.node }} keeps repeating lattice checkpoints without retiring their dead actors.",
+        )),
+    ),
+    guide(
+        "`requests_shed_by_ids`",
+        "0",
+        "The node coordinates too many writes, and answers `OVERLOADED`. Spread the clients over more \
+         nodes.",
+        Some(alert(
+            "RequestIdsFull",
+            "increase(merganser_requests_shed_by_ids_total[5m]) > 0",
+            "0m",
+            "warning",
+            "{{ $labels.node }} refuses writes because its table of recent request ids is full.",
+        )),
+    ),
+    guide(
+        "`change_log_bytes`, `change_log_bytes_limit`",
+        "< 90 % of the limit",
+        "At the limit, entries are removed early, which resets consumers that are behind. Raise \
+         `storage.change_log_percent`, or shorten the retention of a change feed.",
+        Some(alert(
+            "ChangeLogFilling",
+            "(merganser_change_log_bytes > 0) / (merganser_change_log_bytes_limit > 0) > 0.9",
+            "15m",
+            "warning",
+            "The change logs of {{ $labels.node }} are at {{ $value | humanizePercentage }} of their limit.",
+        )),
+    ),
+    guide(
+        "`storage_value_dead_bytes`, `storage_deletion_markers`",
+        "< 75 % of `storage_table_bytes`, < 50 % of `storage_table_keys`",
+        "Garbage takes disk space and slows down scans. Check the free space, then run `merganser node \
+         compact` or raise `storage.compaction_threads`.",
+        Some(alert(
+            "GarbageBehind",
+            "(merganser_storage_value_dead_bytes > 1000000000) / (merganser_storage_table_bytes > 0) > 0.75 or \
+             (merganser_storage_deletion_markers > 10000000) / (merganser_storage_table_keys > 0) > 0.5",
+            "1h",
+            "warning",
+            "Compaction on {{ $labels.node }} does not reclaim dead values or deletion markers.",
+        )),
+    ),
+    guide(
+        "`purges_stalled`",
+        "0",
+        "The node keeps trying to remove the data of dropped or truncated keyspaces. Look for a full, \
+         overloaded or failing disk.",
+        Some(alert(
+            "PurgeStalled",
+            "merganser_purges_stalled > 0",
+            "15m",
+            "warning",
+            "{{ $labels.node }} cannot remove the data of a dropped or truncated keyspace.",
+        )),
     ),
     guide(
         "`collected_refused`",

@@ -6,8 +6,10 @@
 //!   while running    clock · peers · metadata log · disk · plugins ───┘
 //! ```
 //!
-//! Every check yields a [`Finding`], also when it passes. Checks that compare several nodes are in the CLI.
+//! Every check yields a [`Finding`], also when it passes. Checks that compare several nodes are in the CLI,
+//! which also calls `backlogs`.
 
+pub(crate) mod backlogs;
 mod memory;
 
 use crate::base::config::{Config, Origin};
@@ -41,7 +43,7 @@ pub enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// One of `disk`, `files`, `memory`, `ports`, `certificates`, `clock`, `peers`, `chain` (the metadata
-    /// log) and `plugins`.
+    /// log) and `plugins`, or a kind of background work, such as `collection`.
     pub area: &'static str,
     /// The severity.
     pub verdict: Verdict,
@@ -198,6 +200,7 @@ fn memory(config: &Config) -> Option<Finding> {
         + storage.cache_mb
         + limits.in_flight_mb
         + limits.view_cache_mb
+        + limits.base_cache_mb
         + limits.plugin_queue_mb
         + repair.gc_marker_mb
         + limits.peer_queue_mb * cluster.members.len().saturating_sub(1) as u64;
@@ -326,7 +329,8 @@ fn disk(snapshot: &Snapshot) -> Finding {
             "the disk is not keeping up with writes: the backlog is at {:.0} % of its limit",
             pressure * 100.0
         );
-        return finding("disk", Verdict::Warning, what, "reduce the write load, or use a faster disk");
+        let advice = "reduce the write load, use a faster disk, or raise `storage.compaction_threads`";
+        return finding("disk", Verdict::Warning, what, advice);
     }
     sound("disk", "no damage has been found in tables, and the disk keeps up with writes")
 }
