@@ -171,7 +171,7 @@ impl Config {
             write_back_keys_max: 100_000,
             scrub_period_ms: 7 * 24 * 3_600_000,
             scrub_bytes_per_s: 4 << 20,
-            scrub_rate_is_limit: false,
+            scrub_rate_is_limit: true,
             #[cfg(any(test, debug_assertions))]
             mutant: None,
         }

@@ -20,17 +20,11 @@ impl Node {
             Order::Serve => self.membership.drain.end(),
             Order::Repair => self.anti_entropy.repair_now(now, &mut self.node_services.timers),
             Order::Rearm { keyspace } => self.resume_resolutions(now, &keyspace),
-            Order::Pace {
-                repair_bytes_per_s,
-                scrub_bytes_per_s,
-                scrub_rate_is_limit,
-                transfer_bytes_per_s,
-            } => {
+            Order::Pace { repair_bytes_per_s, scrub_bytes_per_s, transfer_bytes_per_s } => {
                 self.node_services.config.transfer_bytes_per_s = transfer_bytes_per_s;
                 self.node_services.config.repair_bytes_per_s = repair_bytes_per_s;
                 self.node_services.config.hint_rate_bytes_per_s = repair_bytes_per_s;
                 self.node_services.config.scrub_bytes_per_s = scrub_bytes_per_s;
-                self.node_services.config.scrub_rate_is_limit = scrub_rate_is_limit;
             }
         }
     }

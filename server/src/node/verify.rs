@@ -67,7 +67,7 @@ impl Verifier {
         let pace = Mutex::new(Pace {
             period_ms: config.repair.scrub_period_h * 3_600_000,
             bytes_per_s: config.repair.scrub_mb_per_s << 20,
-            is_limit: config.scrub_rate_is_limit(),
+            is_limit: !config.repair.scrub_on_time,
         });
         let shared = Arc::new(Shared { pace, progress: Mutex::default(), finalized: Arc::clone(finalized) });
         let (db, driver, of_thread) = (db.clone(), driver.clone(), Arc::clone(&shared));
@@ -79,10 +79,8 @@ impl Verifier {
     }
 
     /// Sets the read rate. See [`Pace`].
-    pub(crate) fn set_pace(&self, bytes_per_s: u64, is_limit: bool) {
-        let mut pace = self.shared.pace.lock();
-        pace.bytes_per_s = bytes_per_s;
-        pace.is_limit = is_limit;
+    pub(crate) fn set_pace(&self, bytes_per_s: u64) {
+        self.shared.pace.lock().bytes_per_s = bytes_per_s;
     }
 
     pub(crate) fn progress(&self) -> Progress {

@@ -63,7 +63,6 @@ impl OperationsService {
         self.0.driver.send(Input::Order(Order::Pace {
             repair_bytes_per_s: config.repair.mb_per_s << 20,
             scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
-            scrub_rate_is_limit: config.scrub_rate_is_limit(),
             transfer_bytes_per_s: config.repair.transfer_mb_per_s << 20,
         }));
         Ok(former.map_or_else(String::new, |setting| setting.value))

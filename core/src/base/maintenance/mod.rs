@@ -28,8 +28,6 @@ pub enum Order {
         repair_bytes_per_s: u64,
         /// The rate of scrub reads.
         scrub_bytes_per_s: u64,
-        /// Whether that rate holds even if a pass then takes longer than its period.
-        scrub_rate_is_limit: bool,
         /// The rate limit of rebalancing transfers from this node.
         transfer_bytes_per_s: u64,
     },

@@ -300,11 +300,12 @@ pub const KEYS: &[Key] = &[
         "Interval between scrubs, in hours. A scrub rereads all values and compares them with the \
          other replicas.",
     ),
+    key("repair.scrub_mb_per_s", "4", "Read rate of the scrub, and separately of the verifier, in MiB/s."),
     key(
-        "repair.scrub_mb_per_s",
-        "4",
-        "Read rate of the scrub, and separately of the verifier, in MiB/s. If set, it is a limit. \
-         Otherwise they read faster when that is needed to finish within `repair.scrub_period_h`.",
+        "repair.scrub_on_time",
+        "false",
+        "Let the scrub and the verifier read faster than `repair.scrub_mb_per_s` if a pass would otherwise \
+         take longer than `repair.scrub_period_h`. Turn it on for nodes with more than 1 TB.",
     ),
     key(
         "repair.collect_period_ms",

@@ -88,13 +88,6 @@ impl Config {
         KEYS.iter().map(setting).collect()
     }
 
-    /// Returns whether the scrub's rate was set explicitly, which makes it a limit.
-    pub(crate) fn scrub_rate_is_limit(&self) -> bool {
-        let is_set =
-            |setting: &Setting| setting.key == "repair.scrub_mb_per_s" && setting.origin != Origin::Default;
-        self.settings().iter().any(is_set)
-    }
-
     /// Changes one of the [`LIVE`] keys. On error, nothing is changed.
     pub(crate) fn change(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         if !KEYS.iter().any(|known| known.name == key) {

@@ -82,10 +82,8 @@ impl Driver {
             }
             Input::Order(order) => {
                 tracing::info!(?order, "order");
-                if let (Order::Pace { scrub_bytes_per_s, scrub_rate_is_limit, .. }, Some(verifier)) =
-                    (&order, &self.verifier)
-                {
-                    verifier.set_pace(*scrub_bytes_per_s, *scrub_rate_is_limit);
+                if let (Order::Pace { scrub_bytes_per_s, .. }, Some(verifier)) = (&order, &self.verifier) {
+                    verifier.set_pace(*scrub_bytes_per_s);
                 }
                 self.handle(now, Event::Order(order));
                 self.publish_health(now);
