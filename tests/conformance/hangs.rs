@@ -236,9 +236,12 @@ async fn elect(cluster: &mut LocalCluster, drivers: &[Driver]) -> Result<()> {
         Fault::PausedProcess.set(cluster, node, true).await?;
         let end = Instant::now() + PAUSE;
         let checks = try_join_all(elections.iter_mut().map(async |(leader, rival, acquire)| {
+            let mut was_refused = false;
             while Instant::now() < end {
                 sleep(5 * THINK_TIME).await;
-                ensure!(rival.code(acquire.clone()).await? != "ok", "{} has a second leader", rival.client);
+                let code = rival.code(acquire.clone()).await?;
+                ensure!(code != "ok", "{} has a second leader", rival.client);
+                was_refused |= code == "changed";
                 ensure!(
                     leader.ok(Key::new("atomic", "leader").op("lease_held", json!({}))).await?["held"]
                         == true,
@@ -246,6 +249,8 @@ async fn elect(cluster: &mut LocalCluster, drivers: &[Driver]) -> Result<()> {
                     leader.client
                 );
             }
+            // A rival that only times out proves nothing.
+            ensure!(was_refused, "{} never found the lease taken while node {node} was paused", rival.client);
             Ok(())
         }))
         .await;
