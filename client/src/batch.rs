@@ -269,22 +269,16 @@ impl Keyspace {
                 outcome => outcomes[index] = Some(outcome),
             }
         }
-        // Retries go first. A check for a missing key starts only while a primary has time to answer it.
+        // Retries go first, so that slow checks of missing keys do not use up their time.
         again.sort_by_key(|(_, _, first)| first.is_ok());
-        let checks_end = deadline - (deadline - Instant::now()) / 2;
         let again = again.into_iter().map(|(index, request, first)| async move {
             match first {
                 Err(error) => (index, self.retry_item(&request, error, deadline).await),
                 Ok(doubtful) => {
                     let key = key_of(Some(&request));
-                    if Instant::now() >= checks_end {
-                        let node = self.client().shared.candidates(Some((self.name(), &key)))[0].to_string();
-                        let reason = "timed out before a primary could be asked for the key".to_owned();
-                        return (index, Err(Error::Unavailable { node, reason, sent: false }));
-                    }
                     let checked =
                         Box::pin(self.client().ask_primary((self.name(), &key), &request, deadline)).await;
-                    (index, Ok(checked.unwrap_or(doubtful)))
+                    (index, checked.map(|checked| checked.unwrap_or(doubtful)))
                 }
             }
         });

@@ -274,7 +274,7 @@ impl Client {
         });
         let mut outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
         if missing::is_doubtful(&outcome) {
-            outcome = Box::pin(self.ask_primary(target, request, began + timeout)).await.unwrap_or(outcome);
+            outcome = Box::pin(self.ask_primary(target, request, began + timeout)).await?.unwrap_or(outcome);
         }
         Ok((outcome, attempts.load(Ordering::Relaxed)))
     }

@@ -5,6 +5,7 @@
 
 use crate::{
     client::{Client, with_timeout},
+    error::Error,
     health::Wait,
     link::Link,
     routing::Target,
@@ -32,14 +33,14 @@ pub(crate) fn is_doubtful(outcome: &Outcome) -> bool {
 }
 
 impl Client {
-    /// Repeats a read at each node until one reaches a primary. It leaves half of the time before `deadline` for a write
-    /// that may follow.
+    /// Repeats a read at each node until one reaches a primary. Returns `None` if all of them fail within half of the
+    /// time before `deadline`, and a timeout error if that takes longer.
     pub(crate) async fn ask_primary(
         &self,
         target: Target<'_>,
         request: &Request,
         deadline: Instant,
-    ) -> Option<Outcome> {
+    ) -> Result<Option<Outcome>, Error> {
         let mut request = request.clone();
         if let Request::Get(v1::GetRequest { read, .. }) | Request::Query(v1::QueryRequest { read, .. }) =
             &mut request
@@ -47,27 +48,33 @@ impl Client {
             *read = Some(ONE_PRIMARY);
         }
         let settings = &self.shared.settings;
-        let deadline = deadline - (deadline - Instant::now()) / 2;
+        // A later failure may be due to the deadline, because a node gives up shortly before it.
+        let halfway = deadline - (deadline - Instant::now()) / 2;
         let wait = Some(Wait { is_long_poll: false, may_leave: !settings.is_attempt_timeout_explicit });
         let attempt = |link: Arc<Link>, limit| {
             let request = with_timeout(request.clone(), limit);
             link.monitor(wait, move |link| async move { link.call(request, limit, self.traceparent()).await })
         };
         let further_attempts = settings.retry_policy.attempts_max.saturating_sub(1) as usize;
-        for address in self.shared.candidates(Some(target)).into_iter().take(further_attempts) {
+        let candidates = self.shared.candidates(Some(target));
+        for address in candidates.iter().take(further_attempts) {
             let limit = settings.attempt_timeout.min(deadline - Instant::now());
-            if limit.is_zero() || self.shared.is_hung(&address) {
+            if limit.is_zero() || self.shared.is_hung(address) {
                 continue;
             }
-            let Ok(mut outcome) = self.attempt(&address, limit, &attempt).await else { continue };
+            let Ok(mut outcome) = self.attempt(address, limit, &attempt).await else { continue };
             if let Outcome::Get(v1::GetReply { acks, .. }) | Outcome::Query(v1::QueryReply { acks, .. }) =
                 &mut outcome
             {
                 // One primary is less than the quorum that the caller asked for.
                 acks.get_or_insert_default().sloppy = true;
             }
-            return Some(outcome);
+            return Ok(Some(outcome));
         }
-        None
+        if Instant::now() < halfway {
+            return Ok(None);
+        }
+        let reason = "timed out before a primary confirmed that the key is missing".to_owned();
+        Err(Error::Unavailable { node: candidates[0].to_string(), reason, sent: true })
     }
 }

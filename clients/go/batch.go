@@ -33,7 +33,7 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 		gets[i] = k.newGet(key, pb.Want_WANT_RESOLVED)
 		items[i] = &batchItem{index: i, key: key, size: proto.Size(gets[i].message), send: gets[i].send, err: checkKey(key)}
 	}
-	k.client.runBatch(ctx, reading, items, func(a attempt, part []*batchItem) *Error {
+	send := func(a attempt, part []*batchItem) *Error {
 		message := &pb.BatchGetRequest{}
 		for _, item := range part {
 			gets[item.index].message.TimeoutMs = a.timeoutMs()
@@ -44,30 +44,28 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 			return err
 		}
 		return distribute(part, reply.GetItems(), func(i int, reply *pb.GetReply) { gets[i].reply = reply })
-	})
-	// The checks of all missing keys share one timeout.
-	ctx, cancel := withDefaultTimeout(ctx, k.client.timeout)
-	defer cancel()
+	}
+	// A missing key is checked at once, because the retry of another key may take all the time.
+	ended := make(chan *batchItem, len(items))
+	go func() {
+		defer close(ended)
+		k.client.runBatch(ctx, reading, items, send, func(item *batchItem) { ended <- item })
+	}()
 	results := make([]Result[*Entry], len(keys))
-	// A check that starts later could be too short for a primary to answer.
-	deadline, _ := ctx.Deadline()
-	startBy := deadline.Add(-time.Until(deadline) / 2)
 	slots := make(chan struct{}, maxRetriesInFlight)
 	var checks sync.WaitGroup
-	for i, g := range gets {
-		err := items[i].err
-		if err != nil || !isDoubtful(g.reply) {
-			results[i].Value, results[i].Err = g.finish(ctx, err)
+	for item := range ended {
+		g, result := gets[item.index], &results[item.index]
+		if item.err != nil || !isDoubtful(g.reply) {
+			result.Value, result.Err = g.finish(ctx, item.err)
 			continue
 		}
 		slots <- struct{}{}
 		checks.Go(func() {
 			defer func() { <-slots }()
-			if !time.Now().Before(startBy) {
-				err = errorf(ErrUnavailable, "timed out before a primary was asked for the key")
-				err.cause = cmp.Or(ctx.Err(), context.DeadlineExceeded)
-			}
-			results[i].Value, results[i].Err = g.finish(ctx, err)
+			ctx, cancel := context.WithDeadline(ctx, item.deadline)
+			defer cancel()
+			result.Value, result.Err = g.finish(ctx, nil)
 		})
 	}
 	checks.Wait()
@@ -148,7 +146,7 @@ func (b *Batch) Send(ctx context.Context) []Result[*Written] {
 			}
 		}
 		return err
-	})
+	}, func(*batchItem) {})
 	results := make([]Result[*Written], len(writes))
 	for i, w := range writes {
 		results[i].Value, results[i].Err = w.finish(items[i].err)
@@ -176,10 +174,18 @@ type batchItem struct {
 	size  int
 	send  func(attempt) *Error // sends the item alone
 	err   *Error
+	// deadline is that of the item's part.
+	deadline time.Time
 }
 
-// runBatch sends the valid items in parts, each once, and retries those that fail one by one.
-func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, send func(attempt, []*batchItem) *Error) {
+// runBatch sends the valid items in parts, each once, and retries those that fail one by one. It calls end for
+// each item as soon as that has its outcome.
+func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, send func(attempt, []*batchItem) *Error, end func(*batchItem)) {
+	for _, item := range items {
+		if item.err != nil {
+			end(item)
+		}
+	}
 	ctx = metadata.AppendToOutgoingContext(ctx, "merganser-max-reply-bytes", strconv.Itoa(maxReplyBytes))
 	slots := make(chan struct{}, maxRetriesInFlight)
 	for _, part := range split(items) {
@@ -187,10 +193,12 @@ func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, se
 		partErr := first.try(ctx, func(a attempt) *Error { return send(a, part) })
 		var retries sync.WaitGroup
 		for _, item := range part {
+			item.deadline = first.deadline
 			if partErr != nil {
 				item.err = new(*partErr)
 			}
 			if item.err == nil {
+				end(item)
 				continue
 			}
 			node := first.nodes[first.node]
@@ -207,6 +215,7 @@ func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, se
 					item.err = alone.try(ctx, item.send)
 				}
 				item.err = alone.retry(ctx, item.err, item.send)
+				end(item)
 			})
 		}
 		retries.Wait()

@@ -29,7 +29,7 @@ type fakeNode struct {
 	value  []byte
 	onPut  func(context.Context, *pb.PutRequest) error
 	onWait func()
-	onGet  func()
+	onGet  func(key string)
 
 	readRevision, putRevision []byte
 }
@@ -38,9 +38,9 @@ func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
 	return &pb.NowReply{Moment: &pb.Moment{Session: 1}}, nil
 }
 
-func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
+func (n *fakeNode) Get(_ context.Context, get *pb.GetRequest) (*pb.GetReply, error) {
 	if n.onGet != nil {
-		n.onGet()
+		n.onGet(string(get.GetKey()))
 	}
 	return &pb.GetReply{
 		State: pb.State_STATE_FOUND, Siblings: []*pb.Sibling{{Content: &pb.Sibling_Value{Value: n.value}}},
@@ -53,12 +53,17 @@ func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply,
 	return &pb.WriteReply{Context: put.GetRequestId(), Revision: n.putRevision}, n.onPut(ctx, put)
 }
 
-// BatchGet answers as fallback replicas would that hold nothing.
+// BatchGet answers as fallback replicas would that hold nothing, but fails for the key "retried".
 func (n *fakeNode) BatchGet(_ context.Context, batch *pb.BatchGetRequest) (*pb.BatchGetReply, error) {
 	missing := &pb.GetOutcome_Reply{Reply: &pb.GetReply{Acks: &pb.Acks{Sloppy: true}}}
 	reply := &pb.BatchGetReply{}
-	for range batch.GetItems() {
-		reply.Items = append(reply.Items, &pb.GetOutcome{Outcome: missing})
+	for _, get := range batch.GetItems() {
+		item := &pb.GetOutcome{Outcome: missing}
+		if string(get.GetKey()) == "retried" {
+			tooFew := &pb.Problem_NotEnoughReplicas{NotEnoughReplicas: &pb.NotEnoughReplicas{}}
+			item.Outcome = &pb.GetOutcome_Problem{Problem: &pb.Problem{Detail: tooFew}}
+		}
+		reply.Items = append(reply.Items, item)
 	}
 	return reply, nil
 }

@@ -31,11 +31,27 @@ func TestACancelledCheckReportsNoMissingKey(t *testing.T) {
 }
 
 func TestABatchReportsNoUncheckedKeyAsMissing(t *testing.T) {
-	keyspace := (&fakeNode{onGet: func() { <-t.Context().Done() }}).connect(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	keyspace := (&fakeNode{onGet: func(string) { <-t.Context().Done() }}).connect(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	results := keyspace.BatchGet(ctx, slices.Repeat([]string{"ada"}, 200)...)
-	if checked, last := results[63].Err, results[199].Err; checked != nil || !errors.Is(last, context.DeadlineExceeded) {
-		t.Errorf("got %v and %v", checked, last)
+	for i, result := range keyspace.BatchGet(ctx, slices.Repeat([]string{"ada"}, 200)...) {
+		if !errors.Is(result.Err, ErrUnavailable) {
+			t.Fatalf("key %d: got %v", i, result.Err)
+		}
+	}
+}
+
+func TestChecksDoNotWaitForRetries(t *testing.T) {
+	checked, markChecked := context.WithCancel(t.Context())
+	defer markChecked()
+	keyspace := (&fakeNode{onGet: func(key string) {
+		if key == "ada" {
+			markChecked()
+		}
+		<-checked.Done()
+	}}).connect(t)
+	results := keyspace.BatchGet(t.Context(), "retried", "ada", "")
+	if results[0].Err != nil || results[1].Err != nil || results[2].Err == nil {
+		t.Errorf("got %v", results)
 	}
 }

@@ -4,6 +4,7 @@ package merganser
 // hold nothing. The client may still reach a primary, or a node that does.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -28,15 +29,16 @@ func isDoubtful(reply readReply) bool {
 }
 
 // checkMissing repeats a doubtful read at each node until one reaches a primary, and returns the better reply. It
-// leaves half of the time for a write that may follow.
+// keeps the doubtful one only if all nodes fail within half of the time, and otherwise times out.
 func checkMissing[R readReply](ctx context.Context, k *Keyspace, key string, reply R, send func(attempt) (R, *Error)) (R, *Error) {
 	if !isDoubtful(reply) {
 		return reply, nil
 	}
 	r := k.newRequest(ctx, reading, key)
-	r.deadline = r.deadline.Add(-time.Until(r.deadline) / 2)
+	// A later failure may be due to the deadline, because a node gives up shortly before it.
+	halfway := r.deadline.Add(-time.Until(r.deadline) / 2)
 	for ; r.node < min(len(r.nodes), k.client.maxAttempts-1); r.node++ {
-		if r.nodes[r.node].health.isHung() {
+		if time.Until(r.deadline) <= 0 || r.nodes[r.node].health.isHung() {
 			continue
 		}
 		var checked R
@@ -54,5 +56,10 @@ func checkMissing[R readReply](ctx context.Context, k *Keyspace, key string, rep
 			return reply, err
 		}
 	}
-	return reply, nil
+	if time.Now().Before(halfway) {
+		return reply, nil
+	}
+	err := errorf(ErrUnavailable, "timed out before a primary confirmed that the key is missing")
+	err.cause = cmp.Or(ctx.Err(), context.DeadlineExceeded)
+	return reply, err
 }

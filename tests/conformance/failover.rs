@@ -168,5 +168,10 @@ pub(crate) async fn a_primary_confirms_a_missing_key(driver: &mut Driver, script
         script.answer(answers);
         same!(driver.ok(ada().get()).await?["values"], json!([]));
     }
+
+    // A check that runs out of time says nothing about the key.
+    script.connect(driver, json!({"timeout_ms": 1000})).await?;
+    script.answer([reply(&[], 2), Answer::Silence, Answer::Silence, Answer::Silence]);
+    same!(driver.code(ada().get()).await?, "unavailable");
     Ok(())
 }

@@ -15,12 +15,13 @@ from pathlib import Path
 import pytest
 
 import merganser
-from merganser import Apply, Delete, Put, _batch, _session
+from merganser import Apply, Delete, Put, _batch, _missing, _session
 from merganser._cluster import Cluster
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
 UNCERTAIN = kv.Problem(uncertain={"dot": {"actor": 1, "counter": 3}})
+DOUBTFUL = kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})
 RESOLVED = {"kind": kv.Resolution.KIND_RESOLVED}
 
 
@@ -356,11 +357,10 @@ def test_a_key_is_not_missing_if_the_client_closes_while_it_asks_a_primary(db, n
 
 
 def test_a_batch_reports_no_unchecked_key_as_missing(db, node, done, monkeypatch):
-    missing = kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})
-    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": missing}] * 3)]
+    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": DOUBTFUL}] * 3)]
     monkeypatch.setattr(_batch, "_CHECKS_IN_FLIGHT", 2)
     # The time runs out once two checks are in flight.
-    both = threading.Barrier(2, lambda: monkeypatch.setattr(_batch, "monotonic", lambda: float("inf")))
+    both = threading.Barrier(2, lambda: monkeypatch.setattr(_missing, "monotonic", lambda: float("inf")))
 
     def answer():
         both.wait(5)
@@ -370,3 +370,28 @@ def test_a_batch_reports_no_unchecked_key_as_missing(db, node, done, monkeypatch
     first, second, third = done(db.keyspace("k").batch_get(["a", "b", "c"]))
     assert first.value == second.value == b"milk"
     assert isinstance(third, merganser.Unavailable)
+
+
+def test_a_slow_retry_leaves_time_for_checks(db, node, done, monkeypatch):
+    def retry():
+        later = _batch.monotonic() + 3600
+        for module in (_batch, _missing):
+            monkeypatch.setattr(module, "monotonic", lambda: later)
+        return kv.BatchGetReply(items=[{"reply": found(b"tea")}])
+
+    items = [{"reply": DOUBTFUL}, {"problem": {"not_enough_replicas": {}}}]
+    node.replies["BatchGet"] = [kv.BatchGetReply(items=items), retry]
+    node.replies["Get"] = [found(b"milk")]
+    assert [entry.value for entry in done(db.keyspace("k").batch_get(["a", "b"]))] == [b"milk", b"tea"]
+
+
+def test_a_batch_checks_missing_keys_at_exit(node):
+    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": DOUBTFUL}] * 2)]
+    node.replies["Get"] = [found(b"milk")] * 2
+    program = f"""
+import atexit, merganser
+keys = merganser.connect("{node.address}").keyspace("k")
+atexit.register(lambda: print([entry.value for entry in keys.batch_get(["a", "b"])]))
+"""
+    output = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60)
+    assert output == "[b'milk', b'milk']\n"

@@ -2,7 +2,7 @@
 
 import type { FailedAttempt } from "./cluster.js";
 import type { Entry } from "./entry.js";
-import { Late, ServerError, Unavailable } from "./errors.js";
+import { Late, ServerError } from "./errors.js";
 import { fromProblem, isReplyTooLarge, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, type Key, refuseRequestId, toKey } from "./input.js";
@@ -150,15 +150,10 @@ async function run<Request, Reply, Value>(
         failures.push({ index, request, failed: { link, error: typed(error), at } });
       }
     }
-    // A check that starts later could be too short for a primary to answer.
-    const startBy = (at + limits.deadline) / 2;
     // Neither retries nor later parts wait for the checks.
     checking = checking.then(() =>
       forEach(checks, CHECKS_IN_FLIGHT, async ({ index, accept }) => {
-        results[index] =
-          performance.now() < startBy
-            ? await settled(accept())
-            : { ok: false, error: new Unavailable("timed out before a primary was asked for the key", false) };
+        results[index] = await settled(accept());
       }),
     );
     await forEach(failures, RETRIES_IN_FLIGHT, async ({ index, request, failed }) => {

@@ -183,29 +183,37 @@ export class Cluster {
     return link.health.monitor({ ...how, mayLeave }, (monitor) => send({ ...attempt, monitor }));
   }
 
-  /** Makes a read of one primary at each node until it succeeds. It leaves half of the time for a write that may follow. */
+  /**
+   * Makes a read of one primary at each node until it succeeds. Returns nothing if all nodes fail within half of the
+   * time, and times out if that takes longer.
+   */
   async askPrimary<Reply extends ReadReply>(
     target: Placed,
     limits: Attempt,
     send: (link: Link, attempt: Attempt) => Promise<Reply>,
   ): Promise<Reply | undefined> {
     // The default timeout does not include the wait in the queue.
-    const leftMs = limits.isExplicit ? limits.deadline - performance.now() : this.limits.timeoutMs;
-    const half = { ...limits, deadline: performance.now() + leftMs / 2 };
+    const deadline = limits.isExplicit ? limits.deadline : performance.now() + this.limits.timeoutMs;
+    // A later failure may be due to the deadline, because a node gives up shortly before it.
+    const halfway = (performance.now() + deadline) / 2;
     for (const link of this.#order(target).slice(0, this.limits.attemptsMax - 1)) {
-      if (link.health.isHung()) continue;
+      if (performance.now() >= deadline || link.health.isHung()) continue;
       const sendIfLocal = (attempt: Attempt) => this.ifLocal(link, attempt, () => send(link, attempt));
-      const reply = await this.monitor(link, this.attempt(half), { mayLeave: true }, sendIfLocal).catch(
-        (error: unknown) => {
-          const interruption = this.#interruption(typed(error), limits);
-          if (interruption) throw interruption;
-          return undefined;
-        },
-      );
+      const reply = await this.monitor(
+        link,
+        this.attempt({ ...limits, deadline }),
+        { mayLeave: true },
+        sendIfLocal,
+      ).catch((error: unknown) => {
+        const interruption = this.#interruption(typed(error), limits);
+        if (interruption) throw interruption;
+        return undefined;
+      });
       // One primary is less than the quorum that the caller asked for.
       if (reply?.acks) return { ...reply, acks: { ...reply.acks, sloppy: true } };
     }
-    return undefined;
+    if (performance.now() < halfway) return undefined;
+    throw new Unavailable("timed out before a primary confirmed that the key is missing", true);
   }
 
   #order(target: Placed | undefined): readonly Link[] {

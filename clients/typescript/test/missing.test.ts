@@ -28,7 +28,17 @@ test("a batch reports no unchecked key as missing, and still retries", async (t)
     get: ({ key }) => (key.toString() === "retried" ? found(["milk"]) : new Promise(() => undefined)),
   });
   const results = await db.keyspace("carts").batchGet([...keys, "retried"], { timeoutMs: 2000 });
-  assert.ok(results[63].ok);
-  assert.ok(!results[299].ok && results[299].error instanceof Unavailable);
+  for (const result of results.slice(0, 300)) assert.ok(!result.ok && result.error instanceof Unavailable);
   assert.ok(results[300].ok);
+});
+
+test("a retried key is not missing if its check times out", async (t) => {
+  const reply = found([], { acks: wire.Acks.create({ sloppy: true }) });
+  let gets = 0;
+  const db = await scripted(t, {
+    batchGet: () => ({ items: [failure({ tooLarge: { what: "reply" } })] }),
+    get: () => (++gets === 1 ? reply : new Promise(() => undefined)),
+  });
+  const [result] = await db.keyspace("carts").batchGet(["ada"], { timeoutMs: 500 });
+  assert.ok(!result.ok && result.error instanceof Unavailable);
 });

@@ -5,6 +5,7 @@ from __future__ import annotations
 from asyncio import CancelledError, gather
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from time import monotonic
 from typing import Any, Generic, TypeAlias, TypeVar
@@ -120,32 +121,37 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
 
 
 async def _check_all(scope: Scope, items: list[_Item[kv.GetRequest]]) -> None:
-    """Asks a primary for each key that only fallback replicas called missing, in the last part's timeout."""
+    """Asks a primary for each key that only fallback replicas called missing."""
     doubtful = [item for item in items if item.reply is not None and is_doubtful(item.reply)]
     if not doubtful:
         return
-    deadline = items[-1].first_sent + scope.timeout
-    # A check that starts later could be too short for a primary to answer.
-    start_by = (monotonic() + deadline) / 2
+    # The checks count as one more part, because a single retry may have used up the time of the last one.
+    deadline = monotonic() + scope.timeout
+    remaining, workers = iter(doubtful), min(len(doubtful), _CHECKS_IN_FLIGHT)
 
-    async def check(item: _Item[kv.GetRequest]) -> None:
-        try:
-            if monotonic() >= start_by:
-                raise errors.Unavailable("timed out before a primary was asked for the key", sent=False)
-            item.reply = await check_missing(scope.cluster, item.request, item.reply, Node.get, deadline)
-        except errors.Error as error:
-            item.reply, item.failures = None, [error]
-
-    async def work(remaining: Iterator[_Item[kv.GetRequest]]) -> None:
+    async def work() -> None:
         for item in remaining:
-            await check(item)
+            try:
+                item.reply = await check_missing(scope.cluster, item.request, item.reply, Node.get, deadline)
+            except errors.Error as error:
+                item.reply, item.failures = None, [error]
 
-    if scope.cluster.blocking:
-        with ThreadPoolExecutor(_CHECKS_IN_FLIGHT, "merganser-check") as pool:
-            list(pool.map(lambda item: finish(check(item)), doubtful))
-    else:
-        remaining = iter(doubtful)
-        await gather(*(work(remaining) for _ in range(_CHECKS_IN_FLIGHT)))
+    if not scope.cluster.blocking:
+        await gather(*(work() for _ in range(workers)))
+        return
+    with ThreadPoolExecutor(workers, "merganser-check") as pool:
+        helpers = []
+        try:
+            # The pool refuses work while the interpreter exits. This thread then makes all the checks.
+            with suppress(RuntimeError):
+                for _ in range(workers - 1):
+                    helpers.append(pool.submit(lambda: finish(work())))
+            await work()
+        finally:
+            # After a KeyboardInterrupt, the helpers start no further checks.
+            doubtful.clear()
+        for helper in helpers:
+            helper.result()
 
 
 async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteReply | errors.Error]:

@@ -37,14 +37,19 @@ async def check_missing(
     send: Callable[[Node, Request, float], Awaitable[Reply]],
     deadline: float | None,
 ) -> Reply:
-    """Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing."""
+    """Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing.
+
+    Such a reply stands only if all nodes fail within half of the time. Otherwise the check times out.
+    """
     if not is_doubtful(reply):
         return reply
     request = deepcopy(request)
     request.read.CopyFrom(_ONE_PRIMARY)
     now, settings = monotonic(), cluster.settings
-    # Half of the time is left for a write that may follow.
-    deadline = now + (settings.timeout if deadline is None else deadline - now) / 2
+    if deadline is None:
+        deadline = now + settings.timeout
+    # A later failure may be due to the deadline, because a node gives up shortly before it.
+    halfway = (now + deadline) / 2
     nodes = cluster.failing_last(cluster.nodes().usable, now)
 
     async def attempt(node: Node, limit: float) -> Reply:
@@ -61,4 +66,6 @@ async def check_missing(
             return checked
         # This raises if the attempt failed because the client was closed.
         cluster.nodes()
-    return reply
+    if monotonic() < halfway:
+        return reply
+    raise errors.Unavailable("timed out before a primary confirmed that the key is missing", sent=True)
