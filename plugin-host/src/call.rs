@@ -342,7 +342,7 @@ impl RejectionKind {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The plugin is not loaded on this node.
-    #[error("the plugin is not ready on this node, which may still be compiling it")]
+    #[error("the plugin is not ready on this node, which is still compiling it or failed to load it")]
     Missing,
     /// The plugin's world does not support the call.
     #[error("plugin's world does not support the call")]

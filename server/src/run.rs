@@ -74,10 +74,16 @@ impl Config {
 }
 
 /// Serves until SIGINT, SIGTERM, SIGHUP or SIGQUIT, until the disk fails, or until the node has left the cluster.
-pub fn serve(mut config: Config) -> Result<(), Error> {
+pub fn serve(config: Config) -> Result<(), Error> {
     config.check()?;
     let _telemetry = telemetry::start(&config.log)?;
     resolve::compile_in_children(&config.storage.dir, config.limits.plugin_threads)?;
+    let ended = serve_until_stopped(config);
+    resolve::abandon_loads();
+    ended
+}
+
+fn serve_until_stopped(mut config: Config) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     // Install handlers before recovery: as PID 1 of a container, the node would lose any signal that it does
     // not handle.

@@ -6,7 +6,8 @@
 //! the executable.
 //!
 //! A marker is written before a plugin is compiled and first run, and removed afterwards whatever the result.
-//! If a marker records two attempts, the node crashed during both and does not try again.
+//! If a marker records two attempts, the node crashed during both and does not try again. A node that stops
+//! does not wait for compilations, so it removes their markers with `Cache::close`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use std::hash::{Hash, Hasher};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use wasmtime::Engine;
 
@@ -38,6 +40,8 @@ pub struct Cache {
     dir: PathBuf,
     key: [u8; 32],
     has_markers: bool,
+    /// The markers of the loads in progress, or `None` once the cache is closed.
+    markers: Mutex<Option<BTreeSet<PathBuf>>>,
 }
 
 impl Cache {
@@ -46,7 +50,7 @@ impl Cache {
         let failed = |error: io::Error| Error::Host(format!("{}: {error}", dir.display()));
         fs::create_dir_all(dir).map_err(failed)?;
         let key = key(dir).map_err(failed)?;
-        Ok(Cache { dir: dir.to_owned(), key, has_markers: true })
+        Ok(Cache { dir: dir.to_owned(), key, has_markers: true, markers: Mutex::new(Some(BTreeSet::new())) })
     }
 
     /// Opens the cache of a user's commands, and removes all but the newest plugins from it. It has no markers,
@@ -110,10 +114,12 @@ impl Cache {
     }
 
     /// Marks the plugin as being compiled and first run. Fails if that has already crashed the node twice.
-    pub(crate) fn mark(&self, plugin: &PluginHash) -> Result<Option<Mark>, Error> {
+    pub(crate) fn mark(&self, plugin: &PluginHash) -> Result<Option<Mark<'_>>, Error> {
         if !self.has_markers {
             return Ok(None);
         }
+        let mut guard = self.lock_markers();
+        let Some(markers) = guard.as_mut() else { return Err(Error::Host("the node is stopping".into())) };
         // The directory may have been moved away with the data, if the node discarded its disk.
         let _ = fs::create_dir_all(&self.dir);
         let path = self.dir.join(format!("compiling-{plugin}"));
@@ -126,7 +132,20 @@ impl Cache {
             file.sync_all()
         });
         marked.map_err(|error| Error::Host(format!("{}: {error}", path.display())))?;
-        Ok(Some(Mark(path)))
+        markers.insert(path.clone());
+        Ok(Some(Mark { cache: self, path }))
+    }
+
+    /// Removes the markers of the loads in progress, and refuses further loads. A quarantine stays.
+    pub(crate) fn close(&self) {
+        let markers = self.lock_markers().take();
+        for path in markers.unwrap_or_default() {
+            let _ = fs::remove_file(path);
+        }
+    }
+
+    fn lock_markers(&self) -> MutexGuard<'_, Option<BTreeSet<PathBuf>>> {
+        self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn file(&self, engine: &Engine, plugin: &PluginHash) -> PathBuf {
@@ -143,12 +162,18 @@ impl Cache {
 
 /// The marker of a compilation in progress. Dropping it removes the marker file.
 #[derive(Debug)]
-pub(crate) struct Mark(PathBuf);
+pub(crate) struct Mark<'a> {
+    cache: &'a Cache,
+    path: PathBuf,
+}
 
-impl Drop for Mark {
+impl Drop for Mark<'_> {
     fn drop(&mut self) {
         // A leftover marker only costs the plugin one attempt.
-        let _ = fs::remove_file(&self.0);
+        let _ = fs::remove_file(&self.path);
+        if let Some(markers) = self.cache.lock_markers().as_mut() {
+            markers.remove(&self.path);
+        }
     }
 }
 
@@ -249,6 +274,23 @@ mod tests {
         let cache = Cache::open_for_user(dir.path()).unwrap();
         let gone: Vec<PluginHash> = plugins.filter(|plugin| cache.get(&engine, plugin).is_none()).collect();
         assert_eq!(gone, [PluginHash([USER_PLUGINS_MAX as u8; 32])]);
+    }
+
+    #[test]
+    fn a_stop_during_a_load_is_no_crash() {
+        let dir = tempfile::tempdir().unwrap();
+        let crashing = PluginHash([8; 32]);
+        for _ in 0..ATTEMPTS_MAX {
+            std::mem::forget(Cache::open(dir.path()).unwrap().mark(&crashing).unwrap());
+        }
+        for _ in 0..=ATTEMPTS_MAX {
+            let cache = Cache::open(dir.path()).unwrap();
+            assert!(matches!(cache.mark(&crashing), Err(Error::Quarantined { .. })));
+            // The process exits before the loading thread drops its marker.
+            std::mem::forget(cache.mark(&PLUGIN).unwrap());
+            cache.close();
+            assert!(cache.mark(&PLUGIN).unwrap_err().is_transient());
+        }
     }
 
     #[test]

@@ -135,6 +135,13 @@ impl Host {
         self.admit(wasm, priority, &self.plugins).map(|plugin| plugin.loaded.clone())
     }
 
+    /// Records that the process is about to exit, so that the loads in progress do not count as crashes.
+    pub fn abandon_loads(&self) {
+        if let Some(cache) = &self.cache {
+            cache.close();
+        }
+    }
+
     /// Returns a loaded plugin. Otherwise adds it to `into`, and compiles it unless it is staged.
     fn admit(&self, wasm: &[u8], priority: Priority, into: &Plugins) -> Result<Arc<Plugin>, Error> {
         if wasm.len() > self.limits.module_bytes_max {

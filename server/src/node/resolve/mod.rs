@@ -461,6 +461,13 @@ pub(crate) fn compile_in_children(dir: &Path, threads: u32) -> Result<(), Error>
     Ok(())
 }
 
+/// Calls [`Host::abandon_loads`] on the process's host, which is never dropped.
+pub(crate) fn abandon_loads() {
+    if let Some(Ok(host)) = HOST.get() {
+        host.abandon_loads();
+    }
+}
+
 fn shared_host(threads: u32) -> Result<Arc<Host>, Error> {
     let made = || Host::new(limits(threads)).map(Arc::new).map_err(|error| error.to_string());
     HOST.get_or_init(made).clone().map_err(Error::Plugins)
