@@ -1,6 +1,7 @@
 //! Scenario tests of documents across network partitions: retries, editors that change sides, and collected keys.
 
 use super::document_scene_test::*;
+use super::pins::REPLICATION_MS_MAX;
 use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
@@ -352,6 +353,24 @@ fn merged_editor_brings_a_first_attempt() {
         let mut ben = scene.read(a);
         scene.update(a, "cy=1");
         scene.save(a, &mut ben, "ben=1");
+        scene.save(b, &mut ben, "tea=");
+        scene.retry(b, &put);
+    });
+}
+
+#[test]
+fn write_before_a_merge_ends_no_wait() {
+    check(merge_at_write(), "ben=3 cy=1 id=1", &[], |scene, [a, b, _]| {
+        let ada = scene.split_at("id=1");
+        let mut ben = ada.clone();
+        scene.save(b, &mut ben, "ben=1");
+        scene.cluster.run_for(REPLICATION_MS_MAX + 1_000);
+        scene.save(a, &mut ben, "ben=2");
+        let put = scene.edit(&ada, "tea=1");
+        scene.send(a, &put);
+        ben = scene.read(a);
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ben, "ben=3");
         scene.save(b, &mut ben, "tea=");
         scene.retry(b, &put);
     });

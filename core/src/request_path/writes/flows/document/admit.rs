@@ -5,7 +5,7 @@ use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline, succ
 use crate::base::id::Millis;
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
-use crate::model::version::{Context, Era, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
+use crate::model::version::{Context, DotSet, Era, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
 use crate::request_path::writes::pins::REPLICATION_MS_MAX;
 
 impl Document {
@@ -82,6 +82,16 @@ fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
     Some(Read { at_least, ..read })
 }
 
+/// Returns the writes of a lineage since its era began. An editor's era can start with earlier writes, which it hides.
+fn written_in_era(lineage: &Lineage, pasts: &[Past]) -> DotSet {
+    let ancestors = pasts.iter().flat_map(Past::ancestors);
+    let bases = ancestors.filter(|kept| kept.dot.is_none() && kept.lineage.era == lineage.era);
+    match bases.min_by_key(|kept| kept.lineage.depth()) {
+        Some(start) => lineage.dots.minus(&start.lineage.dots),
+        None => lineage.dots.clone(),
+    }
+}
+
 impl Write {
     /// Returns whether this is a put whose client had exactly the stored version, which is the usual case.
     fn is_up_to_date(&self, siblings: &Siblings) -> bool {
@@ -124,11 +134,12 @@ impl Write {
         // from long before this request cannot have it, and may never arrive.
         let current = Lineage::of_siblings(siblings);
         let ago_ms = self.request.as_ref().and_then(|request| request.retry_of_ms_ago).unwrap_or(0);
+        let after_merge = written_in_era(&current, pasts);
         let mut edits = pasts.iter().flat_map(|past| past.edits.iter());
         current.era != read.era
             && matches!(current.era, Some(Era::Submitted { merge, .. }) if !siblings.received().contains(merge))
             && !edits.any(|edit| {
-                current.dots.contains(edit.dot)
+                after_merge.contains(edit.dot)
                     && wall.since(edit.at) > ago_ms.saturating_add(REPLICATION_MS_MAX)
             })
     }
