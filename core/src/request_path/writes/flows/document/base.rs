@@ -71,15 +71,69 @@ fn kept_value(pasts: &mut [Past], parent: &Parent, accepts_any_join: bool) -> Op
     None
 }
 
-/// Returns whether a kept value joins the concurrent writes of three or more coordinators. It can then have another
+/// Returns whether a kept value may join concurrent writes of three or more coordinators. It can then have another
 /// winner than all its siblings, so a client's own merge of those would seem to edit a field that it has left alone.
 fn is_join_of_three(past: &Past, index: usize) -> bool {
     let join = &past.ancestors()[index];
+    if join.dot.is_some() {
+        return false;
+    }
     let others =
         Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage).filter(|it| **it != join.lineage));
-    let mut concurrent = DotSet::new();
+    let (mut concurrent, mut covered) = (DotSet::new(), DotSet::new());
     for input in join.lineage.latest_within(&others) {
         concurrent.join(&join.lineage.dots.minus(&others[input].dots));
+        covered.join(&others[input].dots);
     }
-    join.dot.is_none() && concurrent.actors() >= 3
+    if !join.lineage.dots.within(&covered) {
+        // An input is no longer kept, so any of the writes may have been concurrent.
+        concurrent.join(&join.lineage.dots);
+    }
+    concurrent.actors() >= 3
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ActorId, Dot};
+    use crate::model::version::{Ancestor, Lineage, Stamp};
+
+    /// Returns a past in which each lineage has one write of each listed actor.
+    fn past(join: &[u64], inputs: &[[u64; 2]]) -> Past {
+        let ancestor = |actors: &[u64]| {
+            let mut lineage = Lineage::default();
+            for actor in actors {
+                lineage.dots.join(&DotSet::only(Dot { actor: ActorId(*actor), counter: 1 }));
+            }
+            let stamp = Stamp::default();
+            Ancestor {
+                lineage,
+                dot: None,
+                stamp,
+                content_type: None,
+                has_value: false,
+                edit: None,
+                pin: None,
+            }
+        };
+        let mut past = Past::alone(ancestor(join), None);
+        for input in inputs {
+            past.push(ancestor(input.as_slice()), None, None);
+        }
+        past
+    }
+
+    #[test]
+    fn join_of_three_outlasts_its_inputs() {
+        let inputs = [[1, 2], [1, 3], [1, 4]];
+        for kept in 0..=inputs.len() {
+            assert!(is_join_of_three(&past(&[1, 2, 3, 4], &inputs[..kept]), 0), "{kept} inputs");
+        }
+    }
+
+    #[test]
+    fn join_of_two_is_a_base() {
+        assert!(!is_join_of_three(&past(&[1, 2, 3], &[[1, 2], [1, 3]]), 0));
+        assert!(!is_join_of_three(&past(&[1, 2], &[]), 0));
+    }
 }
