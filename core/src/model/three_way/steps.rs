@@ -224,14 +224,26 @@ impl<'a> Replay<'a> {
     /// Chooses among the next steps of these versions. A copy that cannot be separated from other writes must be the
     /// one that is applied. Otherwise it is the retry, whose result its client was told.
     fn best_postponed(&self, versions: &[usize]) -> Option<Ready> {
-        let next_of = |version: &usize| {
-            self.kept.chains[*version].iter().find_map(|after| self.step_to(*version, *after))
-        };
-        versions.iter().filter_map(next_of).max_by_key(|ready| {
-            let after = self.kept.at(ready.step.after);
-            let is_abandoned = after.dot.is_some_and(|dot| self.kept.abandoned.contains(&dot));
-            (!ready.is_one_edit, !is_abandoned, after.stamp)
+        versions.iter().filter_map(|version| self.next_postponed(*version)).max_by_key(|ready| {
+            (!ready.is_one_edit, !self.is_abandoned(ready), self.kept.at(ready.step.after).stamp)
         })
+    }
+
+    /// Returns a version's next step. If it has joined several copies, an abandoned one gives way to the others.
+    fn next_postponed(&self, version: usize) -> Option<Ready> {
+        let mut steps = self.kept.chains[version].iter().filter_map(|after| self.step_to(version, *after));
+        let first = steps.next()?;
+        if first.is_one_edit
+            && self.is_abandoned(&first)
+            && let Some(retry) = steps.find(|ready| ready.is_one_edit && !self.is_abandoned(ready))
+        {
+            return Some(retry);
+        }
+        Some(first)
+    }
+
+    fn is_abandoned(&self, ready: &Ready) -> bool {
+        self.kept.at(ready.step.after).dot.is_some_and(|dot| self.kept.abandoned.contains(&dot))
     }
 
     fn has(&self, place: Place) -> bool {
@@ -263,7 +275,10 @@ impl<'a> Replay<'a> {
             && self.kept.without_base.iter().any(|dot| added.contains(*dot))
         {
             // Only a version that was stored is certain to be what its client saw.
-            before.and_then(|before| self.kept.at(before).dot).filter(|_| is_one_edit)?;
+            let starts_at_version = before.is_some_and(|before| self.kept.at(before).dot.is_some());
+            if !(is_one_edit && starts_at_version) {
+                return None;
+            }
         }
         let is_postponed = !is_duplicate
             && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));

@@ -231,6 +231,24 @@ fn retry_keeps_its_place_among_other_edits() {
 }
 
 #[test]
+fn joined_retries_keep_their_order() {
+    let settings = Settings { ancestors: 16, ..merge_at_write() };
+    check(settings, "b=2 c=1 id=1 status=shipped", &[], |scene, [a, b, c]| {
+        scene.split_at("id=1");
+        let (pay, ship) = (scene.patch("status=paid"), scene.patch("status=shipped"));
+        scene.send(a, &ship);
+        scene.send(a, &pay);
+        // This makes the retries deeper than the first abandoned attempt.
+        scene.update(b, "b=1");
+        scene.retry(b, &pay);
+        scene.retry(b, &ship);
+        scene.deliver(a, b);
+        scene.update(b, "b=2");
+        scene.update(c, "c=1");
+    });
+}
+
+#[test]
 fn attempt_outlasts_large_rewrites() {
     check(merge_at_write(), "card=1 id=1", &[Mutant::AttemptsUnpinned], |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
