@@ -63,7 +63,7 @@ impl Write {
         let membership = cluster_view.membership;
         let count = self.target.if_ancestors(|| self.target.entry.settings.ancestors as usize)?;
         let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
-        let Parent { mut lineage, shown } = match self.context.as_ref().and_then(|it| it.parent.as_deref()) {
+        let Parent { mut lineage, shown } = match self.stored_context().and_then(|it| it.parent.as_deref()) {
             Some(parent) => parent.clone(),
             None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
@@ -134,7 +134,7 @@ impl Write {
         };
         let mut edits = Edits::default();
         if self.target.entry.settings.merge_at_write {
-            let is_blind = self.context.is_none() && requests.is_some();
+            let is_blind = self.stored_context().is_none() && requests.is_some();
             let id = self.edit.or(mark.filter(|_| is_blind).map(EditId::of_blind_put));
             let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };

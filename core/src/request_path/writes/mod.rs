@@ -124,6 +124,8 @@ struct Write {
     request: Option<Request>,
     /// What the client had seen, or `None` for a blind write.
     context: Option<Context>,
+    /// Set once a put has been merged: the context of a client that had read the inputs of the merge.
+    merged_context: Option<Context>,
     /// The condition of a conditional write.
     condition: Option<Condition>,
     change: Change,
@@ -207,9 +209,14 @@ impl Write {
         Acks { needed: self.needed, ..Acks::default() }
     }
 
-    /// Returns the dots that the client had seen.
+    /// Returns the context with which the write is stored.
+    fn stored_context(&self) -> Option<&Context> {
+        self.merged_context.as_ref().or(self.context.as_ref())
+    }
+
+    /// Returns the dots that the client had seen, and those that the write has been merged with.
     fn seen(&self) -> DotSet {
-        self.context.as_ref().map(|context| context.seen.clone()).unwrap_or_default()
+        self.stored_context().map(|context| context.seen.clone()).unwrap_or_default()
     }
 
     /// Returns where this node stores the write: in its own copy, or in hints.

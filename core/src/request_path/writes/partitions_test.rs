@@ -9,6 +9,7 @@ use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Want};
 use crate::model::storage_key;
 use crate::model::version::{KeyState, Lineage, codec};
+use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::protocol::message::tombstone_gc::TombstoneGcMessage;
 use crate::scenario::{MockReply, values};
@@ -414,6 +415,34 @@ fn editor_brings_a_patch_before_its_retry() {
             scene.retry(a, &patch);
         });
     }
+}
+
+#[test]
+fn attempt_that_arrives_during_a_merge_erases_nothing() {
+    check(merge_at_write(), "ben=1 id=1 tea=2", &[], |scene, [a, b, c]| {
+        let editor = scene.split_at("id=1");
+        let (put, other) = (scene.edit(&editor, "tea=1"), scene.edit(&editor, "ben=1"));
+        scene.send(c, &other);
+        scene.retry(b, &other);
+        scene.send(a, &put);
+
+        scene.cluster.plugin_override =
+            |call| matches!(call, PluginCall::Resolve { .. }).then_some(MockReply::Hang);
+        let request = Request::strict("k".into(), scene.cluster.key.clone(), Level::One, put);
+        let retry = scene.cluster.send(b, Request { retry_of_ms_ago: Some(50), ..request });
+        let (node, ticket, call) = scene.cluster.unanswered.pop().expect("the retry is being merged");
+        scene.cluster.plugin_override = plugin;
+        scene.deliver(a, b);
+        let Some(MockReply::Answer(answer)) = plugin(&call) else { panic!() };
+        scene.cluster.queue.push_back((node, Event::PluginDone { ticket, answer }));
+        scene.cluster.run();
+        let Some(Outcome::Wrote(reply)) = scene.cluster.outcomes.remove(&retry) else { panic!() };
+
+        // This node has only Ben's first attempt, which Ada's context must not hide.
+        let mut ada = Editor { document: "id=1 tea=1".into(), context: reply.context };
+        scene.save(c, &mut ada, "tea=2");
+        assert_eq!(scene.read(c).document, "ben=1 id=1 tea=2");
+    });
 }
 
 #[test]

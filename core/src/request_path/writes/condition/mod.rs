@@ -140,7 +140,7 @@ impl Write {
         cluster_view: &ClusterView,
         state: &KeyState,
     ) -> Result<(), Problem> {
-        let (Some(condition), Some(context)) = (self.condition, &self.context) else { return Ok(()) };
+        let (Some(condition), Some(context)) = (self.condition, self.stored_context()) else { return Ok(()) };
         let wall = cluster_view.membership.wall_time(ctx.now);
         if condition.holds(wall, context, state) || mutant!(ctx, ConditionReadOnce) {
             return Ok(());

@@ -43,6 +43,7 @@ impl Write {
             earlier: None,
             request: None,
             context,
+            merged_context: None,
             condition: None,
             change,
             edit: None,

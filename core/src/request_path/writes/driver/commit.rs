@@ -72,6 +72,9 @@ impl Writes {
             },
             Step::Resend(issued) if write.is_in(cluster_view, state, issued) => {
                 write.earlier = Some(issued);
+                // The earlier attempt may have arrived during this one's merge, whose result is then not stored. The
+                // reply must not cover that merge's inputs, or the client's next put would erase them.
+                write.merged_context = None;
                 let mut seen = write.seen();
                 seen.join(&issued.claim());
                 let siblings = distinct(cluster_view.membership.wall_time(ctx.now), state);

@@ -20,7 +20,7 @@ use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, WriteMerge};
-use crate::model::version::{DotSet, EditId, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Shown};
+use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
 use crate::runtime::step::StepContext;
@@ -28,7 +28,7 @@ use stages::{Merger, Next, Work};
 
 /// The state of a put that may have to be merged.
 pub(crate) struct Document {
-    /// What the client had seen. A merge replaces the write's own context.
+    /// What the client had seen. A condition can add deletes to the write's own context.
     client_seen: DotSet,
     /// Whether all nodes have been read that could have the client's writes.
     has_searched: bool,
@@ -155,10 +155,10 @@ impl Document {
     /// Gives up a merge whose entry could not be written, because what it discards would exist nowhere else. The edits
     /// stay as siblings until a later put or a write-back can log their join.
     fn not_logged(&mut self, cx: &mut FlowContext, work: Work) -> Result<Step, Problem> {
-        let Some((change, context)) = work.unmerged else {
+        let Some(change) = work.unmerged else {
             return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         };
-        (cx.write.change, cx.write.context, cx.write.details.merge) = (change, context, None);
+        (cx.write.change, cx.write.merged_context, cx.write.details.merge) = (change, None, None);
         self.store_unmerged(cx)
     }
 
@@ -193,10 +193,6 @@ impl Document {
         };
         let AppliedWrite { issued, seen, parent, requires, siblings, .. } = applied_write;
         if write.earlier.is_some() {
-            // The earlier attempt may have arrived during this one's merge, whose result is then not stored. The reply
-            // must not cover that merge's inputs, or the client's next put would erase them.
-            *seen = seen.minus(&write.seen().minus(&self.client_seen).without(&[FIRST_ATTEMPTS]));
-            seen.join(&DotSet::only(issued.dot));
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
         }
@@ -250,7 +246,7 @@ fn step_deadline(cx: &FlowContext) -> Millis {
 
 impl Write {
     fn parent(&self) -> Option<&Parent> {
-        self.context.as_ref()?.parent.as_deref()
+        self.stored_context()?.parent.as_deref()
     }
 
     fn merge_options(&self) -> MergeOptions {

@@ -30,7 +30,7 @@ pub(super) struct Work {
     pub(super) unlogged: Vec<LogEntry>,
     /// The put as it was before its merge, which is stored instead if the entries cannot be. If its client has read a
     /// join, that read has logged it.
-    pub(super) unmerged: Option<(Change, Option<Context>)>,
+    pub(super) unmerged: Option<Change>,
     /// Whether even the unmerged write would discard an edit that no read has had to log.
     pub(super) needs_log: bool,
 }
@@ -211,7 +211,7 @@ impl Merger<'_> {
     /// Merges the client's value with the current one.
     fn merge(&mut self) -> Result<Next, Problem> {
         if !self.work.needs_log {
-            self.work.unmerged = Some((self.write.change.clone(), self.write.context.clone()));
+            self.work.unmerged = Some(self.write.change.clone());
         }
         if self.work.has_seen_all {
             if !self.work.is_behind && self.write.parent().is_some_and(|it| it.shown == self.work.shown()) {
@@ -291,7 +291,7 @@ impl Merger<'_> {
             .get_or_insert_with(|| Box::new(Parent { lineage: Lineage::default(), shown: Shown::Nothing }));
         // The state lacks the dots of retired actors, which the client may still have seen.
         context.seen.join(&self.write.seen());
-        self.write.context = Some(context);
+        self.write.merged_context = Some(context);
         self.work.has_seen_all = true;
         if let Change::Put { base, .. } = &mut self.write.change {
             *base = self.work.value().cloned();
