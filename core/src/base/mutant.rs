@@ -88,6 +88,8 @@ pub enum Mutant {
     ReapWithoutHintCheck,
     /// No GC marker is kept, so a message in flight can resurrect a collected key.
     NoGcMarker,
+    /// A member whose GC markers fill their memory drops them, instead of refusing further rounds.
+    EvictsGcMarkers,
     /// A read shares the result of a read that started before it.
     ReadJoinsRunningFlight,
     /// A fallback replica acknowledges before its hint is durable.
@@ -423,7 +425,7 @@ impl Mutant {
     /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
     /// `OperationOnOwnCopy` in `writes/lattice_test`, `OperationStoredAlone` and `ForgetsIdsWhileApart` in
-    /// `lattice/retries_test`, `ScanSkipsUnequal` in `scan/skip_test`,
+    /// `lattice/retries_test`, `ScanSkipsUnequal` in `scan/skip_test`, `EvictsGcMarkers` in `pace_test`,
     /// the unlisted mutants of documents in `writes/partitions_test`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not

@@ -69,6 +69,13 @@ impl Backlog {
         self.expiring.count = self.expiring.count.saturating_sub(keys - gone);
     }
 
+    /// Assumes that the keys that ended before this time are no longer among those counted.
+    pub(super) fn forget_times_before(&mut self, time: Millis) {
+        for keys in [&mut self.gone, &mut self.expiring] {
+            keys.first = time.clamp(keys.first, keys.last);
+        }
+    }
+
     /// Returns the number of keys with nothing live.
     pub(super) fn waiting(&self, now: Millis) -> u64 {
         self.gone.count + self.expiring.ended(now)

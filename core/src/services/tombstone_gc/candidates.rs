@@ -43,8 +43,8 @@ const VALUE_WEIGHT_BYTES: usize = 2 << 10;
 const ROUND_WEIGHT_BYTES: usize = 256;
 /// The number of periods after which a range that had a round is scanned again.
 pub(super) const RESCAN_PERIODS: u64 = 5;
-/// How often in a marker's lifetime a key is read whose retirement waits for memory.
-const CHECKS_PER_MARKER_LIFETIME: u64 = 10;
+/// How often in a marker's lifetime a key is read that waits for memory.
+const CHECKS_PER_MARKER_LIFETIME: u64 = 30;
 
 /// The state of gathering a batch, whose keys all belong to one keyspace.
 #[derive(Default)]
@@ -58,6 +58,9 @@ pub(super) struct Gathering {
     members: BTreeSet<NodeId>,
     /// The number of slots skipped.
     skipped: usize,
+    /// Whether a key was left out because its marker would not fit.
+    lacks_memory: bool,
+    has_atomic_rounds: bool,
     bytes: usize,
     /// The ranges that were read or are being read.
     ranges: BTreeSet<KeyRange>,
@@ -186,17 +189,19 @@ impl TombstoneGc {
         cluster_view: &GcView,
         gathering: Gathering,
     ) {
-        let is_full = gathering.is_full();
+        self.member.counts.refusals += u64::from(gathering.lacks_memory);
+        // Nothing else limits how many rounds of atomic keys run at once, so further ones wait for the next period.
+        let is_full = gathering.is_full() && !gathering.has_atomic_rounds;
+        let mut has_backlog = false;
         if let Some(&keyspace) = gathering.keyspaces.front() {
-            self.coordinator.pace.gathered(keyspace, is_full);
+            has_backlog = self.coordinator.pace.gathered(keyspace, is_full, gathering.keyspaces.len() - 1);
         }
         if let Some(batch) = gathering.batch {
-            return self.begin_round(ctx, cluster_view, batch, gathering.ranges, is_full);
+            return self.begin_round(ctx, cluster_view, batch, gathering.ranges, has_backlog);
         }
-        self.coordinator.counts.blocked += u64::from(gathering.skipped > 0);
+        self.coordinator.counts.blocked += u64::from(gathering.skipped > 0 || gathering.lacks_memory);
         self.coordinator.silent.clear();
-        // Nothing else limits how many rounds of atomic keys run at once, so those wait for the next period.
-        if is_full && gathering.bytes == 0 {
+        if is_full {
             self.begin_gathering(ctx, cluster_view);
         }
     }
@@ -268,6 +273,7 @@ impl TombstoneGc {
         let action = if state.collectable_at().is_some_and(|at| at <= now) {
             if matches!(&state, KeyState::Atomic(it) if !it.is_removable()) {
                 gathering.bytes += ROUND_WEIGHT_BYTES;
+                gathering.has_atomic_rounds = true;
                 self.actions.push(Action::GetAtomic(target));
                 return Some(note(again));
             }
@@ -286,8 +292,9 @@ impl TombstoneGc {
                 Err(not_before) => return Some(note(not_before)),
             }
         };
-        if !self.gc_markers.has_share_for(&action, proposal_bytes_max(ctx.config)) {
-            return Some(note(now.after(ctx.config.gc_marker_ms / CHECKS_PER_MARKER_LIFETIME)));
+        if !self.gc_markers.has_room_for(&action, proposal_bytes_max(ctx.config)) {
+            gathering.lacks_memory = true;
+            return Some(note(now.after(ctx.config.gc_marker_ms / CHECKS_PER_MARKER_LIFETIME).max(again)));
         }
         let outline = codec::record(&state);
         gathering.bytes += target.key.len() + outline.head.len();

@@ -13,7 +13,7 @@
 use super::batch::Batch;
 use super::candidates::Gathering;
 use super::index::KeyRange;
-use super::pace::{Pace, proposal_bytes_max};
+use super::pace::Pace;
 use super::{Action, GcView, TombstoneGc};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of times that the backoff doubles after rounds that collect nothing.
 const FRUITLESS_MAX: u32 = 5;
+/// So few refused keys do not slow their keyspace down, even if they are all of a batch.
+const REFUSED_KEYS_TOLERATED: usize = 16;
 /// The timeout of a round in periods. It is at least `TIMEOUT_MS_MIN`.
 const TIMEOUT_PERIODS: u64 = 10;
 const TIMEOUT_MS_MIN: u64 = 2_000;
@@ -128,13 +130,10 @@ impl TombstoneGc {
     }
 
     pub(super) fn begin_gathering(&mut self, ctx: &mut StepContext, cluster_view: &GcView) {
-        let keyspaces = VecDeque::from_iter(self.index.due_keyspaces(ctx.now, self.coordinator.pace.turn()));
-        if keyspaces.is_empty() || cluster_view.is_paused() || !self.coordinator.pace.may_search() {
-            return;
-        }
-        if self.gc_markers.bytes() >= proposal_bytes_max(ctx.config) {
-            self.coordinator.counts.blocked += 1;
-            self.member.counts.refusals += 1;
+        let pace = &self.coordinator.pace;
+        let due = self.index.due_keyspaces(ctx.now, pace.turn());
+        let keyspaces = VecDeque::from_iter(due.filter(|keyspace| !pace.is_waiting(*keyspace)));
+        if keyspaces.is_empty() || cluster_view.is_paused() || !pace.may_search() {
             return;
         }
         let until = ctx.now.after(round_timeout_ms(ctx.config));
@@ -206,9 +205,12 @@ impl TombstoneGc {
         };
         let proposed = round.batch.len();
         round.batch.keep_confirmed(answers.iter().map(|(node, (answer, _))| (*node, &answer[..])));
-        let is_mostly_refused = 2 * round.batch.len() < proposed;
-        round.has_backlog =
-            self.coordinator.pace.confirmed(answers.len(), round.has_backlog, is_mostly_refused);
+        if proposed - round.batch.len() > round.batch.len().max(REFUSED_KEYS_TOLERATED) {
+            self.coordinator.pace.mostly_refused(round.batch.keyspace);
+        }
+        if !round.has_backlog {
+            self.coordinator.pace.pause(answers.len());
+        }
         let agreed = round.batch.take(&GcAction::Agree);
         agreed
             .iter()

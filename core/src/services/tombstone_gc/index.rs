@@ -177,10 +177,20 @@ impl Index {
     pub(super) fn end_scan(&mut self, scan: Scan, end: Bytes, found: Option<(Bytes, Note)>, again: Millis) {
         let (from, to) = scan.range;
         if end < to {
-            self.search_of(&from).unfinished.push((Bytes::copy_from_slice(&end), to));
+            self.search_of(&from).unfinished.push((Bytes::copy_from_slice(&end), to.clone()));
         }
         self.split_at(&from, 0);
-        self.split_at(&end, found.as_ref().map_or(0, |(_, found)| found.backlog.total()));
+        let rest = self.split_at(&end, found.as_ref().map_or(0, |(_, found)| found.backlog.total()));
+        if let Some(added) = rest.filter(|_| end == to) {
+            // Writes have widened the note during the scan. They wait for the next pass, or a busy queue would keep the
+            // search in its slot.
+            added.backlog.forget_times_before(again);
+            let next = added.to.clone();
+            let search = self.search_of(&from);
+            if search.cursor == to {
+                search.cursor = next;
+            }
+        }
         let notes = self.notes.extract_if(from..end, |_, _| true);
         let unmet = notes.filter(|(_, noted)| noted.missed_by >= scan.number).map(|(first, noted)| {
             (first, Note { due: noted.due.max(again), backlog: Backlog::default(), ..noted })
@@ -202,17 +212,17 @@ impl Index {
         self.notes.insert(Bytes::copy_from_slice(&first), noted);
     }
 
-    /// Splits the note that spans `edge`, if any. `keys_before` of its keys are attributed to the part before
-    /// the edge.
-    fn split_at(&mut self, edge: &Bytes, keys_before: u64) {
+    /// Splits the note that spans `edge`, if any, and returns its second part. `keys_before` of its keys are attributed
+    /// to the first.
+    fn split_at(&mut self, edge: &Bytes, keys_before: u64) -> Option<&mut Note> {
         let before = self.notes.range_mut::<Bytes, _>(..edge).next_back();
-        let Some((_, before)) = before.filter(|(_, noted)| noted.to > *edge) else { return };
+        let (_, before) = before.filter(|(_, noted)| noted.to > *edge)?;
         let mut behind = before.clone();
         behind.backlog.subtract(keys_before);
         before.backlog.subtract(behind.backlog.total());
         let edge = Bytes::copy_from_slice(edge);
         before.to = edge.clone();
-        self.notes.insert(edge, behind);
+        Some(self.notes.entry(edge).or_insert(behind))
     }
 
     /// Records that a key was reaped.
@@ -310,6 +320,18 @@ mod tests {
             index.end_scan(first, place(7, 1, 1).1, None, NOW);
             assert_eq!([(); 2].map(|()| scan(&mut index)), [Some(place(7, 1, 1)), None]);
         }
+    }
+
+    #[test]
+    fn a_growing_queue_lets_other_slots_go_first() {
+        let mut index = Index::default();
+        for slot in 0..SEPARATE_NOTES_MAX as u8 {
+            note(&mut index, slot, 1, 0);
+        }
+        let first = index.begin_scan(place(0, 1, 1), |_, _| false);
+        note(&mut index, 0, 2, 0);
+        index.end_scan(first, place(0, 1, 1).1, None, NOW);
+        assert_eq!(scan(&mut index), Some(place(1, 1, 1)));
     }
 
     #[test]

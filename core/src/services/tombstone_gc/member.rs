@@ -56,7 +56,7 @@ const TICK_UNKNOWN: u64 = u64::MAX;
 pub(super) struct Counts {
     pub(super) reaped: u64,
     pub(super) retired: u64,
-    /// The number of rounds that were refused or not begun because the GC markers were full.
+    /// The number of rounds that were refused, cut short or not begun because the GC markers were full.
     pub(super) refusals: u64,
 }
 
@@ -133,6 +133,9 @@ impl TombstoneGc {
         }
         let count = subjects.len();
         let bytes_max = cluster_view.config.gc_marker_bytes;
+        if mutant!(cluster_view.config, EvictsGcMarkers) && self.gc_markers.bytes() >= bytes_max {
+            self.gc_markers.evict();
+        }
         let is_full = self.gc_markers.bytes() >= bytes_max;
         self.member.counts.refusals += u64::from(is_full);
         let known = keyspace.filter(|entry| {
@@ -156,7 +159,7 @@ impl TombstoneGc {
                 cluster_view.scope(&target.entry, target.token).iter().all(|node| members.contains(node));
             confirmed[index] =
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
-            confirmed[index] &= self.gc_markers.has_share_for(&subject.action, bytes_max);
+            confirmed[index] &= self.gc_markers.has_room_for(&subject.action, bytes_max);
             confirmed[index] &= cluster_view.may_collect(&entry, target.token);
             if let Some(KeyState::Atomic(acceptor)) = outline.as_ref().filter(|_| confirmed[index]) {
                 self.actions.push(Action::RaiseBallotFloor(acceptor.promised));

@@ -400,6 +400,8 @@ impl TombstoneGc {
 }
 
 #[cfg(test)]
+mod pace_test;
+#[cfg(test)]
 mod retirement_test;
 #[cfg(test)]
 mod tombstone_gc_test;

@@ -7,6 +7,7 @@
 use super::candidates::RESCAN_PERIODS;
 use crate::base::id::KeyspaceId;
 use crate::model::config::Config;
+use std::collections::BTreeMap;
 
 /// How many heads the search may pass over in a period, which is 20,480 a second by default.
 const HEADS_PER_PERIOD: i64 = 4_096;
@@ -16,7 +17,7 @@ const HEADS_SAVED_MAX: i64 = 25 * HEADS_PER_PERIOD;
 const TURN_BATCHES: u32 = 64;
 /// After a round that was not full, one period is skipped for this many members: about 30 ms for each by default.
 const MEMBERS_PER_PERIOD: usize = 7;
-/// One in this many bytes of the markers' memory is left to the rounds of other GC coordinators.
+/// One in this many bytes of the markers' memory is left to first attempts, and to other GC coordinators.
 const RESERVE_SHARE: usize = 16;
 
 /// Returns the size of its markers from which a node proposes no more keys. The members of a scope fill up together, and
@@ -34,12 +35,20 @@ pub(super) struct Pace {
     /// The id of the keyspace whose turn it is.
     turn: u32,
     batches_in_turn: u32,
+    /// How many keyspaces have their turns before one with a backlog continues. No pause follows these turns.
+    hurried_turns: usize,
+    /// The keyspaces whose last batch was mostly refused, and for how many more periods they wait.
+    waiting: BTreeMap<KeyspaceId, u64>,
 }
 
 impl Pace {
     /// Begins a period, and returns whether a batch may be gathered in it.
     pub(super) fn period(&mut self) -> bool {
         self.heads_left = (self.heads_left + HEADS_PER_PERIOD).min(HEADS_SAVED_MAX);
+        self.waiting.retain(|_, periods| {
+            *periods -= 1;
+            *periods > 0
+        });
         let is_skipped = self.periods_to_skip > 0;
         self.periods_to_skip -= u64::from(is_skipped);
         !is_skipped
@@ -58,23 +67,30 @@ impl Pace {
         KeyspaceId(self.turn)
     }
 
-    /// Records that a gathering has ended in this keyspace.
-    pub(super) fn gathered(&mut self, keyspace: KeyspaceId, is_full: bool) {
-        if is_full && self.batches_in_turn < TURN_BATCHES {
-            (self.turn, self.batches_in_turn) = (keyspace.0, self.batches_in_turn + 1);
-        } else {
-            (self.turn, self.batches_in_turn) = (keyspace.0.wrapping_add(1), 0);
-        }
+    pub(super) fn is_waiting(&self, keyspace: KeyspaceId) -> bool {
+        self.waiting.contains_key(&keyspace)
     }
 
-    /// Records that the members have answered for a batch. Returns whether the next one need not wait for a period.
-    pub(super) fn confirmed(&mut self, members: usize, is_full: bool, is_mostly_refused: bool) -> bool {
-        if !is_full {
-            self.periods_to_skip = (members / MEMBERS_PER_PERIOD) as u64;
-        } else if is_mostly_refused {
-            // Each key that some members confirm takes their memory, whether it is collected or not.
-            self.periods_to_skip = RESCAN_PERIODS;
+    /// Records that a gathering has ended in this keyspace, while `others` may also have something due. Returns whether
+    /// any of them has a backlog.
+    pub(super) fn gathered(&mut self, keyspace: KeyspaceId, is_full: bool, others: usize) -> bool {
+        if is_full && self.batches_in_turn < TURN_BATCHES {
+            (self.turn, self.batches_in_turn) = (keyspace.0, self.batches_in_turn + 1);
+            return true;
         }
-        is_full && !is_mostly_refused
+        (self.turn, self.batches_in_turn) = (keyspace.0.wrapping_add(1), 0);
+        let has_backlog = is_full || self.hurried_turns > 0;
+        self.hurried_turns = if is_full { others } else { self.hurried_turns.saturating_sub(1) };
+        has_backlog
+    }
+
+    /// Pauses after a round with this many members.
+    pub(super) fn pause(&mut self, members: usize) {
+        self.periods_to_skip = (members / MEMBERS_PER_PERIOD) as u64;
+    }
+
+    /// Lets a keyspace wait, because each key that some members confirm takes their memory, even if it is not collected.
+    pub(super) fn mostly_refused(&mut self, keyspace: KeyspaceId) {
+        self.waiting.insert(keyspace, RESCAN_PERIODS);
     }
 }

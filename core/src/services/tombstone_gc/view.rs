@@ -67,16 +67,20 @@ impl TombstoneGc {
         let mut notes = self.index.iter().peekable();
         while let Some((first, _)) = notes.peek() {
             let id = storage_key::keyspace_of(first);
-            let (mut slots, mut keys, mut last_slot) = (0, 0, None);
+            let (mut slots, mut keys, mut last_slot, mut since) = (0, 0, None, None);
             while let Some((first, noted)) = notes.next_if(|(first, _)| storage_key::keyspace_of(first) == id)
             {
                 let slot = storage_key::slot_at(first);
                 slots += u64::from(last_slot.replace(slot) != Some(slot));
                 keys += noted.backlog.waiting(now);
-                oldest = oldest.into_iter().chain(noted.backlog.since(now)).min();
+                since = since.into_iter().chain(noted.backlog.since(now)).min();
             }
             if let Some(entry) = known.by_id(id) {
                 tombstones_known += keys;
+                // Nothing is collected during a restore, so those keys are not late.
+                if !entry.settings.is_restoring() {
+                    oldest = oldest.into_iter().chain(since).min();
+                }
                 keyspaces.push(CollectionProgress { keyspace: entry.name.clone(), slots, keys });
             }
         }

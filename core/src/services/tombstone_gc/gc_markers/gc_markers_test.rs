@@ -103,9 +103,9 @@ fn retirement_has_a_quarter() {
     let mut markers = GcMarkers::default();
     insert(&mut markers, 0, marker(&states()[1], retirement(), true, None));
     markers.pack_closed(&key(0));
-    assert!(markers.has_share_for(&retirement(), 5 * markers.bytes()));
-    assert!(!markers.has_share_for(&retirement(), 4 * markers.bytes()));
-    assert!(markers.has_share_for(&GcAction::Remove, 4 * markers.bytes()));
+    assert!(markers.has_room_for(&retirement(), 5 * markers.bytes()));
+    assert!(!markers.has_room_for(&retirement(), 4 * markers.bytes()));
+    assert!(markers.has_room_for(&GcAction::Remove, 4 * markers.bytes()));
 }
 
 #[test]

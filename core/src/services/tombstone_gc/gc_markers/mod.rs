@@ -86,16 +86,21 @@ impl GcMarkers {
         self.active.len() * ACTIVE_BYTES + self.packed.totals.bytes
     }
 
-    /// Returns whether markers of this kind have some of their share of `bytes_max` left. First attempts need no share,
-    /// because a key that cannot retire them stops covering new ones.
-    pub(super) fn has_share_for(&self, action: &GcAction, bytes_max: usize) -> bool {
+    /// Returns whether another marker of this kind fits into `bytes_max`. Those of first attempts are exempt, because a
+    /// key that cannot retire them stops covering new ones.
+    pub(super) fn has_room_for(&self, action: &GcAction, bytes_max: usize) -> bool {
         match action {
-            GcAction::Remove => true,
+            GcAction::Remove => self.bytes() < bytes_max,
             GcAction::Retire(actors) if actors[..] == [FIRST_ATTEMPTS] => true,
             GcAction::Agree | GcAction::Retire(_) => {
-                self.packed.totals.retirement_bytes < bytes_max / RETIREMENT_SHARE
+                self.bytes() < bytes_max && self.packed.totals.retirement_bytes < bytes_max / RETIREMENT_SHARE
             }
         }
+    }
+
+    /// Implements `Mutant::EvictsGcMarkers`.
+    pub(super) fn evict(&mut self) {
+        self.packed = PackedMarkers::default();
     }
 
     pub(crate) fn get(&self, storage_key: &Bytes) -> Option<Cow<'_, GcMarker>> {
