@@ -155,7 +155,9 @@ fn step(db: &Db, pass: &mut Pass, now: Millis, finalized: Protocol, budget_bytes
     };
     pass.advance(bytes, next.map(|cursor| Bytes::from(cursor.encode())));
     // The end of a pass is stored only to replace its position, so that a small idle node writes nothing.
+    // Damage is known only in memory, so a restart must continue before it.
     if (next.is_some() || pass.is_saved())
+        && db.damaged().is_empty()
         && let Some(op) = pass.save(storage_key::verifier_pass(), now, finalized)
         && let Err(error) = db.write(vec![store::op(op)], Durability::None)
     {
@@ -204,7 +206,7 @@ mod tests {
     use merganser_storage::{KeySpan, NoSink, Op, Options, Record};
 
     #[test]
-    fn five_restarts_repeat_little_of_a_pass() {
+    fn restarts_repeat_little_and_skip_no_damage() {
         let fs = Arc::new(SimFs::new());
         let open = || {
             // A compaction would move the data to a table that belongs to the next pass.
@@ -236,6 +238,23 @@ mod tests {
         }
         assert_eq!((restarts, pass.bytes), (5, total));
         assert_eq!(load(&db, now).position, None);
+
+        let is_table = |path: &std::path::Path| path.extension().is_some_and(|it| it == "sst");
+        let (table, length) = fs.files().into_iter().find(|(path, _)| is_table(path)).unwrap();
+        fs.flip_bit(&table, length / 4, 0).unwrap();
+        for _ in 0..2 {
+            db.close().unwrap();
+            db = open();
+            pass = load(&db, now);
+            for _ in 0..1_000 {
+                now = now.after(1_000);
+                step(&db, &mut pass, now, Protocol::V9, 1);
+                if !db.damaged().is_empty() || pass.position.is_none() {
+                    break;
+                }
+            }
+            assert!(!db.damaged().is_empty(), "each process finds the unrepaired damage");
+        }
     }
 
     #[test]

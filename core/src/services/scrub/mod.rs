@@ -65,6 +65,8 @@ pub(crate) struct Scrub {
     pass: Pass,
     /// Whether the stored progress of the pass is being read.
     is_loading: bool,
+    /// Whether the fetch of a record was skipped or has failed since the pass began.
+    has_missed_repair: bool,
     /// The size of this node's data on disk.
     pub(crate) stored_bytes: u64,
     timer: Option<Millis>,

@@ -130,6 +130,8 @@ impl Scrub {
         ctx.corrupt_record(target.storage_key.clone(), reason);
         if let Some(peer) = peer {
             self.fetch_record(ctx, peer, target, causal, Reason::Rot);
+        } else {
+            self.has_missed_repair = true;
         }
     }
 }

@@ -73,6 +73,7 @@ impl Scrub {
         let wanted = &self.fetches;
         let is_known = wanted.values().any(|wanted| wanted.target.storage_key == target.storage_key);
         if is_known || wanted.len() >= FETCHES_MAX {
+            self.has_missed_repair |= !is_known;
             return;
         }
         let op = ctx.op();
@@ -85,6 +86,7 @@ impl Scrub {
 
     /// Drops the fetches that have timed out.
     pub(super) fn expire_fetches(&mut self, now: Millis) {
+        self.has_missed_repair |= self.fetches.values().any(|wanted| wanted.until <= now);
         self.fetches.retain(|_, wanted| wanted.until > now);
     }
 
@@ -196,6 +198,7 @@ impl Scrub {
             Some(received) => wanted.received = Some(received),
             None => {
                 self.fetches.remove(&op);
+                self.has_missed_repair = true;
                 return;
             }
         }

@@ -61,6 +61,7 @@ impl Scrub {
             return false;
         }
         self.pass.begin(ctx.now, storage_key::objects_all().0);
+        self.has_missed_repair = false;
         if place.metadata_service.all().next().is_none() {
             self.pass.position = None;
             self.wake_in(ctx, period);
@@ -79,6 +80,14 @@ impl Scrub {
     ) {
         self.pass.advance(bytes, next_range(place, next).map(|(from, _)| from));
         self.seen.passes += u64::from(self.pass.position.is_none());
+        // Damage is known only in memory, so a restart must continue before it.
+        if self.has_missed_repair
+            || self.damaged.len() > 0
+            || self.rebuild.is_some()
+            || !self.fetches.is_empty()
+        {
+            return;
+        }
         let finalized = place.metadata_service.catalog().protocol();
         if let Some(op) = self.pass.save(storage_key::scrub_pass(), ctx.now, finalized) {
             ctx.write(vec![op], Durability::None);

@@ -75,3 +75,18 @@ fn a_pass_ends_within_its_period_unless_limited() {
         assert_eq!(cluster.now > deadline, is_limit, "compressed {compression} times");
     }
 }
+
+#[test]
+fn a_restart_finds_unrepaired_rot_again() {
+    let (mut cluster, bytes) = cluster();
+    let keyspace = cluster.nodes[0].catalog().keyspaces["k"].id;
+    // No other node has this key, so it cannot be repaired.
+    let mut rotten = codec::record(&Fixture::state());
+    rotten.body = "volue".into();
+    cluster.disks[0].insert(storage_key::object(keyspace, b"0000"), rotten);
+    for _ in 0..2 {
+        cluster.nodes[0].node_services.config.scrub_bytes_per_s = bytes / PAGES;
+        assert_eq!(scrub_until(&mut cluster, |view| view.passes == 1).rot_found, 1);
+        cluster.boot(0);
+    }
+}
