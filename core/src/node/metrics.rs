@@ -34,7 +34,8 @@ impl Node {
             ("requests_refused", "requests answered with an error before anything was stored", c.refused),
             (
                 "requests_shed_by_cost",
-                "requests rejected because the cost of requests in flight was at its limit",
+                "requests rejected because the cost of requests in flight or the table of recent request \
+                 ids was at its limit",
                 c.shed,
             ),
             (

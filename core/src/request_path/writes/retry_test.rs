@@ -514,6 +514,7 @@ fn a_node_with_a_full_id_table_accepts_writes_again_once_the_ids_expire() {
     let refused = cluster.put(0, Level::One, "v", Basis::Blind);
     assert!(matches!(refused, Outcome::Failed(Problem::Overloaded { .. })), "{refused:?}");
     assert_eq!(cluster.nodes[0].node_services.counters.shed_by_ids, 1);
+    assert_eq!(cluster.nodes[0].node_services.counters.shed, 1);
     cluster.run_for(KEPT_MS + 100);
     for _ in 0..1_000 {
         cluster.wrote(0, Level::One, "v", Basis::Blind);

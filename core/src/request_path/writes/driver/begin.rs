@@ -161,6 +161,7 @@ impl Writes {
             check_clock(ctx, cluster_view)?;
         }
         if !self.recent.ensure_capacity(cluster_view.membership.running_ms()) {
+            ctx.counters.shed += 1;
             ctx.counters.shed_by_ids += 1;
             return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
