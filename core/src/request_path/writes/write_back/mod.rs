@@ -44,7 +44,7 @@ const TRIPPED_MAX: usize = 10_000;
 /// The minimum cooldown after an attempt, which otherwise equals the key's write-back delay. It prevents a
 /// busy loop when a resolution cannot be stored, for example on a full disk or without a majority.
 const COOLDOWN_MS_MIN: u64 = 100;
-/// The maximum cooldown. The number of cooldowns is limited, so long ones would slow down all write-backs.
+/// The maximum cooldown once their table is half full. A full table would hold up all write-backs.
 const COOLDOWN_MS_MAX: u64 = 5_000;
 /// The maximum number of ended cooldowns removed in one step.
 const ENDED_COOLDOWNS_MAX: usize = 1_024;
@@ -183,8 +183,10 @@ impl WriteBacks {
                 self.due.set(storage_key, now.after(DOUBT_MS));
                 continue;
             }
-            let cooldown_ms =
-                u64::from(target.write_back_delay_ms().unwrap_or(0)).clamp(COOLDOWN_MS_MIN, COOLDOWN_MS_MAX);
+            let mut cooldown_ms = u64::from(target.write_back_delay_ms().unwrap_or(0)).max(COOLDOWN_MS_MIN);
+            if self.cooldowns.len() >= ctx.config.write_back_keys_max / 2 {
+                cooldown_ms = cooldown_ms.min(COOLDOWN_MS_MAX);
+            }
             self.cooldowns.set(storage_key, now.after(cooldown_ms));
             return Some(at_majority(ctx, cluster_view, Origin::Owner, target));
         }
