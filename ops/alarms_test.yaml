@@ -600,6 +600,7 @@ tests:
         eval_time: 25h
         exp_samples: [{labels: '{node="b"}', value: 1}]
   # Node b's markers are full, so node a cannot collect. In another cluster, the cause is a member that is down.
+  # Node z has collection switched off.
   - name: collection_behind
     interval: 1m
     input_series:
@@ -612,9 +613,13 @@ tests:
       - {series: 'merganser_gc_marker_refusals_total{cluster="shop",node="b"}', values: '0+9x40'}
       - {series: 'merganser_tombstone_age_seconds{cluster="mall",node="m"}', values: '0+60x40'}
       - {series: 'merganser_member_up{cluster="mall",node="m",member="n"}', values: '0x40'}
+      - {series: 'merganser_collection_disabled{cluster="mall",node="m"}', values: '0x40'}
+      - {series: 'merganser_tombstone_age_seconds{cluster="mall",node="z"}', values: '0+60x40'}
+      - {series: 'merganser_collection_disabled{cluster="mall",node="z"}', values: '1x40'}
     promql_expr_test:
       - expr: 'count by (alertname, node) (ALERTS{alertname=~".*(CollectionBehind|MarkersFull)",alertstate="firing"})'
         eval_time: 33m
         exp_samples:
           - {labels: '{alertname="MerganserCollectionBehind",node="a"}', value: 1}
+          - {labels: '{alertname="MerganserCollectionBehind",node="m"}', value: 1}
           - {labels: '{alertname="MerganserGcMarkersFull",node="b"}', value: 1}

@@ -278,8 +278,13 @@ impl Node {
             ("gc_marker_bytes_limit", "memory that GC markers may take", collection.gc_marker_bytes_limit),
             (
                 "gc_marker_refusals",
-                "tombstone GC rounds refused or not started because GC markers filled their memory",
+                "times that collection lacked memory for GC markers, or retirement lacked its quarter of it",
                 collection.gc_marker_refusals,
+            ),
+            (
+                "collection_disabled",
+                "1 if tombstone GC is switched off on this node",
+                u64::from(self.node_services.config.collect_period_ms == 0),
             ),
             ("hints_stored", "hints stored, including markers", c.hints_stored),
             ("hints_home", "hints replayed to their target", c.hints_replayed),

@@ -600,7 +600,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
          raised, then delete or expire fewer keys a second, or add nodes.",
         Some(alert(
             "CollectionBehind",
-            "merganser_tombstone_age_seconds > 600 unless on (cluster) merganser_member_up == 0",
+            "merganser_tombstone_age_seconds > 600 unless merganser_collection_disabled == 1",
             "15m",
             "warning",
             "The oldest tombstone of {{ $labels.node }} has waited for {{ $value | humanizeDuration }}. \
@@ -610,16 +610,15 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
     guide(
         "`gc_marker_bytes`, `gc_marker_bytes_limit`, `gc_marker_refusals`",
         "below the limit, without refusals",
-        "The node refuses rounds of tombstone collection until older markers expire. Raise \
-         `repair.gc_marker_mb`, and restart the node.",
+        "Tombstone collection waits until older markers expire. So does the retirement of dead actors, which \
+         may use a quarter of this memory. Raise `repair.gc_marker_mb`, and restart the node.",
         Some(alert(
             "GcMarkersFull",
-            "(merganser_gc_marker_bytes > 0) / (merganser_gc_marker_bytes_limit > 0) > 0.95 or \
+            "(merganser_gc_marker_bytes > 0) / (merganser_gc_marker_bytes_limit > 0) > 0.9 or \
              increase(merganser_gc_marker_refusals_total[5m]) > 0",
             "15m",
             "warning",
-            "The GC markers of {{ $labels.node }} fill `repair.gc_marker_mb`, which limits tombstone \
-             collection.",
+            "`repair.gc_marker_mb` limits tombstone collection or retirement on {{ $labels.node }}.",
         )),
     ),
     guide(

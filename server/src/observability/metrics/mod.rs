@@ -115,6 +115,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "change_log_bytes",
     "change_log_bytes_limit",
     "clock_offset_ms",
+    "collection_disabled",
     "collection_walking",
     "cost_in_flight_bytes",
     "events_per_turn",

@@ -79,7 +79,7 @@ fn collection_names_a_cause_on_another_node() {
     sees_c_down.status.nodes.push(down);
     let mut has_forgotten_c = sees_c_down.clone();
     has_forgotten_c.status.nodes[0].forgotten = true;
-    let full = "the GC markers of b fill `repair.gc_marker_mb`";
+    let full = "GC markers lack memory on b";
     let slow = "it is slower than the deletes and expiries, or is switched off";
     for (other, cause) in [
         (sees_c_down, "a member is down (c)"),

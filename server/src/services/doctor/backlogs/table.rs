@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 const PENDING_HINT_MS: f64 = 300_000.0;
 
 const MARKERS_AT_LIMIT: &[Condition] = &[
-    Share { part: "gc_marker_bytes", whole: "gc_marker_bytes_limit", share: 0.95, min: 0.0 },
+    Share { part: "gc_marker_bytes", whole: "gc_marker_bytes_limit", share: 0.9, min: 0.0 },
     Rising("gc_marker_refusals"),
 ];
 
@@ -26,9 +26,9 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         alert: "GcMarkersFull",
         area: "collection",
         when: MARKERS_AT_LIMIT,
-        what: "the memory for GC markers is full",
+        what: "GC markers lack memory",
         causes: &[MEMBER_DOWN],
-        otherwise: "more keys are collected than `repair.gc_marker_mb` allows",
+        otherwise: "collection needs more than `repair.gc_marker_mb`, or retirement more than its quarter",
     },
     Backlog {
         alert: "HintsBehind",
@@ -170,7 +170,7 @@ const HINTS_PENDING: Cause = Cause {
 const MARKERS_FULL: Cause = Cause {
     find: |cluster| {
         let names = nodes_with(cluster, MARKERS_AT_LIMIT)?;
-        Some(format!("the GC markers of {names} fill `repair.gc_marker_mb`"))
+        Some(format!("GC markers lack memory on {names}"))
     },
     advice: "raise `repair.gc_marker_mb` on those nodes, and restart them one at a time",
 };
