@@ -179,11 +179,13 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
 async fn query_collection(admin: &Admin) -> Result<Answers<(CollectionReply, Vec<Finding>)>> {
     let answers = query_all(admin, async |address| {
         let reply = admin.collection_of(&address).await?;
-        admin.status_of(&address).await.map(|status| (reply, status))
+        // The status only adds the reasons, so the answer is useful without it.
+        Ok::<_, Error>((reply, admin.status_of(&address).await.ok()))
     })
     .await?;
     let replies = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let mut findings = backlogs::examine(admin, replies.map(|(_, status)| status.clone()).collect()).await;
+    let mut findings =
+        backlogs::examine(admin, replies.filter_map(|(_, status)| status.clone()).collect()).await;
     let mut explained = Vec::new();
     for (node, answer) in answers {
         let mut behind = findings.remove(&node).unwrap_or_default();
