@@ -9,7 +9,7 @@ use crate::{
     point::Policy,
     process,
 };
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use merganser_client::proto::KeyspaceSettings;
 use std::{
@@ -43,7 +43,8 @@ pub(crate) struct Collection {
     /// Duration of the load.
     #[arg(long, value_name = "SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     duration: u64,
-    /// How long to wait for the backlog to drain after the load.
+    /// How long to wait for the backlog to drain after the load. Unless this is 0, a backlog that remains
+    /// fails the run.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     drain_timeout: u64,
     #[command(flatten)]
@@ -109,11 +110,13 @@ impl Collection {
             last.created, last.collected, last.failed
         );
         println!("at most: a backlog of {backlog_max:.0} keys, {resident_mb_max:.0} MB resident on a node");
+        ensure!(last.created > 0, "no key was created");
         let waited_s = last.at_s - end_of_load.at_s;
         if is_drained {
             println!("drained {waited_s:.0} s after the load");
         } else {
             println!("not drained {waited_s:.0} s after the load: the backlog is {:.0} keys", last.backlog);
+            ensure!(self.drain_timeout == 0, "the backlog did not drain");
         }
         Ok(())
     }

@@ -1,13 +1,13 @@
 //! A consumer that keeps a copy of a keyspace from its change feed.
 
-use super::ledger::increment;
+use super::ledger::{Ledger, increment};
 use anyhow::{Result, ensure};
 use futures::TryStreamExt as _;
 use merganser_client::{Entry, FeedEvent, Keyspace};
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// The values of a key's siblings.
@@ -15,14 +15,15 @@ type Values = BTreeSet<Vec<u8>>;
 
 pub(super) struct Consumer {
     keys: Keyspace,
+    retention: Duration,
     copy: RefCell<BTreeMap<Vec<u8>, Values>>,
     pub(super) lag: Cell<Duration>,
     listings: Cell<u64>,
 }
 
 impl Consumer {
-    pub(super) fn new(keys: Keyspace) -> Consumer {
-        Consumer { keys, copy: RefCell::default(), lag: Cell::default(), listings: Cell::new(0) }
+    pub(super) fn new(keys: Keyspace, retention: Duration) -> Consumer {
+        Consumer { keys, retention, copy: RefCell::default(), lag: Cell::default(), listings: Cell::new(0) }
     }
 
     /// Returns how often the consumer had to list the keyspace again.
@@ -31,12 +32,18 @@ impl Consumer {
     }
 
     /// Follows the feed until it fails permanently.
-    pub(super) async fn follow(&self) -> Result<()> {
+    pub(super) async fn follow(&self, ledger: &Ledger) -> Result<()> {
         let mut events = self.keys.changes().allow_reset().events();
+        let mut checkpoint_at = Instant::now();
         while let Some(event) = events.try_next().await? {
             match event {
-                FeedEvent::Reset { .. } => {
-                    increment(&self.listings);
+                FeedEvent::Reset { reason } => {
+                    if increment(&self.listings) > 1 {
+                        let (name, lag) = (self.keys.name(), self.lag.get() + checkpoint_at.elapsed());
+                        ledger.check(lag >= self.retention, || {
+                            format!("the feed of {name} was reset at a lag of {lag:?}: {reason}")
+                        });
+                    }
                     self.copy.borrow_mut().clear();
                 }
                 FeedEvent::Changed(entry) => {
@@ -45,8 +52,10 @@ impl Consumer {
                 FeedEvent::Removed { key } => {
                     self.copy.borrow_mut().remove(&key[..]);
                 }
-                FeedEvent::Checkpoint { caught_up: true, .. } => self.lag.set(Duration::ZERO),
-                FeedEvent::Checkpoint { lag, .. } => self.lag.set(lag),
+                FeedEvent::Checkpoint { caught_up, lag, .. } => {
+                    self.lag.set(if caught_up { Duration::ZERO } else { lag });
+                    checkpoint_at = Instant::now();
+                }
                 FeedEvent::ListingDone | FeedEvent::Interrupted(_) => {}
             }
         }

@@ -17,6 +17,7 @@ use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace, proto::KeyspaceSettings};
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     time::{Duration, Instant},
 };
 
@@ -34,6 +35,10 @@ pub(super) struct Mix {
     pub(super) consumers: [Consumer; 2],
     pub(super) ledger: Ledger,
     pub(super) failed: Cell<u64>,
+    /// The operations that have succeeded since the last sample.
+    pub(super) succeeded: Cell<u64>,
+    /// The successes minus the failures of each kind of operation.
+    balances: RefCell<BTreeMap<&'static str, i64>>,
     latencies: RefCell<Histogram<u64>>,
 }
 
@@ -49,9 +54,12 @@ impl Mix {
             documents: Documents::create(documents.clone()).await?,
             counters: Counters::new(keyspace(client, "counters", "pn-counter", None).await?),
             leases: Leases::new(keyspace(client, "leases", "atomic", None).await?),
-            consumers: [queue, documents].map(Consumer::new),
+            consumers: [queue, documents]
+                .map(|keys| Consumer::new(keys, Duration::from_secs(schedule.retention_s))),
             ledger: Ledger::default(),
             failed: Cell::new(0),
+            succeeded: Cell::new(0),
+            balances: RefCell::default(),
             latencies: RefCell::new(Latency::histogram()),
         })
     }
@@ -60,7 +68,7 @@ impl Mix {
     pub(super) async fn with_consumers<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             outcome = work => Ok(outcome),
-            ended = try_join_all(self.consumers.iter().map(Consumer::follow)) => {
+            ended = try_join_all(self.consumers.iter().map(|consumer| consumer.follow(&self.ledger))) => {
                 ended.context("a change feed failed")?;
                 bail!("the change feeds ended")
             }
@@ -80,6 +88,11 @@ impl Mix {
     /// Returns the latencies since the last call, including those of failed operations.
     pub(super) fn take_latencies(&self) -> Histogram<u64> {
         self.latencies.replace(Latency::histogram())
+    }
+
+    /// Returns the kinds of operation that mostly failed. Their checks prove little.
+    pub(super) fn failing(&self) -> Vec<&'static str> {
+        self.balances.borrow().iter().filter(|(_, balance)| **balance < 0).map(|(kind, _)| *kind).collect()
     }
 
     /// Checks all data. A read that keeps failing, or a feed that stays behind, is a violation too.
@@ -106,16 +119,18 @@ impl Mix {
 
     async fn operate(&self, number: u64, due: Instant) {
         let ledger = &self.ledger;
-        let outcome = match number % 10 {
-            1 => self.queue.advance(number, ledger).await,
-            2 | 7 => self.sessions.read_recent(ledger).await,
-            4 => self.documents.edit(ledger).await,
-            5 => self.sessions.read_any(ledger).await,
-            8 => self.counters.add().await,
-            9 => self.counters.read_any(ledger).await,
-            _ => self.sessions.create(number).await,
+        let (kind, outcome) = match number % 10 {
+            1 => ("queue operations", self.queue.advance(number, ledger).await),
+            2 | 7 => ("session reads", self.sessions.read_recent(ledger).await),
+            4 => ("document edits", self.documents.edit(ledger).await),
+            5 => ("session reads", self.sessions.read_any(ledger).await),
+            8 => ("increments", self.counters.add().await),
+            9 => ("counter reads", self.counters.read_any(ledger).await),
+            _ => ("session puts", self.sessions.create(number).await),
         };
         self.latencies.borrow_mut().saturating_record(due.elapsed().as_nanos() as u64);
+        self.succeeded.set(self.succeeded.get() + u64::from(outcome.is_ok()));
+        *self.balances.borrow_mut().entry(kind).or_insert(0) += if outcome.is_ok() { 1 } else { -1 };
         self.count_failure(outcome);
     }
 

@@ -20,7 +20,7 @@ mod summary;
 
 use crate::{
     cluster::{Cluster, ClusterOptions, NODES},
-    metrics::Latency,
+    metrics::{Latency, ratio},
 };
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
@@ -102,7 +102,8 @@ struct Recording {
 }
 
 impl Soak {
-    /// Runs the benchmark and prints the results. Fails if the ledger is violated or a backlog does not drain.
+    /// Runs the benchmark and prints the results. Fails if the ledger is violated, a workload keeps failing,
+    /// or a backlog does not drain.
     pub(crate) async fn run(self) -> Result<()> {
         // Fail before the run, not after it.
         let mut plot_file =
@@ -136,6 +137,9 @@ impl Soak {
         );
         plot_file.write_all(plot::svg(&recording.samples, &schedule)?.as_bytes())?;
         ensure!(violations == 0, "the ledger was violated {violations} times");
+        let failing = mix.failing();
+        ensure!(failing.is_empty(), "these operations mostly failed: {}", failing.join(", "));
+        ensure!(granted > 0, "the lease was never granted");
         let undrained =
             recording.samples.last().context("there are no samples")?.undrained(schedule.awaits_markers);
         ensure!(undrained.is_empty(), "these backlogs did not drain: {}", undrained.join(", "));
@@ -148,8 +152,7 @@ impl Soak {
         let mix = Mix::create(&client, schedule).await?;
         let began = Instant::now();
         mix.with_consumers(mix.run(0, schedule.saturation_s)).await?;
-        let succeeded = mix.take_latencies().len().saturating_sub(mix.failed.get());
-        let per_s = succeeded as f64 / began.elapsed().as_secs_f64();
+        let per_s = mix.succeeded.get() as f64 / began.elapsed().as_secs_f64();
         println!("saturation: {per_s:.0} operations/s");
         ensure!(mix.ledger.violations.get() == 0, "the ledger was violated at saturation");
         Ok(per_s)
@@ -181,9 +184,9 @@ impl Soak {
                 continue;
             }
             let (ended, latencies) = (load_ended.get(), mix.take_latencies());
-            let period_s = sampled.elapsed().as_secs_f64();
+            let ops_per_s = ratio(mix.succeeded.take() as f64, sampled.elapsed().as_secs_f64());
             sampled = Instant::now();
-            let sample = Sample::take(cluster, mix, at_s, &latencies, period_s).await?;
+            let sample = Sample::take(cluster, mix, at_s, &latencies, ops_per_s).await?;
             println!("{sample}");
             let is_drained = sample.undrained(schedule.awaits_markers).is_empty();
             recording.samples.push(sample);

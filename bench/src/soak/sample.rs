@@ -1,9 +1,9 @@
 //! The values that are recorded over time.
 
-use super::mix::Mix;
+use super::{KILLED, mix::Mix};
 use crate::{
     cluster::{Cluster, NODES},
-    metrics::{self, Latency, or_dash, ratio},
+    metrics::{self, Latency, or_dash},
     process,
 };
 use anyhow::Result;
@@ -31,7 +31,7 @@ pub(super) struct Gauge {
 impl Gauge {
     pub(super) fn is_undrained(&self, awaits_markers: bool) -> bool {
         let must_drain = self.kind == Kind::Backlog || (self.kind == Kind::Markers && awaits_markers);
-        must_drain && self.value.is_some_and(|value| value > 0.0)
+        must_drain && self.value.is_none_or(|value| value > 0.0)
     }
 }
 
@@ -42,22 +42,26 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// `latencies` are those of the last `period_s` seconds.
+    /// `latencies` and `ops_per_s` cover the time since the last sample.
     pub(super) async fn take(
         cluster: &Cluster,
         mix: &Mix,
         at_s: u64,
         latencies: &Histogram<u64>,
-        period_s: f64,
+        ops_per_s: f64,
     ) -> Result<Sample> {
         let admin = cluster.client.admin();
         let (mut nodes, mut memory_mb, mut oldest_ms) = (Vec::new(), 0.0_f64, 0_u64);
-        for (address, pid) in cluster.addresses().iter().zip(cluster.pids()) {
+        let mut collected: Vec<f64> = Vec::new();
+        for (node, (address, pid)) in cluster.addresses().iter().zip(cluster.pids()).enumerate() {
             let Ok(resident_mb) = process::resident_mb(pid) else { continue };
             memory_mb = memory_mb.max(resident_mb);
             let Ok(status) = admin.status_of(address).await else { continue };
             let Ok(collection) = admin.gc_status_of(address).await else { continue };
             oldest_ms = oldest_ms.max(collection.oldest_ms.unwrap_or(0));
+            if node != KILLED {
+                collected.push(metrics::sum(std::slice::from_ref(&status.metrics), "keys_collected"));
+            }
             nodes.push(status.metrics);
         }
         let highest = |name: &str| metrics::highest(&nodes, name);
@@ -65,11 +69,11 @@ impl Sample {
         let total = |name: &str| highest(name).map(|_| metrics::sum(&nodes, name));
         // A node that never restarted has counted every collected key. A few of those are released leases.
         let due = (mix.sessions.expired() + mix.queue.deleted.get()) as f64;
-        let uncollected = highest("keys_collected").map(|collected| (due - collected).max(0.0));
+        let uncollected = collected.into_iter().reduce(f64::min).map(|least| (due - least).max(0.0));
         let feed_lag = mix.consumers.iter().map(|consumer| consumer.lag.get()).max();
         let p99_ms = (!latencies.is_empty()).then(|| Latency::of(latencies).p99_ms);
         let gauges = [
-            ("ops_per_s", Kind::Level, Some(ratio(latencies.len() as f64, period_s).round())),
+            ("ops_per_s", Kind::Level, Some(ops_per_s.round())),
             ("failed", Kind::Level, Some(mix.failed.get() as f64)),
             ("p99_ms", Kind::Level, p99_ms),
             ("memory_mb", Kind::Level, Some(memory_mb)),
@@ -120,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_measured_backlogs_must_drain() {
+    fn a_backlog_must_be_measured_as_zero() {
         let gauges = vec![
             Gauge { name: "memory", kind: Kind::Level, value: Some(1.0) },
             Gauge { name: "absent", kind: Kind::Backlog, value: None },
@@ -129,7 +133,7 @@ mod tests {
             Gauge { name: "markers", kind: Kind::Markers, value: Some(1.0) },
         ];
         let sample = Sample { at_s: 0, gauges };
-        assert_eq!(sample.undrained(false), ["hints"]);
-        assert_eq!(sample.undrained(true), ["hints", "markers"]);
+        assert_eq!(sample.undrained(false), ["absent", "hints"]);
+        assert_eq!(sample.undrained(true), ["absent", "hints", "markers"]);
     }
 }

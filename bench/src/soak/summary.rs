@@ -24,8 +24,10 @@ pub(super) fn print(recording: &Recording, schedule: &Schedule) {
             }
         });
         let growth = last.zip(second.filter(|second| *second > 0.0)).map(|(last, second)| last / second);
-        let verdict = if gauge.kind == Kind::Level || gauge.value.is_none() {
+        let verdict = if gauge.kind == Kind::Level {
             String::new()
+        } else if gauge.value.is_none() {
+            "  NOT MEASURED".to_owned()
         } else if gauge.is_undrained(schedule.awaits_markers) {
             format!("  NOT DRAINED: {} left", or_dash(gauge.value, 1))
         } else if let Some((at_s, _)) = points.iter().rev().take_while(|point| point.1 == 0.0).last() {
