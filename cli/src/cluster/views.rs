@@ -198,7 +198,8 @@ async fn query_collection(admin: &Admin) -> Result<Answers<(CollectionReply, Vec
 pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let answers = query_collection(&admin).await?;
-    let is_changing = admin.status().await?.members.is_some_and(|members| members.moving.is_some());
+    let is_changing =
+        admin.status().await.is_ok_and(|status| status.members.is_some_and(|it| it.moving.is_some()));
     let rows = |node: &str, (reply, behind): &(CollectionReply, Vec<Finding>)| {
         let state = match reply.waiting_for.as_slice() {
             _ if reply.looking_back => "scanning all keys".into(),
