@@ -270,12 +270,17 @@ impl TombstoneGc {
         let later = state.collectable_at().filter(|at| *at > now);
         let note =
             |due: Millis| Note::of(storage_key, later.map_or(due, |at| at.min(due))).counting(&state, now);
-        let action = if state.collectable_at().is_some_and(|at| at <= now) {
+        let action = if let Some(gone_at) = state.collectable_at().filter(|at| *at <= now) {
             if matches!(&state, KeyState::Atomic(it) if !it.is_removable()) {
                 gathering.bytes += ROUND_WEIGHT_BYTES;
                 gathering.has_atomic_rounds = true;
                 self.actions.push(Action::GetAtomic(target));
                 return Some(note(again));
+            }
+            // A delete may not have reached all replicas yet, and a read that follows it should find it.
+            let period_ms = ctx.config.collect_period_ms;
+            if now.0.abs_diff(gone_at.0.max(state.stamp().millis)) < period_ms {
+                return Some(note(now.after(period_ms)));
             }
             // The previous round may be removing the key at this moment.
             if cluster_view.place.copies.is_busy(storage_key) {

@@ -34,7 +34,7 @@ fn sum(cluster: &Cluster, part: fn(CollectionView) -> u64) -> u64 {
 fn a_backlog_is_collected_without_pauses() {
     for policy in [Policy::Siblings, Policy::Lww] {
         let mut cluster = sessions(policy, 2_000);
-        cluster.run_for(TTL_MS + PERIOD_MS);
+        cluster.run_for(TTL_MS + 2 * PERIOD_MS);
         assert_eq!(stored(&cluster).len(), 0);
         assert!(sum(&cluster, |view| view.rounds) <= 11);
         assert_eq!(sum(&cluster, |view| view.tombstones_known), 0);
@@ -60,7 +60,7 @@ fn a_full_node_keeps_its_markers_and_waits() {
         (config.gc_marker_bytes, config.gc_marker_ms) = (1, 20_000);
         let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
         let record = cluster.disks[0][&storage_key::object(keyspace, &key)].clone();
-        cluster.run_for(TTL_MS + PERIOD_MS);
+        cluster.run_for(TTL_MS + 2 * PERIOD_MS);
         assert_eq!(stored(&cluster).len(), 0);
 
         leave_tombstones(&mut cluster, 10);
