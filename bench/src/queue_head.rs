@@ -55,7 +55,7 @@ impl QueueHead {
         tokio::time::sleep(SETTLING).await;
 
         let (head, mut times) = (key(self.tombstones)?, Latency::histogram());
-        let (before, began) = (peer_bytes(&client, &up).await?, Instant::now());
+        let before = peer_bytes(&client, &up).await?;
         for _ in 0..self.scans {
             let sent = Instant::now();
             let found = keys.scan_partition(PARTITION).page_limit(1).entries().try_next().await?;
@@ -64,15 +64,12 @@ impl QueueHead {
             ensure!(head == found.key(), "the scan did not begin at the first live key");
         }
         let after = peer_bytes(&client, &up).await?;
-        tokio::time::sleep(began.elapsed()).await;
-        let idle = peer_bytes(&client, &up).await? - after;
 
         let Latency { p50_ms, max_ms, .. } = Latency::of(&times);
         println!(
-            "a scan behind {} tombstones: {:.0} peer bytes (idle nodes send {:.0} in that time), p50 {p50_ms:.1} ms, max {max_ms:.1} ms",
+            "a scan behind {} tombstones: {:.0} peer bytes, p50 {p50_ms:.1} ms, max {max_ms:.1} ms",
             self.tombstones,
             (after - before) / f64::from(self.scans),
-            idle / f64::from(self.scans),
         );
         Ok(())
     }
