@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk or compaction of {{ $labels.node }} cannot keep up. At a pressure of 0.95, client writes are refused."
-          advice: "storage_pressure: The disk or compaction cannot keep up. At 0.95, client writes fail with OVERLOADED (see requests_shed)."
+          advice: "storage_pressure: The disk or compaction cannot keep up. At 0.95, client writes fail with OVERLOADED (see requests_shed). If the disk is not busy, raise storage.compaction_threads."
       - alert: MerganserCertificateExpires
         expr: "merganser_certificate_remaining_seconds < 1209600"
         for: 0m
@@ -162,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} keeps changes for less than their retention, so consumers of a change feed may be reset."
-          advice: "change_log_early_trims: A change log lost entries before their retention ended, so consumers that were behind must list their keyspaces again. The logs have reached 5 % of the disk, unless the disk is damaged. Shorten the retention with merganser keyspace set NAME --change-feed 1h, or add nodes."
+          advice: "change_log_early_trims: A change log lost entries before their retention ended, so consumers that were behind must list their keyspaces again. The logs have reached storage.change_log_percent, unless the disk is damaged. Raise it, shorten the retention with merganser keyspace set NAME --change-feed 1h, or add nodes."
       - alert: MerganserDiskLies
         expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or (merganser_notices_corrupt_record_total > 0 unless merganser_notices_corrupt_record_total offset 1d) or increase(merganser_storage_folds_refused_total[1d]) > 0 or (merganser_storage_folds_refused_total > 0 unless merganser_storage_folds_refused_total offset 1d)"
         for: 0m
@@ -205,3 +205,94 @@ groups:
         annotations:
           summary: "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob."
           advice: "last_backup_timestamp_ms: Backups fail or are not scheduled. See the log of merganser backup create."
+      - alert: MerganserCollectionBehind
+        expr: "merganser_tombstone_age_seconds > 600 unless merganser_collection_disabled == 1"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The oldest tombstone of {{ $labels.node }} has waited for {{ $value | humanizeDuration }}. `merganser cluster collection` says why."
+          advice: "tombstone_age_ms, tombstones: Deleted and expired keys take disk space and slow down scans. cluster collection names the cause. If collection is just too slow, check that repair.collect_period_ms is neither 0 nor raised, then delete or expire fewer keys a second, or add nodes."
+      - alert: MerganserGcMarkersFull
+        expr: "(merganser_gc_marker_bytes > 0) / (merganser_gc_marker_bytes_limit > 0) > 0.9 or increase(merganser_gc_marker_refusals_total[5m]) > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "`repair.gc_marker_mb` limits tombstone collection or retirement on {{ $labels.node }}."
+          advice: "gc_marker_bytes, gc_marker_bytes_limit, gc_marker_refusals: Tombstone collection waits until older markers expire. So does the retirement of dead actors, which may use a quarter of this memory. Raise repair.gc_marker_mb, and restart the node."
+      - alert: MerganserHintsBehind
+        expr: "merganser_member_hint_age_seconds > 3600 and merganser_member_up == 1 unless on (cluster) merganser_storage_full == 1"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} has hints for {{ $labels.member }} that are {{ $value | humanizeDuration }} old."
+          advice: "member_hint_age_seconds: Keys with hints are not collected. cluster hints names the member. Check its disk, or raise repair.mb_per_s."
+      - alert: MerganserHintsDropped
+        expr: "increase(merganser_hints_dropped_total[5m]) > 0"
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hints on {{ $labels.node }} have reached `repair.hint_mb`."
+          advice: "hints_dropped: Anti-entropy repairs the keys of dropped hints, but more slowly. cluster hints names the member. Bring it back, or raise repair.hint_mb."
+      - alert: MerganserScrubOverdue
+        expr: "merganser_scrub_overdue_seconds > 3600 or merganser_verifier_overdue_seconds > 3600"
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A pass of the scrub or the verifier on {{ $labels.node }} is overdue by {{ $value | humanizeDuration }}."
+          advice: "scrub_overdue_ms, verifier_overdue_ms: Corrupt data is found later than planned. Unless the node was down for long, turn on repair.scrub_on_time, or raise repair.scrub_period_h if the disk is busy."
+      - alert: MerganserWriteBackBehind
+        expr: "increase(merganser_write_backs_overflowed_total[5m]) > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "More conflicts wait for write-back on {{ $labels.node }} than `limits.write_back_keys` allows."
+          advice: "write_backs_scheduled, write_backs_overflowed: Further conflicts wait for a slow scan. Raise limits.write_back_keys, or shorten the keyspace's write-back delay."
+      - alert: MerganserConflictLogBehind
+        expr: "increase(merganser_conflict_log_misses_total[5m]) > 0 or increase(merganser_write_backs_postponed_total[5m]) > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} keeps failing to write to a conflict log."
+          advice: "conflict_log_misses, write_backs_postponed: Siblings stay until their resolution is logged. Look for failing puts, and for clients that cause many conflicts by writing without a context."
+      - alert: MerganserJoinsBehind
+        expr: "merganser_joins_scheduled > 9000 or increase(merganser_joins_overflowed_total[5m]) > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Many lattice keys on {{ $labels.node }} are waiting to be joined."
+          advice: "joins_scheduled, joins_overflowed: Beyond 10,000 waiting lattice keys, a key is joined only when it is next used. See the log for plugin failures, or raise limits.plugin_threads."
+      - alert: MerganserRetirementBehind
+        expr: "increase(merganser_checkpoints_evicted_total[5m]) > 0"
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} keeps repeating lattice checkpoints without retiring their dead actors."
+          advice: "checkpoints_evicted: Lattice checkpoints are repeated, which costs writes but loses nothing. See the log for plugin failures, and cluster collection."
+      - alert: MerganserRequestIdsFull
+        expr: "increase(merganser_requests_shed_by_ids_total[5m]) > 0"
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} refuses writes because its table of recent request ids is full."
+          advice: "requests_shed_by_ids: The node coordinates too many writes, and answers OVERLOADED. Spread the clients over more nodes."
+      - alert: MerganserChangeLogFilling
+        expr: "(merganser_change_log_bytes > 0) / (merganser_change_log_bytes_limit > 0) > 0.9"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The change logs of {{ $labels.node }} are at {{ $value | humanizePercentage }} of their limit."
+          advice: "change_log_bytes, change_log_bytes_limit: At the limit, entries are removed early, which resets consumers that are behind. Raise storage.change_log_percent, or shorten the retention of a change feed."
+      - alert: MerganserGarbageBehind
+        expr: "(merganser_storage_value_dead_bytes > 1000000000) / (merganser_storage_table_bytes > 0) > 0.75 or (merganser_storage_deletion_markers > 10000000) / (merganser_storage_table_keys > 0) > 0.5"
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction on {{ $labels.node }} does not reclaim dead values or deletion markers."
+          advice: "storage_value_dead_bytes, storage_deletion_markers: Garbage takes disk space and slows down scans. Check the free space, then run merganser node compact or raise storage.compaction_threads."
+      - alert: MerganserPurgeStalled
+        expr: "merganser_purges_stalled > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} cannot remove the data of a dropped or truncated keyspace."
+          advice: "purges_stalled: The node keeps trying to remove the data of dropped or truncated keyspaces. Look for a full, overloaded or failing disk."
