@@ -185,16 +185,19 @@ fn two_views_of_who_is_up_lose_nothing(script: &mut Script) -> Check {
 }
 
 fn equal_replicas_fall_silent(script: &mut Script) -> Check {
-    // Messages and hints from node 0 to node 2 are lost, so the third node has to pass the put on.
+    // Messages and hints from node 0 to node 2 are lost, so the third node has to pass the puts on.
     script.block_silently(0, &[2]);
-    let first = script.put(0, 0, None)?;
-    let second = script.put(2, 0, None)?;
-    ensure(first.is_written() && second.is_written(), "both puts are acknowledged")?;
+    ensure(script.put(2, 0, None)?.is_written(), "the first put is acknowledged")?;
+    // The puts fall into different phases of anti-entropy, so that states are both pushed and pulled.
+    for _ in 0..8 {
+        ensure(script.put(0, 0, None)?.is_written(), "the further puts are acknowledged")?;
+        script.run_for_ms(190)?;
+    }
     script.run_for_ms(3_000)?;
     script.check_quiet()?;
     script.end()?;
     let shown = script.get(2, 0, Level::One)?;
-    ensure(shown.values().len() == 2, "the node that missed one put has both")
+    ensure(shown.values().len() == 9, "the node that missed puts has them all")
 }
 
 fn late_hint_does_not_resurrect(script: &mut Script) -> Check {
