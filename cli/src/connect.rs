@@ -86,6 +86,9 @@ impl Global {
         if let Some(timeout) = self.timeout {
             builder = builder.timeout(timeout);
         }
+        if let Some(timeout) = self.attempt_timeout {
+            builder = builder.attempt_timeout(timeout);
+        }
         if let Some(datacenter) = self.datacenter {
             builder = builder.local_datacenter(datacenter.as_str());
         }

@@ -8,8 +8,13 @@ use clap::{ArgMatches, parser::ValueSource};
 /// The id of an argument, and its flag.
 type Flag = (&'static str, &'static str);
 
-const CONNECTION: [Flag; 4] =
-    [("addresses", "--node"), ("tls", "--tls"), ("token_file", "--token-file"), ("timeout", "--timeout")];
+const CONNECTION: [Flag; 5] = [
+    ("addresses", "--node"),
+    ("tls", "--tls"),
+    ("token_file", "--token-file"),
+    ("timeout", "--timeout"),
+    ("attempt_timeout", "--attempt-timeout"),
+];
 pub(crate) const TRACE: &str = "--trace";
 
 /// Returns the flags on the command line that have no effect on the command. Environment variables do not

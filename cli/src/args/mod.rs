@@ -50,6 +50,10 @@ pub(crate) struct Global {
     /// requests: 30s].
     #[arg(long, value_name = "TIME", value_parser = duration, global = true)]
     pub(crate) timeout: Option<Duration>,
+    /// How long a read or write waits for one node before it tries the next [default: 3s, or less if the node
+    /// hangs].
+    #[arg(long, value_name = "TIME", value_parser = duration, global = true)]
+    pub(crate) attempt_timeout: Option<Duration>,
     /// Trace the request on the nodes and print the trace id on stderr. If TRACEPARENT is set, it names the
     /// parent span.
     #[arg(long, global = true)]

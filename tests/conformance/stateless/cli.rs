@@ -56,7 +56,9 @@ impl Cli {
     fn program(&self) -> Command {
         let mut program = Command::new(executable());
         program.current_dir(&self.directory).kill_on_drop(true);
-        program.args(["--json", "--timeout", "60s", "--node", &self.nodes, "--tls"]).arg(&self.certificates);
+        // The clients have the same timeouts. By default, a busy machine could make a refused write uncertain.
+        program.args(["--timeout", "60s", "--attempt-timeout", "20s"]);
+        program.args(["--json", "--node", &self.nodes, "--tls"]).arg(&self.certificates);
         program
     }
 
