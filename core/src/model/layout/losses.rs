@@ -8,7 +8,6 @@
 //!   Settled          keys have only lost primaries ─▶ former replicas keep them ─▶ the next change replaces this one
 //! ```
 
-use super::scopes::REPLACED;
 use super::{Admission, Edit, Layout, Metadata, Phase, QUEUED_EDITS_MAX};
 use crate::base::id::{DiskId, Millis, NodeId};
 use crate::base::ring::{
@@ -205,8 +204,9 @@ impl Layout {
         let mut leavers = BTreeSet::new();
         if let Some(moving) = &mut ended.moving {
             leavers = std::mem::take(&mut moving.leavers);
-            moving.record.summary.push_str(REPLACED);
+            moving.record.summary.push_str("; replaced because members were lost");
         }
+        // Both steps must get the same time, by which `other_scopes` recognizes a replacement.
         ended.advance(at, |_| Vec::new());
         let mut next = ended.edited(edits, at, disk_of)?;
         let Some(moving) = &mut next.moving else { return Ok(next) };

@@ -66,7 +66,8 @@ pub struct Move {
     pub record: MoveRecord,
 }
 
-/// What operators see of a change, even after it has ended. The times are informational and order nothing.
+/// What operators see of a change, even after it has ended. The times order nothing, but a change that
+/// replaces another begins exactly when that one ends, and tombstone GC relies on that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveRecord {
     /// The digest from the preview.
