@@ -96,7 +96,7 @@ impl Pass {
 
 /// The settings that decide how fast a pass reads.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct PassRate {
     /// The time within which a pass should end.
     pub period_ms: u64,
     /// The read rate.
@@ -105,7 +105,7 @@ pub struct Pace {
     pub is_limit: bool,
 }
 
-impl Pace {
+impl PassRate {
     /// Returns how long reading `bytes` should take, in a pass over `total_bytes`.
     pub fn duration_ms(&self, bytes: u64, total_bytes: u64) -> u64 {
         let mut rate = self.bytes_per_s.max(1);
@@ -164,9 +164,9 @@ mod tests {
 
     #[test]
     fn the_rate_follows_the_data_unless_it_is_a_limit() {
-        let pace = Pace { period_ms: 100_000, bytes_per_s: 10, is_limit: false };
+        let pace = PassRate { period_ms: 100_000, bytes_per_s: 10, is_limit: false };
         assert_eq!(pace.duration_ms(100, 100), 10_000);
         assert_eq!(pace.duration_ms(5_000, 5_000), 50_000);
-        assert_eq!(Pace { is_limit: true, ..pace }.duration_ms(5_000, 5_000), 500_000);
+        assert_eq!(PassRate { is_limit: true, ..pace }.duration_ms(5_000, 5_000), 500_000);
     }
 }

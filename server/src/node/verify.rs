@@ -12,7 +12,7 @@ use crate::node::store;
 use bytes::Bytes;
 use merganser_core::base::id::Millis;
 use merganser_core::model::catalog::Protocol;
-use merganser_core::model::pass::{Pace, Pass};
+use merganser_core::model::pass::{Pass, PassRate};
 use merganser_core::model::storage_key;
 use merganser_storage::{Damage, Db, Durability, VerifyCursor};
 use parking_lot::Mutex;
@@ -41,7 +41,7 @@ pub(crate) struct Verifier {
 
 /// What the thread shares with the driver.
 struct Shared {
-    pace: Mutex<Pace>,
+    pace: Mutex<PassRate>,
     progress: Mutex<Progress>,
     finalized: Arc<Finalized>,
 }
@@ -64,7 +64,7 @@ impl Verifier {
         finalized: &Arc<Finalized>,
     ) -> std::io::Result<Verifier> {
         let (stop, stopped) = mpsc::channel();
-        let pace = Mutex::new(Pace {
+        let pace = Mutex::new(PassRate {
             period_ms: config.repair.scrub_period_h * 3_600_000,
             bytes_per_s: config.repair.scrub_mb_per_s << 20,
             is_limit: !config.repair.scrub_on_time,
@@ -78,7 +78,7 @@ impl Verifier {
         Ok(Verifier { stop: Some(stop), shared, thread: Some(thread) })
     }
 
-    /// Sets the read rate. See [`Pace`].
+    /// Sets the read rate. See [`PassRate`].
     pub(crate) fn set_pace(&self, bytes_per_s: u64) {
         self.shared.pace.lock().bytes_per_s = bytes_per_s;
     }

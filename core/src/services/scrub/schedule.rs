@@ -2,7 +2,7 @@
 
 use super::{RESUME_MS, RETRY_MS, Scrub, Task};
 use crate::cluster::placement::Placement;
-use crate::model::pass::{Pace, Pass};
+use crate::model::pass::{Pass, PassRate};
 use crate::model::storage_key;
 use crate::protocol::event::{Durability, Effect, Record};
 use crate::runtime::step::StepContext;
@@ -96,7 +96,7 @@ impl Scrub {
 
     /// Returns how long reading this many bytes should take.
     pub(super) fn pace_ms(&self, ctx: &StepContext, bytes: u64) -> u64 {
-        let pace = Pace {
+        let pace = PassRate {
             period_ms: ctx.config.scrub_period_ms,
             bytes_per_s: ctx.config.scrub_bytes_per_s,
             is_limit: ctx.config.scrub_rate_is_limit,
