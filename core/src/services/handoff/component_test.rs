@@ -90,3 +90,27 @@ fn a_busy_node_replays_a_large_backlog_faster() {
         alone.step(|ctx, _| assert_eq!(replay::replay_rate(ctx, backlog), mib_per_s << 20));
     }
 }
+
+#[test]
+fn a_large_store_is_searched_rarely_but_replayed_at_once() {
+    let (mut hints, mut alone, target, op) = fallback();
+    let WriteOp::Merge { key, record } = op else { panic!("{op:?}") };
+    hints.stores.get_mut(&AWAY).unwrap().count_in(HintId::of(&target.storage_key), 256 << 20, alone.now);
+    // Without the other primaries, the hint cannot be given up.
+    alone.members.reachable.clear();
+    alone.now = alone.now.after(alone.node_services.config.hint_age_ms_max);
+    let mut searches = Vec::new();
+    for minute in 0..40 {
+        alone.now = alone.now.after(60_000);
+        let effects = alone.step(|ctx, place| hints.woken(ctx, place));
+        if !effects.is_empty() {
+            searches.push(minute);
+            let page = ScanPage { entries: vec![(key.clone(), record.clone())], ..ScanPage::default() };
+            alone.step(|ctx, place| hints.scanned(ctx, place, ticket(&effects), Ok(page)));
+        }
+    }
+    assert_eq!(searches, [0, 16, 32]);
+    alone.members.reachable.push(AWAY);
+    alone.step(|ctx, place| hints.woken(ctx, place));
+    assert_eq!(hints.replaying_to(), [AWAY]);
+}

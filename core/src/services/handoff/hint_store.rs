@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The memory and disk space that a hint needs in addition to its state.
 const OVERHEAD_BYTES: u64 = 96;
 const MINUTE_MS: u64 = 60_000;
+/// Searches for old hints are a minute apart for every so many bytes of hints.
+const SEARCH_BYTES_PER_MINUTE: u64 = 16 << 20;
 
 /// Identifies a hint by a hash of its object's storage key, because millions of full keys would use too much
 /// memory. The hash is truncated to 128 bits, at which collisions do not occur in practice.
@@ -60,6 +62,8 @@ pub(super) struct HintStore {
     /// no current page.
     stored_lately: Option<BTreeSet<HintId>>,
     stored_this_pass: bool,
+    /// When a pass last reached the end of the hints.
+    pub(super) scanned_at: Millis,
     replaying: BTreeMap<HintId, ReplayStatus>,
     /// The number of hints dropped because of the size limit.
     pub(super) dropped: u64,
@@ -81,6 +85,14 @@ impl HintStore {
     /// Returns when the oldest hint was stored, to the minute.
     pub(super) fn oldest(&self) -> Option<Millis> {
         self.minutes.keys().next().map(|minute| Millis(u64::from(*minute) * MINUTE_MS))
+    }
+
+    /// Returns whether to search for hints that are older than `age_ms_max`. A search reads all hints, and the rate
+    /// limit counts only those that are sent, so a larger store is searched less often.
+    pub(super) fn is_search_due(&self, now: Millis, age_ms_max: u64) -> bool {
+        let interval_ms = (self.bytes / SEARCH_BYTES_PER_MINUTE * MINUTE_MS).min(age_ms_max);
+        now.since(self.scanned_at) >= interval_ms
+            && self.oldest().is_some_and(|oldest| now.since(oldest) > age_ms_max)
     }
 
     pub(super) fn holds(&self, id: HintId) -> bool {

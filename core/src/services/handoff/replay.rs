@@ -41,7 +41,7 @@ const TOO_LARGE_MS: u64 = 600_000;
 const TOO_LARGE_PASS_MS: u64 = 10_000;
 /// The maximum number of oversized hints that are remembered.
 const TOO_LARGE_MAX: usize = 1_024;
-/// The interval between checks for old hints that can be given up.
+/// The shortest interval between checks for old hints that can be given up.
 const GIVE_UP_PERIOD_MS: u64 = 60_000;
 /// So many times more hints are in flight to another datacenter, where each takes a longer round trip.
 const WAN_WINDOW_FACTOR: usize = 8;
@@ -191,9 +191,8 @@ impl Hints {
         let is_settling = place.metadata_service.layout().phase() == Some(Phase::Settled);
         let drains = place.members.is_draining || !holds_keys || is_settling;
         let Some(hint_store) = self.stores.get_mut(&target) else { return };
-        let is_old =
-            hint_store.oldest().is_some_and(|oldest| ctx.now.since(oldest) > ctx.config.hint_age_ms_max);
-        if is_delayed || hint_store.is_empty() || !(is_deliverable || is_old || drains) {
+        let is_search_due = hint_store.is_search_due(ctx.now, ctx.config.hint_age_ms_max);
+        if is_delayed || hint_store.is_empty() || !(is_deliverable || is_search_due || drains) {
             return;
         }
         hint_store.pass_begins();
@@ -274,10 +273,11 @@ impl Hints {
             let found_any = self.passes.get(&target).is_some_and(|pass| pass.found_any);
             self.end_pass(target);
             self.actions.push(Action::PassFinished(target));
-            if let Some(hint_store) = self.stores.get_mut(&target)
-                && !found_any
-            {
-                hint_store.found_empty();
+            if let Some(hint_store) = self.stores.get_mut(&target) {
+                hint_store.scanned_at = ctx.now;
+                if !found_any {
+                    hint_store.found_empty();
+                }
             }
         }
     }
