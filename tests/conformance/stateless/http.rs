@@ -229,10 +229,6 @@ impl Http {
         loop {
             let response = self.build(Method::GET, "changes?wait_ms=0", &command)?.send().await?;
             let reply: Value = serde_json::from_slice(&response.bytes().await?)?;
-            // A first poll is sent back if any keyspace is changed meanwhile, as other cells do.
-            if reply["problem"] == "overloaded" {
-                continue;
-            }
             if reply["problem"].is_string() {
                 return Ok(failure(&reply));
             }

@@ -6,7 +6,7 @@
 use super::keys::{ITEM_QUERY, KEYSPACE, LIMIT, TIMEOUT};
 use super::params::{Kind, Param, query};
 use super::watch::HEARTBEAT;
-use super::{Api, Call, connection, json, service_request};
+use super::{Api, Call, connection, first_poll, json, service_request};
 use crate::services::messages::problem::node_stopping;
 use bytes::Bytes;
 use hyper::Response;
@@ -41,8 +41,9 @@ pub(super) async fn run(api: &Api, Call { head, args, .. }: Call) -> Result<Resp
         timeout_ms: args.small(TIMEOUT),
         query: args.all(ITEM_QUERY).next(),
     };
+    let poll = || api.services.kv.changes(service_request(head.clone(), request.clone()));
     let reply = tokio::select! {
-        reply = api.services.kv.changes(service_request(head, request)) => reply?,
+        reply = first_poll::retry(&request.cursor, poll) => reply?,
         () = connection::stopped(api.monitoring.stopping.clone()) => return Err(node_stopping()),
     };
     Ok(json::response("ChangesReply", reply.get_ref()))

@@ -21,6 +21,7 @@ mod console;
 mod cors;
 mod documents;
 mod failure;
+mod first_poll;
 mod ids;
 mod json;
 mod keys;

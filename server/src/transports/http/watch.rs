@@ -6,7 +6,7 @@
 use super::body::{self, Buffers};
 use super::keys::{self, FROM, KEY, KEYSPACE, PREFIX, READ, SORT_KEY, TIMEOUT, TO};
 use super::params::{Kind, Param, Place, header, query};
-use super::{Api, Call, failure, json, response, service_request};
+use super::{Api, Call, failure, first_poll, json, response, service_request};
 use crate::cluster::access::Requester;
 use crate::services::kv::KvService;
 use crate::services::messages::problem::problem_of;
@@ -18,7 +18,7 @@ use hyper::http::request::Parts;
 use merganser_core::model::catalog::Right;
 use merganser_proto::v1::WatchRequest;
 use merganser_proto::v1::kv_server::Kv as _;
-use merganser_proto::v1::problem::{Detail, Retry};
+use merganser_proto::v1::problem::Retry;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -30,10 +30,6 @@ use tonic::body::Body;
 pub(super) const CONTENT_TYPE: &str = "text/event-stream";
 /// The longest silence. It is below the idle timeouts of this node and of common proxies.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(25);
-/// How often the first poll of a new watch is repeated.
-const RETRIES_MAX: u32 = 3;
-/// Longer waits, as for a quota, are left to the client.
-const RETRY_AFTER_MS_MAX: u32 = 100;
 
 pub(super) const PARTITION: &Param =
     &Param { name: KEY.name, place: Place::Required, kind: Kind::Bytes, about: "It names the partition." };
@@ -93,7 +89,8 @@ pub(super) async fn run(
         is_synced: false,
         ends: args.number(DURATION).map(|ms| Instant::now() + Duration::from_millis(ms)),
     };
-    match watch.first_poll().await {
+    // The first poll does not wait, so that a bad request gets its status at once.
+    match watch.poll(Duration::ZERO).await {
         Ok(event) => Ok(stream((event, Some(watch)))),
         Err(status) => refuse(&watch.head, status),
     }
@@ -115,38 +112,12 @@ fn stream(first: Step) -> Response<Body> {
     response
 }
 
-/// Returns how long to wait before a failed first poll is repeated, or `None` if the client gets the failure.
-///
-/// Core interrupts polls when any metadata changes or a node seems to hang. A poll with a cursor then gets an empty
-/// reply, but one without fails as overloaded, even on an idle node.
-fn retry_delay(status: &Status, cursor: &[u8], retries: u32) -> Option<Duration> {
-    let Some(Detail::Overloaded(detail)) = problem_of(status).detail else { return None };
-    if !cursor.is_empty() || retries >= RETRIES_MAX || detail.retry_after_ms > RETRY_AFTER_MS_MAX {
-        return None;
-    }
-    Some(Duration::from_millis(detail.retry_after_ms.into()))
-}
-
 impl Watch {
-    /// Polls without waiting for a change, so that a bad request gets its status at once.
-    async fn first_poll(&mut self) -> Result<Body, Status> {
-        let mut retries = 0;
-        loop {
-            let status = match self.poll(Duration::ZERO).await {
-                Ok(event) => return Ok(event),
-                Err(status) => status,
-            };
-            let Some(delay) = retry_delay(&status, &self.request.cursor, retries) else { return Err(status) };
-            tokio::time::sleep(delay).await;
-            retries += 1;
-        }
-    }
-
     async fn poll(&mut self, wait: Duration) -> Result<Body, Status> {
         let request = WatchRequest { wait_ms: Some(wait.as_millis() as u32), ..self.request.clone() };
-        let call = service_request(self.head.clone(), request);
-        let requester = Requester::of(&call)?;
-        let reply = self.kv.watch(call).await?.into_inner();
+        let call = || service_request(self.head.clone(), request.clone());
+        let requester = Requester::of(&call())?;
+        let reply = first_poll::retry(&request.cursor, || self.kv.watch(call())).await?.into_inner();
         // The token or the right may have been revoked while the poll waited.
         requester.require_authentication(Some(Right::Read))?;
         requester.must(Right::Read, &self.request.keyspace)?;
@@ -219,21 +190,5 @@ impl HttpBody for Events {
             let Some(next) = &mut self.next else { return Poll::Ready(None) };
             *self = Events::new(ready!(next.as_mut().poll(cx)));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::services::messages::problem::{invalid, overloaded};
-
-    #[test]
-    fn interrupted_first_poll_is_retried() {
-        let interrupted = overloaded("interrupted", 100);
-        assert_eq!(retry_delay(&interrupted, b"", 0), Some(Duration::from_millis(100)));
-        assert_eq!(retry_delay(&interrupted, b"", RETRIES_MAX), None);
-        assert_eq!(retry_delay(&interrupted, b"cursor", 0), None);
-        assert_eq!(retry_delay(&overloaded("over the quota", 1_000), b"", 0), None);
-        assert_eq!(retry_delay(&invalid("key", "is empty"), b"", 0), None);
     }
 }
