@@ -83,8 +83,6 @@ struct Kept<'a> {
     abandoned: Vec<Dot>,
     /// The puts whose base is unknown.
     without_base: Vec<Dot>,
-    /// The live versions that were written from nothing, such as blind puts. No era can contain them yet.
-    creations: Vec<Lineage>,
     /// The deleted versions that an unmerged put requires. Its step must not wait for them.
     deleted: DotSet,
 }
@@ -102,8 +100,7 @@ impl<'a> Kept<'a> {
         let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
         let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
-        let creations = creations(state, pasts);
-        Kept { pasts, by_lineage, chains, abandoned, without_base, creations, deleted: deleted_merges(state) }
+        Kept { pasts, by_lineage, chains, abandoned, without_base, deleted: deleted_merges(state) }
     }
 
     fn at(&self, (version, index): Place) -> &'a Ancestor {
@@ -131,24 +128,6 @@ fn chain(pasts: &[Past], version: usize, first_hidden: usize) -> Vec<Place> {
     }
     chain.sort_by_cached_key(|(source, index)| pasts[*source].ancestors()[*index].lineage.depth());
     chain
-}
-
-/// Returns the lineages of the live versions that were written from nothing. One with another attempt is left out,
-/// because an era may contain that attempt.
-fn creations(state: &Siblings, pasts: &[Past]) -> Vec<Lineage> {
-    let mut creations = Vec::new();
-    for own in pasts.iter().map(|past| &past.ancestors()[0]).filter(|own| own.lineage.era.is_none()) {
-        let Some(write) = state.requests().find(|write| Some(write.dot) == own.dot) else { continue };
-        let Some(edit) = &own.edit else { continue };
-        let mut applied = pasts.iter().flat_map(|past| past.edits.iter());
-        if write.span() == own.lineage.dots
-            && !state.seen().has_retry_of(write.mark)
-            && !applied.any(|other| other.id == edit.id && other.dot != write.dot)
-        {
-            creations.push(own.lineage.clone());
-        }
-    }
-    creations
 }
 
 /// Returns the merged versions that an unmerged put follows, and that are left only in the lineage of a delete.
@@ -268,15 +247,7 @@ impl<'a> Replay<'a> {
     }
 
     fn has(&self, place: Place) -> bool {
-        let lineage = &self.kept.at(place).lineage;
-        lineage.within(&self.lineage)
-            || (self.is_created_beside_era(place) && lineage.dots.within(&self.lineage.dots))
-    }
-
-    /// Returns whether a value shares nothing with the result, although their lineages cannot be compared.
-    fn is_created_beside_era(&self, place: Place) -> bool {
-        matches!(self.lineage.era, Some(Era::Hash(_)))
-            && self.kept.creations.contains(&self.kept.at(place).lineage)
+        self.kept.at(place).lineage.within(&self.lineage)
     }
 
     /// Returns the step that ends at this value of a version's chain, if the result lacks it and the rules allow it.
@@ -285,11 +256,7 @@ impl<'a> Replay<'a> {
             return None;
         }
         let ancestor = self.kept.at(after);
-        let common = if self.is_created_beside_era(after) {
-            Lineage::default()
-        } else {
-            ancestor.lineage.intersection(&self.lineage)?
-        };
+        let common = ancestor.lineage.intersection(&self.lineage)?;
         let before = self.kept.find(&common, after.0);
         if before.is_none() && common != Lineage::default() {
             return None;
@@ -337,10 +304,7 @@ impl<'a> Replay<'a> {
     }
 
     fn take(&mut self, Ready { step, is_duplicate, .. }: Ready) {
-        let mut added = self.kept.at(step.after).lineage.clone();
-        if self.is_created_beside_era(step.after) {
-            added.era = self.lineage.era;
-        }
+        let added = self.kept.at(step.after).lineage.clone();
         self.lineage = Lineage::union(vec![std::mem::take(&mut self.lineage), added]);
         match self.steps.last_mut() {
             _ if is_duplicate => {}
