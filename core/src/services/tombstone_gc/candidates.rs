@@ -60,7 +60,6 @@ pub(super) struct Gathering {
     skipped: usize,
     /// Whether a key was left out because its marker would not fit.
     lacks_memory: bool,
-    has_atomic_rounds: bool,
     bytes: usize,
     /// The ranges that were read or are being read.
     ranges: BTreeSet<KeyRange>,
@@ -190,8 +189,7 @@ impl TombstoneGc {
         gathering: Gathering,
     ) {
         self.member.counts.refusals += u64::from(gathering.lacks_memory);
-        // Nothing else limits how many rounds of atomic keys run at once, so further ones wait for the next period.
-        let is_full = gathering.is_full() && !gathering.has_atomic_rounds;
+        let is_full = gathering.is_full();
         let mut has_backlog = false;
         if let Some(&keyspace) = gathering.keyspaces.front() {
             has_backlog = self.coordinator.pace.gathered(keyspace, is_full, gathering.keyspaces.len() - 1);
@@ -267,13 +265,14 @@ impl TombstoneGc {
             return None;
         }
         let (now, again) = (ctx.now, self.rescan_time(ctx));
-        let later = state.collectable_at().filter(|at| *at > now);
+        let gone_at = state.collectable_at();
+        let later = gone_at.filter(|at| *at > now);
         let note =
             |due: Millis| Note::of(storage_key, later.map_or(due, |at| at.min(due))).counting(&state, now);
-        let action = if let Some(gone_at) = state.collectable_at().filter(|at| *at <= now) {
+        let action = if let Some(gone_at) = gone_at.filter(|at| *at <= now) {
             if matches!(&state, KeyState::Atomic(it) if !it.is_removable()) {
                 gathering.bytes += ROUND_WEIGHT_BYTES;
-                gathering.has_atomic_rounds = true;
+                self.coordinator.pace.began_atomic_round(entry.id);
                 self.actions.push(Action::GetAtomic(target));
                 return Some(note(again));
             }

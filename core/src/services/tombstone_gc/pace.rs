@@ -37,7 +37,7 @@ pub(super) struct Pace {
     batches_in_turn: u32,
     /// How many keyspaces have their turns before one with a backlog continues. No pause follows these turns.
     hurried_turns: usize,
-    /// The keyspaces whose last batch was mostly refused, and for how many more periods they wait.
+    /// The keyspaces that get no batch at present, and for how many more periods they wait.
     waiting: BTreeMap<KeyspaceId, u64>,
 }
 
@@ -87,6 +87,11 @@ impl Pace {
     /// Pauses after a round with this many members.
     pub(super) fn pause(&mut self, members: usize) {
         self.periods_to_skip = (members / MEMBERS_PER_PERIOD) as u64;
+    }
+
+    /// Lets a keyspace wait for the next period, because nothing else limits how many Paxos rounds run at once.
+    pub(super) fn began_atomic_round(&mut self, keyspace: KeyspaceId) {
+        self.waiting.insert(keyspace, 1);
     }
 
     /// Lets a keyspace wait, because each key that some members confirm takes their memory, even if it is not collected.

@@ -310,7 +310,7 @@ pub const KEYS: &[Key] = &[
     key(
         "repair.collect_period_ms",
         "200",
-        "Interval between rounds of tombstone garbage collection. 0 keeps tombstones forever.",
+        "Interval between rounds of tombstone garbage collection while there is no backlog. 0 keeps tombstones forever.",
     ),
     key(
         "repair.grave_s",
