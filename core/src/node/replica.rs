@@ -244,8 +244,8 @@ impl Neighbours for ReplicaNeighbours<'_> {
         self.tombstone_gc.note(now, target, state, membership, collects);
     }
 
-    fn collect(&mut self, target: &Target, state: &KeyState) -> Option<CloseOutcome> {
-        self.tombstone_gc.close_key(self.membership.actor(), target, state)
+    fn collect(&mut self, target: &Target, state: &KeyState, is_stored: bool) -> Option<CloseOutcome> {
+        self.tombstone_gc.close_key(self.membership.actor(), target, state, is_stored)
     }
 
     fn change_leaf(

@@ -47,6 +47,7 @@ use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Copies;
+use crate::model::leaf::Share;
 use crate::model::target::Target;
 use crate::model::version::{KeyState, Register, Stamp, codec};
 use crate::runtime::draft::{Applied, Destination, Draft, Phase};
@@ -271,7 +272,8 @@ impl Replica {
                     let Some(state) = draft.state() else { continue };
                     // No write marks the expiry of a value, so the change feed reports it now.
                     let is_logged = draft.is_logged || (state.has_expiry() && !mutant!(ctx, ExpiryUnlogged));
-                    match components.collect(&draft.target, state) {
+                    let is_stored = active.share != Some(Share::NONE);
+                    match components.collect(&draft.target, state, is_stored) {
                         Some(CloseOutcome::Shorter(state)) => draft.replace(state, None),
                         Some(CloseOutcome::Gone { remains, upto }) => {
                             components.membership().record_collected(upto);

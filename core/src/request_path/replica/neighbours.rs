@@ -98,7 +98,8 @@ pub(crate) trait Neighbours {
     fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState);
 
     /// Returns how garbage collection changes a state whose GC marker is closed, or `None` if it does not.
-    fn collect(&mut self, target: &Target, state: &KeyState) -> Option<CloseOutcome>;
+    /// Unless it `is_stored`, the state is what the marker remembers of a key that was removed already.
+    fn collect(&mut self, target: &Target, state: &KeyState, is_stored: bool) -> Option<CloseOutcome>;
 
     // Provided by `anti_entropy`:
 

@@ -428,6 +428,7 @@ impl TombstoneGc {
         own: ActorId,
         target: &Target,
         state: &KeyState,
+        is_stored: bool,
     ) -> Option<CloseOutcome> {
         let gc_marker = self.gc_markers.get(&target.storage_key)?;
         let outcome = if gc_marker.removes(state) {
@@ -435,8 +436,11 @@ impl TombstoneGc {
                 KeyState::Lww(_) | KeyState::Atomic(_) => KeyState::empty(state.kind()),
                 _ => gc_marker.remains(),
             };
-            self.member.counts.reaped += 1;
-            self.index.collected(&target.storage_key);
+            // A `Close` is repeated if its acknowledgement is slow.
+            if is_stored {
+                self.member.counts.reaped += 1;
+                self.index.collected(&target.storage_key);
+            }
             Some(CloseOutcome::Gone { remains, upto: state.seen().last(own) })
         } else if !state.is_empty()
             && let Some(shorter) = gc_marker.shortened(state)
