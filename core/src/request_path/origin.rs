@@ -2,7 +2,7 @@
 
 use crate::base::id::{ClientTicket, NodeId, OpId};
 use crate::model::catalog::Protocol;
-use crate::model::request::{Outcome, Problem, UnderReplicated};
+use crate::model::request::{Outcome, Problem, UnderReplicated, UnresolvedCause};
 use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
 use crate::request_path::cluster_view::ClusterView;
@@ -14,8 +14,9 @@ pub(crate) enum Origin {
     /// A client of this node. `cost` is set on admission, and `under_replicated` if the key has fewer than N
     /// primaries.
     Client { ticket: ClientTicket, cost: Option<u32>, under_replicated: Option<UnderReplicated> },
-    /// A peer that forwarded its client's request. `is_behind` is set if it used an older plan.
-    Peer { node: NodeId, op: OpId, is_behind: bool, cost: Option<u32> },
+    /// A peer that forwarded its client's request. `is_behind` is set if it used an older plan, and
+    /// `is_early` if the request arrived before this node had compiled the keyspace's plugin.
+    Peer { node: NodeId, op: OpId, is_behind: bool, is_early: bool, cost: Option<u32> },
     /// This node's own write-back (R3).
     Owner,
     /// A read for one of this node's writes.
@@ -40,7 +41,9 @@ impl Origin {
             Origin::Client { ticket, under_replicated, .. } => {
                 Origin::Client { ticket, cost, under_replicated }
             }
-            Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
+            Origin::Peer { node, op, is_behind, is_early, .. } => {
+                Origin::Peer { node, op, is_behind, is_early, cost }
+            }
             Origin::Owner
             | Origin::Write
             | Origin::Collection
@@ -82,7 +85,10 @@ impl Origin {
                 ctx.effects.push(Effect::Reply { ticket, outcome });
                 cost
             }
-            Origin::Peer { node, op, cost, .. } => {
+            Origin::Peer { node, op, is_early, cost, .. } => {
+                if is_early && let Outcome::Failed(Problem::Unresolved { cause, .. }) = &mut outcome {
+                    *cause = UnresolvedCause::Compiling;
+                }
                 if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
                     && !cluster_view.speaks_v4(node)
                 {

@@ -331,10 +331,20 @@ impl MetadataService {
     /// Returns whether a request could have to wait for a module on this node. The server compiles the
     /// built-in plugins that keyspaces use without being asked.
     fn lacks_module(&self) -> bool {
-        let is_refused = |hash| self.loading.get(&hash).is_some_and(|loading| loading.refused);
-        let is_compiling = |hash| !self.ready.contains(&hash) && self.is_built_in(hash) && !is_refused(hash);
+        let is_compiling = |hash| self.awaits_module(hash) && self.is_built_in(hash);
         let mut used = self.by_name.values().filter_map(|entry| entry.settings.policy.plugin());
         self.is_loading() || used.any(|plugin| is_compiling(plugin.hash))
+    }
+
+    /// Returns whether the keyspace has a plugin that this node has yet to compile.
+    pub(crate) fn awaits_plugin_of(&self, keyspace: &str) -> bool {
+        let plugin = self.by_name.get(keyspace).and_then(|entry| entry.settings.policy.plugin());
+        plugin.is_some_and(|plugin| self.awaits_module(plugin.hash))
+    }
+
+    /// Returns whether a module is neither ready nor refused.
+    fn awaits_module(&self, hash: PluginHash) -> bool {
+        !self.ready.contains(&hash) && self.loading.get(&hash).is_none_or(|loading| !loading.refused)
     }
 
     fn is_built_in(&self, hash: PluginHash) -> bool {

@@ -51,6 +51,7 @@ pub(super) fn put_cause(b: &mut BytesMut, cause: UnresolvedCause) {
         UnresolvedCause::Failed => b.put_u8(1),
         UnresolvedCause::TimedOut => b.put_u8(2),
         UnresolvedCause::Pending => b.put_u8(3),
+        UnresolvedCause::Compiling => b.put_u8(4),
     }
 }
 
@@ -59,6 +60,7 @@ pub(super) fn read_cause(r: &mut Reader) -> Result<UnresolvedCause, Malformed> {
         1 => Ok(UnresolvedCause::Failed),
         2 => Ok(UnresolvedCause::TimedOut),
         3 => Ok(UnresolvedCause::Pending),
+        4 => Ok(UnresolvedCause::Compiling),
         _ => Err(Malformed("cause")),
     }
 }

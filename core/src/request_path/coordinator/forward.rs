@@ -163,10 +163,11 @@ impl Coordinator {
         request: Request,
     ) {
         if self.forwarded_here.is_first(node, op) || mutant!(ctx, RepeatedForwardIsDone) {
+            let is_early = cluster_view.metadata_service.awaits_plugin_of(&request.keyspace);
             self.begin(
                 ctx,
                 cluster_view,
-                Origin::Peer { node, op, is_behind: plan < ctx.plan, cost: None },
+                Origin::Peer { node, op, is_behind: plan < ctx.plan, is_early, cost: None },
                 request,
             );
         }

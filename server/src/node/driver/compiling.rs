@@ -1,9 +1,9 @@
-//! Lets clients retry a request that fails because this node has not compiled its plugin yet.
+//! Lets clients retry a request that fails because this node or the coordinator has not compiled its plugin yet.
 //!
 //! Core reports every missing answer of a plugin as `Unresolved`, which clients do not retry.
 
 use merganser_core::base::id::{ClientTicket, PluginHash};
-use merganser_core::model::request::{Outcome, Problem};
+use merganser_core::model::request::{Outcome, Problem, UnresolvedCause};
 use std::collections::BTreeSet;
 
 const RETRY_AFTER_MS: u32 = 500;
@@ -35,7 +35,9 @@ impl Compiling {
     }
 
     pub(super) fn on_reply(&mut self, ticket: ClientTicket, outcome: &mut Outcome) {
-        if self.early.remove(&ticket) && matches!(outcome, Outcome::Failed(Problem::Unresolved { .. })) {
+        let is_early = self.early.remove(&ticket);
+        let Outcome::Failed(Problem::Unresolved { cause, .. }) = outcome else { return };
+        if is_early || *cause == UnresolvedCause::Compiling {
             *outcome = Outcome::Failed(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
     }
@@ -44,6 +46,14 @@ impl Compiling {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn compiling_coordinator_is_retryable() {
+        let problem = Problem::Unresolved { cause: UnresolvedCause::Compiling, reason: String::new() };
+        let mut outcome = Outcome::Failed(problem);
+        Compiling::default().on_reply(ClientTicket(1), &mut outcome);
+        assert!(matches!(outcome, Outcome::Failed(Problem::Overloaded { .. })));
+    }
 
     #[test]
     fn only_early_requests_become_retryable() {

@@ -430,7 +430,7 @@ pub(super) fn unresolved_cause(cause: UnresolvedCause) -> v1::unresolved::Cause 
     use v1::unresolved::Cause;
     match cause {
         UnresolvedCause::Unspecified => Cause::Unspecified,
-        UnresolvedCause::Failed => Cause::Failed,
+        UnresolvedCause::Failed | UnresolvedCause::Compiling => Cause::Failed,
         UnresolvedCause::TimedOut => Cause::TimedOut,
         UnresolvedCause::Pending => Cause::Pending,
     }
