@@ -3,10 +3,12 @@
 //! Entries are keyed by file number and offset. Callers decide what to insert: point lookups fill the cache,
 //! and scans do so only for pages that are read repeatedly (see `reread`).
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quick_cache::sync::{Cache as QuickCache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 
@@ -78,7 +80,20 @@ impl Hasher for CacheKeyHasher {
 pub(crate) struct Cache {
     entries: QuickCache<CacheKey, Cached, ByBytes, FixedHash>,
     budget_bytes: u64,
+    deleted: Mutex<DeletedFiles>,
 }
+
+/// The deleted files that may still have entries.
+#[derive(Default)]
+struct DeletedFiles {
+    numbers: BTreeSet<u64>,
+    bytes: u64,
+}
+
+/// Finding their entries visits all others, so it waits until the files amount to `1 / DELETED_SHARE` of what is
+/// cached, or until there are `DELETED_FILES_MAX` of them.
+const DELETED_SHARE: u64 = 16;
+const DELETED_FILES_MAX: usize = 1_024;
 
 /// Number of cache shards. It is fixed so that behaviour does not depend on the number of cores.
 const SHARDS: usize = 8;
@@ -92,7 +107,7 @@ impl Cache {
             .build()
             .expect("both capacities are set");
         let entries = QuickCache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
-        Cache { entries, budget_bytes }
+        Cache { entries, budget_bytes, deleted: Mutex::default() }
     }
 
     /// Charges the memory that tables hold outside the cache to the cache's budget.
@@ -107,6 +122,20 @@ impl Cache {
 
     pub(crate) fn insert(&self, file: u64, offset: u64, cached: Cached) {
         self.entries.insert((file, offset), cached);
+    }
+
+    /// Evicts the entries of a deleted file, now or together with those of later ones. Otherwise a small database
+    /// that is rewritten all the time would fill the cache with blocks that nobody can read.
+    pub(crate) fn forget_file(&self, file: u64, file_bytes: u64) {
+        let mut deleted = self.deleted.lock();
+        deleted.numbers.insert(file);
+        deleted.bytes += file_bytes;
+        if deleted.bytes >= self.entries.weight() / DELETED_SHARE
+            || deleted.numbers.len() >= DELETED_FILES_MAX
+        {
+            self.entries.retain(|(file, _), _| !deleted.numbers.contains(file));
+            *deleted = DeletedFiles::default();
+        }
     }
 
     pub(crate) fn report(&self, metrics: &mut Metrics) {
@@ -132,5 +161,18 @@ mod tests {
         cache.report(&mut metrics);
         assert!(metrics.cache_bytes <= 16 << 10, "{metrics:?}");
         assert!(cache.get(2, 0).is_none());
+    }
+
+    #[test]
+    fn deleted_files_are_evicted_together() {
+        let cache = Cache::new(1 << 20);
+        for file in 1..=3 {
+            cache.insert(file, 0, Cached::Body(Bytes::from(vec![0; 1000])));
+        }
+        let cached = || [1, 2, 3].map(|file| cache.get(file, 0).is_some());
+        cache.forget_file(1, 150);
+        assert_eq!(cached(), [true; 3]);
+        cache.forget_file(2, 150);
+        assert_eq!(cached(), [false, false, true]);
     }
 }
