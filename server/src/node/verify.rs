@@ -156,8 +156,8 @@ fn step(db: &Db, pass: &mut Pass, now: Millis, finalized: Protocol, budget_bytes
     pass.advance(bytes, next.map(|cursor| Bytes::from(cursor.encode())));
     // The end of a pass is stored only to replace its position, so that a small idle node writes nothing.
     // Damage is known only in memory, so a restart must continue before it.
-    if (next.is_some() || pass.is_saved())
-        && db.damaged().is_empty()
+    let should_save = if next.is_some() { db.damaged().is_empty() } else { pass.is_saved() };
+    if should_save
         && let Some(op) = pass.save(storage_key::verifier_pass(), now, finalized)
         && let Err(error) = db.write(vec![store::op(op)], Durability::None)
     {

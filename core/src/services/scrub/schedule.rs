@@ -1,6 +1,7 @@
 //! Decides when the scrub's pass begins, where it continues, and how fast it reads.
 
 use super::{RESUME_MS, RETRY_MS, Scrub, Task};
+use crate::base::record::WriteOp;
 use crate::cluster::placement::Placement;
 use crate::model::pass::{Pass, PassRate};
 use crate::model::storage_key;
@@ -86,6 +87,10 @@ impl Scrub {
             || self.rebuild.is_some()
             || !self.fetches.is_empty()
         {
+            // After the end, it begins a new pass instead. This one would count as overdue.
+            if self.pass.position.is_none() && self.pass.is_saved() {
+                ctx.write(vec![WriteOp::Remove { key: storage_key::scrub_pass() }], Durability::None);
+            }
             return;
         }
         let finalized = place.metadata_service.catalog().protocol();

@@ -87,6 +87,7 @@ fn a_restart_finds_unrepaired_rot_again() {
     for _ in 0..2 {
         cluster.nodes[0].node_services.config.scrub_bytes_per_s = bytes / PAGES;
         assert_eq!(scrub_until(&mut cluster, |view| view.passes == 1).rot_found, 1);
+        assert!(!cluster.disks[0].contains_key(&storage_key::scrub_pass()));
         cluster.boot(0);
     }
 }
