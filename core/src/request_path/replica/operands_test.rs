@@ -5,7 +5,7 @@ use crate::model::catalog::{OnUnvalidated, Policy, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
     Basis, GetReply, Level, MERGED_BYTES_MAX, Operation, Outcome, Problem, QueryReply, Request, Resolution,
-    Sloppiness, Want, WriteReply,
+    Sloppiness, UnresolvedCause, Want, WriteReply,
 };
 use crate::protocol::event::{Event, Notice};
 use crate::scenario::*;
@@ -405,6 +405,24 @@ fn a_refused_query_blames_the_state_or_the_path() {
     let invalid = Problem::InvalidArgument { field: "path", reason: "no such query".into() };
     // The first node has cached its answer.
     assert_eq!(query(&mut cluster, 2, Level::One, None), Outcome::Failed(invalid));
+}
+
+#[test]
+fn a_compiling_coordinator_says_so() {
+    let mut cluster = Cluster::new(4);
+    cluster.built_in_compiled = false;
+    (0..4).for_each(|node| cluster.boot(node));
+    cluster.run_for(5_000);
+    cluster.keyspace("k", Policy::Lattice(named("join")));
+    wrote(put_now(&mut cluster, 0, "a"));
+    cluster.plugin_works = false;
+    let mut forwarded = 0;
+    for node in 0..4 {
+        let outcome = query(&mut cluster, node, Level::One, None);
+        let Outcome::Failed(Problem::Unresolved { cause, .. }) = outcome else { panic!("{outcome:?}") };
+        forwarded += usize::from(cause == UnresolvedCause::Compiling);
+    }
+    assert_eq!(forwarded, 1, "one node is no replica");
 }
 
 /// An oversized result must be reported as too large, not as an unresolved conflict.

@@ -8,6 +8,7 @@ use crate::model::request::{Basis, Level};
 use crate::model::storage_key;
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
+use crate::protocol::message::tombstone_gc::TombstoneGcMessage;
 use crate::scenario::Cluster;
 use crate::sizes_test::{leave_tombstones, stored};
 
@@ -39,6 +40,15 @@ fn a_backlog_is_collected_without_pauses() {
         assert!(sum(&cluster, |view| view.rounds) <= 11);
         assert_eq!(sum(&cluster, |view| view.tombstones_known), 0);
     }
+}
+
+#[test]
+fn a_repeated_close_counts_once() {
+    let mut cluster = sessions(Policy::Siblings, 10);
+    cluster.holds =
+        |_, message| matches!(message, Message::TombstoneGc(_, TombstoneGcMessage::Closed { .. }));
+    cluster.run_for(TTL_MS + 10 * PERIOD_MS);
+    assert_eq!(sum(&cluster, |view| view.reaped), 30);
 }
 
 #[test]
