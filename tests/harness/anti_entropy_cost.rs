@@ -340,7 +340,11 @@ impl Pair {
 }
 
 fn metric(node: &Node, name: &str) -> f64 {
-    node.status().metrics.iter().find(|(other, ..)| *other == name).map_or(0.0, |(_, _, value)| *value)
+    node.status(Millis(0))
+        .metrics
+        .iter()
+        .find(|(other, ..)| *other == name)
+        .map_or(0.0, |(_, _, value)| *value)
 }
 
 /// Measures an idle round over `count` keys, the repair of one key, and the repair of one key in `one_in`.

@@ -5,12 +5,11 @@ use crate::node::Node;
 
 impl Node {
     /// Returns each metric's name, help text and value.
-    pub(super) fn metrics(&self) -> Vec<(&'static str, &'static str, f64)> {
+    pub(super) fn metrics(&self, now: Millis) -> Vec<(&'static str, &'static str, f64)> {
         let (c, m) = (&self.node_services.counters, &self.membership.counters);
         let (multiplier, suspect, down) = self.membership.presence();
         let (hints, hint_bytes) = self.hints.totals();
-        // No ages are exported here, so the time does not matter.
-        let collection = self.collection(Millis(0));
+        let collection = self.collection(now);
         let (metadata_log, layout) = (self.metadata_log(), self.metadata_service.layout());
         let metrics = vec![
             ("writes", "client writes coordinated", c.writes),
@@ -343,8 +342,7 @@ impl Node {
             ("keys_active", "keys with work in progress", self.replica.in_flight() as u64),
             ("timers", "timers pending", self.node_services.timers.len() as u64),
         ];
-        // The driver has supplied the wall clock time, so the argument does not matter.
-        let clock_ms = self.membership.own_offset(Millis(0)).map_or(0.0, |offset| offset.ahead_ms as f64);
+        let clock_ms = self.membership.own_offset(now).map_or(0.0, |offset| offset.ahead_ms as f64);
         let clock = (
             "clock_offset_ms",
             "milliseconds by which this node's clock is ahead of the majority's; negative if behind",

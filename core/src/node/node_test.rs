@@ -324,9 +324,9 @@ fn a_node_that_lost_data_takes_a_new_actor_before_it_writes_again() {
     cluster.keyspace("k", Policy::Siblings);
     let context = cluster.wrote(0, Level::All, "one", Basis::Blind).context;
     cluster.disks[0].retain(|key, _| key.starts_with(&[0, 0, 0, 0]));
-    let before = cluster.nodes[0].status().incarnation.actor;
+    let before = cluster.nodes[0].status(cluster.now).incarnation.actor;
     cluster.wrote(0, Level::All, "two", Basis::Context(context));
-    assert_ne!(cluster.nodes[0].status().incarnation.actor, before);
+    assert_ne!(cluster.nodes[0].status(cluster.now).incarnation.actor, before);
     for node in 0..3 {
         assert_eq!(values(&cluster.get(node, Level::All)), ["two"]);
     }

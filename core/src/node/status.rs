@@ -33,11 +33,11 @@ impl Node {
     }
 
     /// Returns a snapshot of the node's status.
-    pub fn status(&self) -> Status {
+    pub fn status(&self, now: Millis) -> Status {
         Status {
             incarnation: self.membership.identity().now().incarnation,
             in_flight: self.in_flight(),
-            metrics: self.metrics(),
+            metrics: self.metrics(now),
         }
     }
 }

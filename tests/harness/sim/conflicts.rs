@@ -65,7 +65,7 @@ impl World {
     /// Returns how many entries the running nodes have failed to log.
     fn log_misses(&self) -> u64 {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let metrics = processes.flat_map(|process| process.node.status().metrics);
+        let metrics = processes.flat_map(|process| process.node.status(Millis(0)).metrics);
         let misses = metrics.filter(|(name, ..)| ["conflict_log_misses", "merges_unlogged"].contains(name));
         misses.map(|(_, _, count)| count as u64).sum()
     }

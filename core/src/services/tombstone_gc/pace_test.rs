@@ -57,7 +57,9 @@ fn expired_keys_count_while_collection_is_blocked() {
     cluster.isolate(2);
     assert_eq!(sum(&cluster, |view| view.tombstones_known), 0);
     cluster.run_for(TTL_MS + 5_000);
-    assert_eq!(sum(&cluster, |view| view.tombstones_known), 100);
+    let metrics = cluster.nodes.iter().flat_map(|node| node.status(cluster.now).metrics);
+    let gauges = metrics.filter(|(name, ..)| *name == "tombstones");
+    assert_eq!(gauges.map(|(_, _, keys)| keys as u64).sum::<u64>(), 100);
     assert_eq!(cluster.nodes[0].collection(cluster.now).oldest_ms, Some(5_000));
 }
 

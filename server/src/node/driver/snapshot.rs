@@ -10,7 +10,7 @@ use merganser_core::model::catalog::{Catalog, Protocol};
 
 impl Driver {
     pub(super) fn snapshot(&mut self, now: Millis) -> Snapshot {
-        let status = self.node.status();
+        let status = self.node.status(now);
         let m = &self.metrics;
         let iterations = m.driver_turns.get().max(1) as f64;
         let breakers = self.plugins.breakers();

@@ -64,7 +64,7 @@ fn a_full_schedule_only_delays_write_backs() {
         cluster.key = key.into();
         conflict(&mut cluster, 0, key);
     }
-    let metrics = cluster.nodes[0].status().metrics;
+    let metrics = cluster.nodes[0].status(cluster.now).metrics;
     assert!(metrics.iter().any(|(name, _, value)| *name == "write_backs_scheduled" && *value as u64 == 1));
     assert!(cluster.nodes[0].node_services.counters.write_backs_overflowed > 0);
     // The second key does not wait for another whole delay after the first.
