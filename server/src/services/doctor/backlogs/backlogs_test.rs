@@ -79,10 +79,13 @@ fn collection_names_a_cause_on_another_node() {
     sees_c_down.status.nodes.push(down);
     let mut has_forgotten_c = sees_c_down.clone();
     has_forgotten_c.status.nodes[0].forgotten = true;
+    let mut sees_a_down = sees_c_down.clone();
+    sees_a_down.status.nodes[0].name = "a".into();
     let full = "GC markers lack memory on b";
     let slow = "it is slower than the deletes and expiries, or is switched off";
     for (other, cause) in [
         (sees_c_down, "a member is down (c)"),
+        (sees_a_down, "a network partition separates running members"),
         (node("b", &[("move_phase", 1.0)]), "a membership change is in progress"),
         (node("b", &[("member_hint_age_max_ms", 600_000.0)]), "hints are pending on b"),
         (node("b", &[("gc_marker_bytes", 99.0), ("gc_marker_bytes_limit", 100.0)]), full),

@@ -19,7 +19,7 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         area: "collection",
         when: &[Above("tombstone_age_ms", 600_000.0)],
         what: "tombstone collection is behind",
-        causes: &[MEMBER_DOWN, MEMBERSHIP_CHANGE, HINTS_PENDING, MARKERS_FULL],
+        causes: &[MEMBER_DOWN, NETWORK_PARTITION, MEMBERSHIP_CHANGE, HINTS_PENDING, MARKERS_FULL],
         otherwise: "it is slower than the deletes and expiries, or is switched off",
     },
     Backlog {
@@ -27,7 +27,7 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         area: "collection",
         when: MARKERS_AT_LIMIT,
         what: "GC markers lack memory",
-        causes: &[MEMBER_DOWN],
+        causes: &[MEMBER_DOWN, NETWORK_PARTITION],
         otherwise: "collection needs more than `repair.gc_marker_mb`, or retirement more than its quarter",
     },
     Backlog {
@@ -43,7 +43,7 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         area: "hints",
         when: &[Rising("hints_dropped")],
         what: "hints exceed `repair.hint_mb` and are dropped",
-        causes: &[MEMBER_DOWN, DISK_FULL],
+        causes: &[MEMBER_DOWN, NETWORK_PARTITION, DISK_FULL],
         otherwise: "a member does not keep up with the writes",
     },
     Backlog {
@@ -75,7 +75,7 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         area: "conflicts",
         when: &[Rising("conflict_log_misses"), Rising("write_backs_postponed")],
         what: "resolutions are not being logged",
-        causes: &[MEMBER_DOWN, DISK_FULL],
+        causes: &[MEMBER_DOWN, NETWORK_PARTITION, DISK_FULL],
         otherwise: "there are more conflicts than the conflict log can take",
     },
     Backlog {
@@ -91,7 +91,7 @@ pub(super) const BACKLOGS: &[Backlog] = &[
         area: "retirement",
         when: &[Rising("checkpoints_evicted")],
         what: "dead actors are not retired from lattice keys",
-        causes: &[MEMBER_DOWN, MEMBERSHIP_CHANGE, MARKERS_FULL, PLUGIN_SUSPENDED],
+        causes: &[MEMBER_DOWN, NETWORK_PARTITION, MEMBERSHIP_CHANGE, MARKERS_FULL, PLUGIN_SUSPENDED],
         otherwise: "the plugin's `retire` fails, or collection rounds do not finish",
     },
     Backlog {
@@ -141,15 +141,29 @@ pub(super) const BACKLOGS: &[Backlog] = &[
     },
 ];
 
-const MEMBER_DOWN: Cause = Cause {
-    find: |cluster| {
-        let members = cluster.iter().flat_map(|node| &node.status.nodes);
+/// Lists the members that some node considers down, and that have or have not answered the examination.
+fn considered_down(cluster: &[NodeSample], has_answered: bool) -> Option<String> {
+    let mut names = BTreeSet::new();
+    for member in cluster.iter().flat_map(|node| &node.status.nodes) {
         // Nothing waits for a forgotten member.
-        let down = members.filter(|member| member.health() == Health::Down && !member.forgotten);
-        let names = list(down.map(|member| member.name.as_str()).collect())?;
-        Some(format!("a member is down ({names})"))
-    },
+        let is_down = member.health() == Health::Down && !member.forgotten;
+        if is_down && cluster.iter().any(|node| node.status.node == member.name) == has_answered {
+            names.insert(member.name.as_str());
+        }
+    }
+    list(names)
+}
+
+const MEMBER_DOWN: Cause = Cause {
+    find: |cluster| Some(format!("a member is down ({})", considered_down(cluster, false)?)),
     advice: "start the member, or remove it if it is lost",
+};
+
+const NETWORK_PARTITION: Cause = Cause {
+    find: |cluster| {
+        considered_down(cluster, true).map(|_| "a network partition separates running members".into())
+    },
+    advice: "repair the network between the members; `merganser cluster status` shows their links",
 };
 
 const MEMBERSHIP_CHANGE: Cause = Cause {
