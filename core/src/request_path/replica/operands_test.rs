@@ -410,11 +410,11 @@ fn a_refused_query_blames_the_state_or_the_path() {
 #[test]
 fn a_compiling_coordinator_says_so() {
     let mut cluster = Cluster::new(4);
+    cluster.keyspace("k", Policy::Lattice(named("join")));
+    wrote(put_now(&mut cluster, 0, "a"));
     cluster.built_in_compiled = false;
     (0..4).for_each(|node| cluster.boot(node));
     cluster.run_for(5_000);
-    cluster.keyspace("k", Policy::Lattice(named("join")));
-    wrote(put_now(&mut cluster, 0, "a"));
     cluster.plugin_works = false;
     let mut forwarded = 0;
     for node in 0..4 {
