@@ -115,6 +115,9 @@ fn run_command(global: &Global, nodes: &[String], command: &[&str]) -> Result<(V
     if let Some(timeout) = global.timeout {
         asked.arg("--timeout").arg(format!("{}ms", timeout.as_millis()));
     }
+    if let Some(timeout) = global.attempt_timeout {
+        asked.arg("--attempt-timeout").arg(format!("{}ms", timeout.as_millis()));
+    }
     let said = asked.args(command).output().context("failed to run this program")?;
     let text = String::from_utf8_lossy(&said.stdout);
     let mut value = serde_json::from_str(&text).unwrap_or_else(|_| {
