@@ -37,6 +37,12 @@ impl Batch {
         self.keys.iter().flat_map(|(_, scope)| scope.iter().copied()).collect()
     }
 
+    /// Returns the union of the scopes that include `member`.
+    pub(super) fn scopes_with(&self, member: NodeId) -> BTreeSet<NodeId> {
+        let scopes = self.keys.iter().map(|(_, scope)| scope);
+        scopes.filter(|scope| scope.contains(&member)).flatten().copied().collect()
+    }
+
     /// Returns the keys whose scope includes `member`, in order.
     pub(super) fn part_of(&self, member: NodeId) -> impl Iterator<Item = &GcCandidate> {
         self.keys.iter().filter(move |(_, scope)| scope.contains(&member)).map(|(subject, _)| subject)
@@ -71,6 +77,7 @@ mod tests {
             batch.add(subject, scope.map(NodeId).to_vec());
         }
         assert!(batch.part_of(NodeId(2)).map(|subject| &subject.key).eq(["a", "c"].iter()));
+        assert_eq!(batch.scopes_with(NodeId(2)), [1, 2, 3].map(NodeId).into());
         let answers: [(u64, &[bool]); 3] = [(1, &[false, true]), (2, &[true, false]), (3, &[true; 3])];
         batch.keep_confirmed(answers.into_iter().map(|(member, answer)| (NodeId(member), answer)));
         assert!(batch.subjects().map(|subject| &subject.key).eq(["b"].iter()));

@@ -227,14 +227,15 @@ impl TombstoneGc {
         self.send_hold();
     }
 
-    /// Sends `Hold` to the members that have not replied to it. They reply only once they know all the ticks, so
-    /// the members' entries go first.
+    /// Sends `Hold` to the members that have not replied to it. Each replies only once it knows the ticks of its
+    /// keys' scopes, so those members' entries go first.
     fn send_hold(&mut self) {
         let Stage::Holding(round, answers) = &self.coordinator.stage else { return };
         for &to in round.members.difference(answers) {
             let keys = round.batch.part_of(to).map(|subject| subject.key.clone()).collect();
-            let (keyspace, ticks) = (round.batch.keyspace, round.ticks.clone());
-            self.actions.push(Action::SendEntries(to, Vec::from_iter(round.members.iter().copied())));
+            let (keyspace, peers) = (round.batch.keyspace, round.batch.scopes_with(to));
+            let ticks = round.ticks.iter().copied().filter(|(node, _)| peers.contains(node)).collect();
+            self.actions.push(Action::SendEntries(to, Vec::from_iter(peers)));
             self.actions
                 .push(Action::Send(to, TombstoneGcMessage::Hold { round: round.id, keyspace, keys, ticks }));
         }
