@@ -54,6 +54,8 @@ pub(crate) type Group = (Bytes, Fragments);
 pub(crate) struct Memtable {
     shards: [RwLock<BTreeMap<MapKey, Entry>>; SHARDS],
     bytes: AtomicUsize,
+    /// The number of removes that replaced a record of this memtable.
+    removed: AtomicUsize,
     /// The number of the log that holds this memtable's operations.
     pub(crate) log_number: u64,
     /// The sequence number of the first write that this memtable may hold.
@@ -65,6 +67,7 @@ impl Memtable {
         Memtable {
             shards: std::array::from_fn(|_| RwLock::default()),
             bytes: AtomicUsize::new(0),
+            removed: AtomicUsize::new(0),
             log_number,
             sequence_first,
         }
@@ -80,6 +83,11 @@ impl Memtable {
     /// it.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the memory of the entries whose keys were both written and removed here.
+    pub(crate) fn removed_bytes(&self) -> usize {
+        self.removed.load(Ordering::Relaxed) * ENTRY_OVERHEAD_BYTES
     }
 
     pub(crate) fn keys(&self) -> usize {
@@ -112,6 +120,9 @@ impl Memtable {
             }
             map::Entry::Occupied(place) => place.into_mut(),
         };
+        if fragment.kind == Kind::Remove && entry.newest.kind != Kind::Remove {
+            self.removed.fetch_add(1, Ordering::Relaxed);
+        }
         if fragment.is_complete() {
             *entry = Entry { newest: fragment, older: Vec::new() };
             return;

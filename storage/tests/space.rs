@@ -298,3 +298,17 @@ fn only_removes_that_shadow_data_are_kept() {
         assert_eq!(Vec::from_iter(contents(&db).unwrap().0.into_keys()), ["a", "z"]);
     }
 }
+
+#[test]
+fn removed_keys_do_not_fill_the_memtable() {
+    let memtable_bytes = 1 << 20;
+    let (db, _) = open_with(&SimFs::new(), Options { memtable_bytes, ..unmerged() }).unwrap();
+    for n in 0..3_000 {
+        let key = format!("key-{n}");
+        db.write(vec![put(&key, "1")], Durability::None).unwrap();
+        db.write(vec![Op::Remove { key: key.into() }], Durability::None).unwrap();
+        run_until_idle(&db);
+        assert!(db.metrics().memtable_bytes < memtable_bytes as u64 / 4);
+    }
+    assert_eq!(db.metrics().runs, 0);
+}

@@ -28,6 +28,9 @@ use crate::wal::writer::LogWriter;
 const COPY_RAW_BYTES_MAX: usize = 16 << 10;
 /// Upper bound on the encoded size of an operation's kind and lengths.
 const FRAMING_BYTES: usize = 16;
+/// A memtable is flushed early once the entries of removed keys take one in this many bytes of its limit. With the log
+/// frames that they keep in memory, they take several times as much.
+const REMOVED_DIVISOR: usize = 12;
 
 /// The active WAL and its state.
 pub(super) struct LogState {
@@ -205,7 +208,12 @@ impl Inner {
     fn maybe_rotate(&self, log: &mut LogState) -> Result<(), Error> {
         let read_state = self.read_state();
         let held = read_state.active.bytes();
-        if held < self.options.memtable_bytes {
+        // Scans step over removed keys, and a flush drops them. An early flush must not make writes stall or fail.
+        let is_worth_flushing = read_state.active.removed_bytes()
+            >= self.options.memtable_bytes / REMOVED_DIVISOR
+            && read_state.frozen.is_empty()
+            && !self.is_full();
+        if held < self.options.memtable_bytes && !is_worth_flushing {
             return Ok(());
         }
         if read_state.frozen.len() >= self.options.memtables_frozen_max
