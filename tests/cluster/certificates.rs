@@ -36,7 +36,12 @@ async fn a_cluster_is_made_with_three_commands_and_accepts_only_its_own_certific
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && said.contains(expected), "{}: {said}", tls.display());
     }
-    assert!(ours.metric("connections_refused_tls").await.unwrap() >= 2.0);
+    // A client can end before the node has counted its handshake.
+    eventually("the refusals are counted", async || {
+        ensure!(ours.metric("connections_refused_tls").await? >= 2.0);
+        Ok(())
+    })
+    .await;
 
     // b returns with the certificate of another cluster's b. It cannot connect, and both sides log why.
     nodes[1].kill().await.unwrap();

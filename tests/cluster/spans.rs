@@ -2,8 +2,9 @@
 
 use crate::eventually;
 use crate::operator::{NODES, Operator};
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use merganser_client::{Client, Keyspace, Tls};
+use merganser_examples::wait_for_plugin;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -13,6 +14,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value::Value};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
@@ -71,6 +73,22 @@ impl Collector {
     }
 }
 
+/// Returns the only child of the client's span, if the spans form one tree that has all nodes and all steps.
+fn root_of_whole(spans: &[NodeSpan]) -> anyhow::Result<NodeSpan> {
+    let nodes: BTreeSet<_> = spans.iter().map(|told| told.node.as_str()).collect();
+    ensure!(nodes.len() == NODES.len(), "only {nodes:?} have exported spans");
+    let names: BTreeSet<_> = spans.iter().map(|told| told.span.name.as_str()).collect();
+    for name in ["plugin apply", "write", "replicate"] {
+        ensure!(names.contains(name), "no {name:?} among {names:?}");
+    }
+    let known: BTreeSet<String> = spans.iter().map(|told| hex::encode(&told.span.span_id)).collect();
+    let roots: Vec<_> =
+        spans.iter().filter(|told| !known.contains(&hex::encode(&told.span.parent_span_id))).collect();
+    let [root] = roots[..] else { bail!("the client's span must have exactly one child: {roots:?}") };
+    ensure!(hex::encode(&root.span.parent_span_id) == SPAN, "the parent is missing: {root:?}");
+    Ok(root.clone())
+}
+
 #[tokio::test]
 async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it() {
     let (collector, endpoint) = Collector::start().await;
@@ -81,7 +99,9 @@ async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it(
         (0..NODES.len()).map(|node| operator.serve(node, &certs.join(NODES[node]), &settings)).collect();
     let client = eventually("a node answers", async || {
         let tls = Tls::read(operator.certs("clients/ada"))?;
-        Ok(Client::builder().tls(tls).attempts_max(u32::MAX).connect([operator.client(0)]).await?)
+        // A second attempt would be a second child of the client's span.
+        let builder = Client::builder().tls(tls).attempt_timeout(Duration::from_secs(10));
+        Ok(builder.attempts_max(u32::MAX).connect([operator.client(0)]).await?)
     })
     .await;
     let count = async |keys: Keyspace| Ok(keys.apply("secret-key", "+1").await?);
@@ -91,29 +111,17 @@ async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it(
         count(client.keyspace("counts")).await
     })
     .await;
+    // A node that is still compiling the plugin would cause a second attempt too.
+    wait_for_plugin(&client.admin(), "counts").await.unwrap();
 
     let own = format!("00-{TRACE}-{SPAN}-01");
     let unrecorded = format!("00-{}-{SPAN}-00", TRACE.replace('0', "1"));
     count(client.within_trace(&unrecorded).keyspace("counts")).await.unwrap();
     count(client.within_trace(&own).keyspace("counts")).await.unwrap();
-    let spans = eventually("all nodes have exported their spans", async || {
-        let spans = collector.of(TRACE);
-        let nodes: BTreeSet<_> = spans.iter().map(|told| told.node.as_str()).collect();
-        ensure!(nodes.len() == NODES.len(), "{spans:#?}");
-        Ok(spans)
-    })
-    .await;
-
-    let known: BTreeSet<String> = spans.iter().map(|told| hex::encode(&told.span.span_id)).collect();
-    let roots: Vec<_> =
-        spans.iter().filter(|told| !known.contains(&hex::encode(&told.span.parent_span_id))).collect();
-    let [root] = roots[..] else { panic!("the client's span must have exactly one child: {roots:#?}") };
-    assert_eq!((hex::encode(&root.span.parent_span_id).as_str(), root.span.name.as_str()), (SPAN, "apply"));
+    // A node exports its spans in batches, so a parent may arrive after its children.
+    let root = eventually("the whole trace has come", async || root_of_whole(&collector.of(TRACE))).await;
+    assert_eq!(root.span.name, "apply");
     assert_eq!(attribute(&root.span.attributes, "db.namespace"), "counts");
-    let names: BTreeSet<_> = spans.iter().map(|told| told.span.name.as_str()).collect();
-    for name in ["plugin apply", "write", "replicate"] {
-        assert!(names.contains(name), "no {name:?}: {spans:#?}");
-    }
     let all = format!("{:?}", collector.0.lock().unwrap());
     assert!(!all.contains("secret-key"), "spans must not contain keys");
     assert!(
