@@ -4,7 +4,7 @@ use crate::fake::{Answer, Node, nodes, topology};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use merganser_client::{
-    Client, Context, Entry, Error, KEY_BYTES_MAX, RequestId, State, Write, WriteEffect, WriteId,
+    Builder, Client, Context, Entry, Error, KEY_BYTES_MAX, RequestId, State, Write, WriteEffect, WriteId,
     proto::{self as v1, pipeline_request::Request as Asked, problem::Detail},
 };
 use parking_lot::Mutex;
@@ -12,13 +12,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
 
+/// The tests count what each node has seen, so a pause must cause neither a hedged read nor early failover.
+fn builder() -> Builder {
+    Client::builder().attempt_timeout(Duration::from_secs(3)).hedge_after(Duration::MAX)
+}
+
 async fn client(nodes: &[Node]) -> Client {
-    Client::connect(nodes.iter().map(|node| node.address.clone())).await.unwrap()
+    builder().connect(nodes.iter().map(|node| node.address.clone())).await.unwrap()
 }
 
 async fn pipelined(nodes: &[Node]) -> Client {
     let addresses = nodes.iter().map(|node| node.address.clone());
-    Client::builder().pipelined(true).connect(addresses).await.unwrap()
+    builder().pipelined(true).connect(addresses).await.unwrap()
 }
 
 fn uncertain() -> Answer {

@@ -1,7 +1,7 @@
 //! Tests the commands that inspect, undo and rehearse conflicts. The scenarios share one cluster, because starting
 //! it takes longer than they do.
 
-use crate::{direct, eventually, executable, text};
+use crate::{NO_EARLY_FAILOVER, direct, eventually, executable, text};
 use anyhow::ensure;
 use merganser_client::{Client, Quorum};
 use merganser_examples::local::LocalCluster;
@@ -46,7 +46,7 @@ impl Shell {
         command
             .env("MERGANSER_TLS", self.cluster.certificates())
             .env("MERGANSER_NODE", &self.cluster.addresses()[0]);
-        command.current_dir(&self.dir).args(line.split(' ')).kill_on_drop(true);
+        command.current_dir(&self.dir).args(NO_EARLY_FAILOVER).args(line.split(' ')).kill_on_drop(true);
         command
     }
 

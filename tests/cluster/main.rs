@@ -64,6 +64,10 @@ use std::path::{Path, PathBuf};
 use std::{ffi::OsString, io::Write as _, process::Output, sync::LazyLock, time::Duration};
 use tokio::process::Command;
 
+/// The default attempt timeout. Stating it turns off early failover, after which a refused conditional write on a
+/// busy machine would end as uncertain.
+const NO_EARLY_FAILOVER: [&str; 2] = ["--attempt-timeout", "3s"];
+
 /// Returns the path of the program under test, which is `MERGANSER_BINARY` or else the one that Cargo has built.
 fn executable() -> &'static Path {
     static PATH: LazyLock<OsString> = LazyLock::new(|| {
@@ -93,7 +97,7 @@ async fn direct(cluster: &LocalCluster, address: &str) -> Client {
 async fn merganser(cluster: &LocalCluster, nodes: &[String], arguments: &[&str]) -> Output {
     let mut command = Command::new(executable());
     command.arg("--tls").arg(cluster.certificates()).arg("--node").arg(nodes.join(","));
-    command.args(arguments).output().await.unwrap()
+    command.args(NO_EARLY_FAILOVER).args(arguments).output().await.unwrap()
 }
 
 /// Asserts that a command succeeded, and returns its standard output.

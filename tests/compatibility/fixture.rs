@@ -13,6 +13,9 @@ pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
 const RECORDED_PORT: usize = 27_401;
 /// Long enough for three nodes to compile all built-in plugins on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(900);
+/// The default attempt timeout. Stating it turns off early failover, after which a refused conditional write on a
+/// busy machine would end as uncertain.
+pub(crate) const NO_EARLY_FAILOVER: [&str; 2] = ["--attempt-timeout", "3s"];
 /// Fields of an answer that depend on which nodes answered, and when.
 const VARYING: [&str; 6] = ["acks", "context", "ready", "waiting", "warnings", "thin"];
 
@@ -94,6 +97,7 @@ impl Cluster {
         let mut command = self.program();
         command
             .args(["--json", "--timeout", "300s", "--node", &address])
+            .args(NO_EARLY_FAILOVER)
             .args(arguments.split(' '))
             .output()
             .unwrap()

@@ -7,6 +7,7 @@
 
 use crate::{
     dev::Dev,
+    fixture::NO_EARLY_FAILOVER,
     http,
     release::{Recording, assert_kept, program, releases_dir},
 };
@@ -91,6 +92,10 @@ fn run(program: &Path, dev: &mut Dev, line: &str) -> BTreeSet<String> {
     }
     let mut command = Command::new(program);
     command.current_dir(&dev.dir).args(["--json", "--timeout", "90s", "--node", &dev.addresses("client")[0]]);
+    // A release that is being recorded may lack the flag.
+    if program == crate::release::program() {
+        command.args(NO_EARLY_FAILOVER);
+    }
     let (arguments, input) = line.split_once(" < ").map_or((line, None), |(line, file)| (line, Some(file)));
     command
         .stdin(input.map_or(Stdio::null(), |file| fs::File::open(dev.dir.path().join(file)).unwrap().into()));
