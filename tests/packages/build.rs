@@ -52,11 +52,11 @@ fn tests_reuse_the_programs_build() {
     );
 }
 
-/// Only debug assertions compile the mutants in.
+/// Only debug assertions compile in the mutants and the tests' shared plugin cache.
 #[test]
 fn release_build_has_no_mutants() {
     let units = units(&["build", "--release"]);
-    for name in ["merganser_core", "merganser_backup"] {
+    for name in ["merganser_core", "merganser_backup", "merganser_plugin_host"] {
         let unit = units.iter().find(|unit| unit["target"]["name"] == name).unwrap();
         assert_eq!(unit["profile"]["debug_assertions"], false, "{name}");
     }

@@ -15,6 +15,8 @@ mod cache;
 mod child;
 mod frame;
 mod parent;
+#[cfg(debug_assertions)]
+pub(crate) mod shared;
 
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};

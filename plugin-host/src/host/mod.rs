@@ -211,14 +211,32 @@ impl Host {
                 Err(error) => tracing::warn!(plugin = %hash, %error, "cached_plugin_compiled_anew"),
             }
         }
-        let native = self.compiler.compile(&self.engine, wasm, priority)?;
+        let native = self.native_code(wasm, priority)?;
         // SAFETY: the bytes come from this program's compiler, either in this process or as a complete frame
-        // from our own child over a private pipe.
+        // from our own child over a private pipe. A debug build also trusts the cache that a test run names.
         let compiled = unsafe { load::load(linker, &native, wrapped) }?;
         if let Some(cache) = &self.cache {
             cache.put(&self.engine, hash, &native);
         }
         Ok(compiled)
+    }
+
+    /// Compiles a module, unless another process of the same test run has done so.
+    fn native_code(&self, wasm: &[u8], priority: Priority) -> Result<Vec<u8>, Error> {
+        // The tests of the child process's limits have no cache, and must really compile.
+        #[cfg(debug_assertions)]
+        if (self.cache.is_some() || self.compiler == Compiler::ThisProcess)
+            && let Some(dir) = crate::compile::shared::dir_for(wasm)
+        {
+            let compile = || self.compiler.compile(&self.engine, wasm, priority);
+            return crate::compile::shared::get_or_compile(
+                &dir,
+                &self.engine,
+                &PluginHash::of(wasm),
+                compile,
+            );
+        }
+        self.compiler.compile(&self.engine, wasm, priority)
     }
 
     /// Returns whether the plugin is loaded.
