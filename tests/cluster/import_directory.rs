@@ -1,4 +1,4 @@
-//! Imports a real tree of thousands of files at W=2, while a node is killed half-way and restarted. Every
+//! Imports a real tree of files at W=2, while a node is killed half-way and restarted. Every
 //! acknowledged file must be exported again, byte for byte.
 
 use crate::{direct, eventually, executable, merganser, text};
@@ -14,10 +14,13 @@ use std::{
 };
 use tokio::process::Command;
 
-/// Files to import.
-const FILES: usize = 3_000;
 /// The largest value.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Returns how many files to import.
+fn files_wanted() -> usize {
+    merganser_long_tests::reduced_unless_exhaustive(1_200, 3_000)
+}
 
 #[tokio::test]
 async fn every_acknowledged_file_comes_back_byte_for_byte() {
@@ -28,7 +31,7 @@ async fn every_acknowledged_file_comes_back_byte_for_byte() {
     let (tree, back) = (directory.path().join("tree"), directory.path().join("back"));
     populate(&tree);
     let before = hashes(&tree);
-    assert!(before.len() >= 2_000, "only {} files were found", before.len());
+    assert!(before.len() >= files_wanted() * 2 / 3, "only {} files were found", before.len());
 
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = cluster.addresses();
@@ -124,7 +127,7 @@ async fn dropping_reclaims_disk_space(cluster: &LocalCluster) {
     .await;
 }
 
-/// Fills `tree` with `FILES` real files: sources of crates from cargo's registry, then files of this
+/// Fills `tree` with real files: sources of crates from cargo's registry, then files of this
 /// repository if more are needed.
 fn populate(tree: &Path) {
     let cargo = std::env::var_os("CARGO_HOME").map(PathBuf::from);
@@ -144,7 +147,7 @@ fn copy(from: &Path, to: &Path, planted: &mut usize) {
     for entry in entries {
         let (path, name) = (entry.path(), entry.file_name());
         let Ok(kind) = entry.file_type() else { continue };
-        if *planted >= FILES {
+        if *planted >= files_wanted() {
             return;
         } else if kind.is_dir() && name != "target" && name != ".git" {
             copy(&path, &to.join(&name), planted);

@@ -28,6 +28,11 @@ pub fn scaled<T>(quick: T, long: T) -> T {
     if enabled() { long } else { quick }
 }
 
+/// Returns `full` in the exhaustive run, and `reduced` in the others.
+pub fn reduced_unless_exhaustive<T>(reduced: T, full: T) -> T {
+    if exhaustive() { full } else { reduced }
+}
+
 /// Returns whether the calling test must return at once because this is the quick run, and then says so.
 #[must_use]
 pub fn skipped() -> bool {

@@ -36,9 +36,9 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns the length of a sweep that has `all` seeds in the exhaustive run. The long run has a tenth of them.
+/// Returns the length of a sweep that has `all` seeds in the exhaustive run. The long run has a twentieth.
 fn seed_count(quick: u64, all: u64) -> u64 {
-    if long::exhaustive() { all } else { scaled(quick, all / 10) }
+    scaled(quick, long::reduced_unless_exhaustive(quick.max(all / 20), all))
 }
 
 fn describe_failures(reports: &[Report]) -> String {

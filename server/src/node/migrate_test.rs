@@ -75,12 +75,14 @@ fn a_crash_at_any_point_of_the_migration_ends_in_the_same_data() {
     let (db, _) = start(&config, &whole).expect("the migration");
     let (last, expected) = (whole.ops(), contents(&db));
     assert!(last - first > 20, "only {} operations", last - first);
+    let power_losses = merganser_long_tests::reduced_unless_exhaustive(1, 3);
     for point in first..last {
         let fs = original.crash_image(0);
         fs.kill_at(point);
         drop(start(&config, &fs));
         // A killed process loses nothing that it wrote. Each seed is another way to lose power.
-        let mut outcomes: Vec<SimFs> = (0..3).map(|seed| fs.crash_image(3 * point + seed)).collect();
+        let mut outcomes: Vec<SimFs> =
+            (0..power_losses).map(|seed| fs.crash_image(3 * point + seed)).collect();
         fs.heal();
         outcomes.push(fs);
         for fs in outcomes {

@@ -14,7 +14,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-const SEEDS: Range<u64> = 1..21;
+const SEEDS: Range<u64> = 1..5;
+const EXHAUSTIVE_SEEDS: Range<u64> = 1..21;
 const CLIENTS: u64 = 3;
 const KEYS: u32 = 6;
 const FAULTS: u32 = 6;
@@ -40,7 +41,9 @@ fn nothing_acknowledged_is_lost_or_doubled_under_random_faults() {
 }
 
 fn seeds() -> Range<u64> {
-    let Ok(given) = std::env::var("MERGANSER_SEEDS") else { return SEEDS };
+    let Ok(given) = std::env::var("MERGANSER_SEEDS") else {
+        return merganser_long_tests::reduced_unless_exhaustive(SEEDS, EXHAUSTIVE_SEEDS);
+    };
     let number = |text: &str| text.parse::<u64>().expect("MERGANSER_SEEDS is N or N..M");
     match given.split_once("..") {
         Some((from, to)) => number(from)..number(to),
