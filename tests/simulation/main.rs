@@ -299,16 +299,17 @@ fn consumers_miss_no_change() {
 
 #[test]
 fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
-    let (mut survived, mut controls) = (Vec::new(), Vec::new());
+    let (mut survived, mut controls) = (Vec::new(), Vec::<Options>::new());
     for bug in Bug::all().into_iter().take(scaled(3, usize::MAX)) {
         match seeds::hunt_from_recorded_seed(bug, BUDGET, OPS, threads()) {
-            Some(found) => controls.push(run(Options { bug: None, ..found.options }, false)),
+            Some(found) => controls.push(Options { bug: None, ..found.options }),
             None => survived.push(bug),
         }
     }
     assert!(survived.is_empty(), "not detected in {BUDGET} seeds: {survived:?}");
-    controls.retain(|control| control.violation.is_some());
-    assert!(controls.is_empty(), "{}", describe_failures(&controls));
+    let make = |index: u64| controls[index as usize].clone();
+    let sum = seeds::sweep(controls.len() as u64, threads(), usize::MAX, make, |_, _| {});
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
 }
 
 #[test]
