@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quick_cache::sync::{Cache as QuickCache, DefaultLifecycle};
-use quick_cache::{OptionsBuilder, Weighter};
+use quick_cache::{Lifecycle, OptionsBuilder, Weighter};
 
 use crate::metrics::Metrics;
 use crate::table::block::Block;
@@ -28,8 +28,8 @@ pub(crate) enum Cached {
     Filter(Arc<Filter>),
 }
 
-/// Memory overhead of a cache entry.
-const ENTRY_OVERHEAD_BYTES: u64 = 96;
+/// Memory overhead of a cache entry, including its place in `SortedKeys`.
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// The cache always keeps `1 / DATA_SHARE` of the budget, however much memory the tables hold.
 const DATA_SHARE: u64 = 4;
 
@@ -78,22 +78,39 @@ impl Hasher for CacheKeyHasher {
 }
 
 pub(crate) struct Cache {
-    entries: QuickCache<CacheKey, Cached, ByBytes, FixedHash>,
+    entries: QuickCache<CacheKey, Cached, ByBytes, FixedHash, SortedKeys>,
     budget_bytes: u64,
-    deleted: Mutex<DeletedFiles>,
+    keys: SortedKeys,
 }
 
-/// The deleted files that may still have entries.
-#[derive(Default)]
-struct DeletedFiles {
-    numbers: BTreeSet<u64>,
-    bytes: u64,
+/// The keys of the entries in order, so that those of one file are found without visiting the others.
+///
+/// An eviction takes this lock while it holds that of a shard, so never call the cache while holding it.
+#[derive(Clone, Default)]
+struct SortedKeys(Arc<Mutex<BTreeSet<CacheKey>>>);
+
+impl SortedKeys {
+    /// Removes and returns one key of a file.
+    fn take(&self, file: u64) -> Option<CacheKey> {
+        let mut keys = self.0.lock();
+        let key = *keys.range((file, 0)..=(file, u64::MAX)).next()?;
+        keys.take(&key)
+    }
 }
 
-/// Finding their entries visits all others, so it waits until the files amount to `1 / DELETED_SHARE` of what is
-/// cached, or until there are `DELETED_FILES_MAX` of them.
-const DELETED_SHARE: u64 = 16;
-const DELETED_FILES_MAX: usize = 1_024;
+impl Lifecycle<CacheKey, Cached> for SortedKeys {
+    type RequestState = <DefaultLifecycle<CacheKey, Cached> as Lifecycle<CacheKey, Cached>>::RequestState;
+
+    // Unlike `on_evict`, this is not called when an entry is replaced, in which case its key must stay.
+    fn before_evict(&self, _state: &mut Self::RequestState, key: &CacheKey, _cached: &mut Cached) {
+        self.0.lock().remove(key);
+    }
+
+    // The default frees the entry's memory after the shard is unlocked.
+    fn on_evict(&self, state: &mut Self::RequestState, key: CacheKey, cached: Cached) {
+        DefaultLifecycle::<CacheKey, Cached>::default().on_evict(state, key, cached);
+    }
+}
 
 /// Number of cache shards. It is fixed so that behaviour does not depend on the number of cores.
 const SHARDS: usize = 8;
@@ -106,8 +123,9 @@ impl Cache {
             .shards(SHARDS)
             .build()
             .expect("both capacities are set");
-        let entries = QuickCache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
-        Cache { entries, budget_bytes, deleted: Mutex::default() }
+        let keys = SortedKeys::default();
+        let entries = QuickCache::with_options(options, ByBytes, FixedHash, keys.clone());
+        Cache { entries, budget_bytes, keys }
     }
 
     /// Charges the memory that tables hold outside the cache to the cache's budget.
@@ -121,20 +139,16 @@ impl Cache {
     }
 
     pub(crate) fn insert(&self, file: u64, offset: u64, cached: Cached) {
+        // The key comes first, because the insertion may evict its own entry.
+        self.keys.0.lock().insert((file, offset));
         self.entries.insert((file, offset), cached);
     }
 
-    /// Evicts the entries of a deleted file, now or together with those of later ones. Otherwise a small database
-    /// that is rewritten all the time would fill the cache with blocks that nobody can read.
-    pub(crate) fn forget_file(&self, file: u64, file_bytes: u64) {
-        let mut deleted = self.deleted.lock();
-        deleted.numbers.insert(file);
-        deleted.bytes += file_bytes;
-        if deleted.bytes >= self.entries.weight() / DELETED_SHARE
-            || deleted.numbers.len() >= DELETED_FILES_MAX
-        {
-            self.entries.retain(|(file, _), _| !deleted.numbers.contains(file));
-            *deleted = DeletedFiles::default();
+    /// Evicts the entries of a deleted file. Otherwise a small database that is rewritten all the time would fill
+    /// the cache with blocks that nobody can read. Locks are held for one entry at a time.
+    pub(crate) fn forget_file(&self, file: u64) {
+        while let Some(key) = self.keys.take(file) {
+            self.entries.remove(&key);
         }
     }
 
@@ -164,15 +178,31 @@ mod tests {
     }
 
     #[test]
-    fn deleted_files_are_evicted_together() {
+    fn a_deleted_file_is_evicted() {
         let cache = Cache::new(1 << 20);
-        for file in 1..=3 {
-            cache.insert(file, 0, Cached::Body(Bytes::from(vec![0; 1000])));
+        // The last insertion replaces an entry.
+        let keys = [(1, 9), (2, 0), (2, 9), (3, 0), (2, 9)];
+        for (file, offset) in keys {
+            cache.insert(file, offset, Cached::Body(Bytes::from(vec![0; 1000])));
         }
-        let cached = || [1, 2, 3].map(|file| cache.get(file, 0).is_some());
-        cache.forget_file(1, 150);
-        assert_eq!(cached(), [true; 3]);
-        cache.forget_file(2, 150);
-        assert_eq!(cached(), [false, false, true]);
+        cache.forget_file(2);
+        for (file, offset) in keys {
+            assert_eq!(cache.get(file, offset).is_some(), file != 2);
+        }
+    }
+
+    #[test]
+    fn evicted_entries_leave_no_keys() {
+        let cache = Cache::new(64 << 10);
+        for offset in 0..1000 {
+            cache.insert(1, offset, Cached::Body(Bytes::from(vec![0; 1000])));
+        }
+        let too_large = Cached::Body(Bytes::from(vec![0; 128 << 10]));
+        cache.insert(2, 0, too_large);
+        cache.reserve(32 << 10);
+        let entries = cache.entries.len();
+        assert_eq!(cache.keys.0.lock().len(), entries);
+        cache.forget_file(1);
+        assert_eq!(cache.entries.weight(), 0);
     }
 }

@@ -87,7 +87,7 @@ fn no_page_of_repair_pushes_data_into_the_cache() {
     // Any scan caches the index, which is smaller than any block.
     assert_eq!(db.scan_heads(everything()).count(), 2);
     let index_bytes = db.metrics().cache_bytes;
-    assert!(index_bytes < 128, "{index_bytes}");
+    assert!(index_bytes < 160, "{index_bytes}");
     for (backwards, heads_only) in [(false, false), (false, true), (true, false), (true, true)] {
         let (from, to, records_max, bytes_max) = ("a".into(), "z".into(), 9, 9_000);
         let request =

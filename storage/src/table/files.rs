@@ -134,7 +134,7 @@ impl Files {
         let file = obsolete.remove(unused);
         drop(obsolete);
         self.open.remove(&file.number);
-        self.cache.forget_file(file.number, file.bytes);
+        self.cache.forget_file(file.number);
         Some(file)
     }
 
