@@ -58,6 +58,8 @@ macro_rules! counters {
             pub open_files: u64,
             /// Memory that tables hold outside the cache. It is deducted from the cache's budget.
             pub resident_bytes: u64,
+            /// Estimated size of all filters and indexes that are read through the cache.
+            pub metadata_bytes: u64,
             /// Keys in all tables. A key counts once for each run that holds it.
             pub table_keys: u64,
             /// The part of those keys that are removes.
@@ -129,6 +131,10 @@ counters! {
     cache_hits,
     /// Blocks and values that missed the cache and were read from files.
     file_reads,
+    /// Filters, indexes and other table metadata that were not in memory and were read from files.
+    metadata_reads,
+    /// The bytes of those reads.
+    metadata_read_bytes,
     /// Bytes that the verifier has read.
     verified_bytes,
     /// Completed verification passes over all tables.

@@ -14,3 +14,4 @@ mod harness;
 mod inspection;
 mod model;
 mod space;
+mod uncached;

@@ -432,6 +432,7 @@ impl Inner {
             metrics.table_keys += table.meta().properties.keys;
             metrics.table_removes += table.meta().properties.removes;
             metrics.resident_bytes += table.resident_bytes();
+            metrics.metadata_bytes += table.metadata_bytes(self.options.bloom_bits);
             metrics.damaged_pieces += table.health().damage().len() as u64;
         }
         metrics.full = u64::from(self.is_full());

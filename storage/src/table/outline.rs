@@ -20,6 +20,10 @@ use crate::cache::Cached;
 use crate::error::Error;
 use crate::fs::File;
 use crate::key_span::KeySpan;
+use crate::metrics::Counters;
+
+/// Estimated size of a data block's entry in an index: a short separator, a handle and an offset.
+const INDEX_ENTRY_BYTES: u64 = 24;
 
 /// A table's metadata blocks, as read from its file.
 pub(crate) struct MetaBlocks {
@@ -103,6 +107,21 @@ pub(crate) struct Partition {
 }
 
 impl Table {
+    /// Estimates how much of the cache all of the table's filters and indexes would take, without reading them.
+    pub(crate) fn metadata_bytes(&self, bloom_bits: usize) -> u64 {
+        let properties = &self.meta().properties;
+        if properties.version() == 1 {
+            // They are part of the outline.
+            return 0;
+        }
+        properties.keys * bloom_bits as u64 / 8 + properties.data_blocks * INDEX_ENTRY_BYTES
+    }
+
+    fn count_metadata_read(&self, bytes: u64) {
+        Counters::add(&self.files.counters.metadata_reads, 1);
+        Counters::add(&self.files.counters.metadata_read_bytes, bytes);
+    }
+
     /// Rereads the table's metadata blocks and checks them against the manifest.
     pub(super) fn read_meta_blocks(&self) -> Result<MetaBlocks, Error> {
         let (file, path) = (blocking(self.files.open(&self.file, ReadMode::Blocking))?, self.path());
@@ -127,6 +146,11 @@ impl Table {
         let MetaBlocks { footer, index, filter, .. } =
             self.read_checked(&self.file, 0, &|| self.keys(), || self.read_meta_blocks())?;
         self.health().clear(self.file.number, 0);
+        for bytes in [FOOTER_BYTES as u64, footer.properties.len, footer.index.len, footer.filter.len] {
+            if bytes > 0 {
+                self.count_metadata_read(bytes);
+            }
+        }
         let mut outline = Outline { salt: footer.salt, partitions: index, whole: None };
         if footer.version == 1 {
             let mut top = IndexBuilder::default();
@@ -171,6 +195,7 @@ impl Table {
             index
         } else {
             let Some(index) = self.read_index(outline, at, mode)?.map(Arc::new) else { return Ok(None) };
+            self.count_metadata_read(outline.partitions.handle(at).len);
             cache.insert(self.file.number, offset, Cached::Index(index.clone()));
             index
         };
@@ -246,6 +271,7 @@ impl Table {
             return Ok(Some(allows(&filter)));
         }
         Ok(self.read_filter(outline, handle, mode)?.map(|filter| {
+            self.count_metadata_read(handle.len);
             let is_allowed = allows(&filter);
             self.files.cache.insert(self.file.number, handle.offset, Cached::Filter(Arc::new(filter)));
             is_allowed

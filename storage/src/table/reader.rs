@@ -175,8 +175,8 @@ impl Table {
             Counters::add(&counters.cache_hits, 1);
             return Ok(Some(block));
         }
-        Counters::add(&counters.file_reads, 1);
         let Some(block) = self.try_read_block(partition, at, mode)? else { return Ok(None) };
+        Counters::add(&counters.file_reads, 1);
         cache.insert(self.meta.number, offset, Cached::Block(block.clone()));
         Ok(Some(block))
     }
@@ -249,8 +249,8 @@ impl Table {
             Counters::add(&counters.cache_hits, 1);
             return Ok(Some(body));
         }
-        Counters::add(&counters.file_reads, 1);
         let Some(body) = self.try_read_value(key, frame, mode)? else { return Ok(None) };
+        Counters::add(&counters.file_reads, 1);
         let body = body.load().ok_or_else(|| self.damaged_value(key, frame))?;
         cache.insert(number, frame.offset, Cached::Body(body.clone()));
         Ok(Some(body))

@@ -152,6 +152,7 @@ pub(crate) const GAUGES: &[&str] = &[
     "storage_deletion_markers",
     "storage_full",
     "storage_memtable_bytes",
+    "storage_metadata_bytes",
     "storage_open_files",
     "storage_pressure",
     "storage_resident_bytes",
@@ -296,6 +297,21 @@ pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<M
         ),
         metric("storage_cache_hits", "Hits in the block and value cache.", m.cache_hits as f64),
         metric("storage_file_reads", "Blocks and values read from files.", m.file_reads as f64),
+        metric(
+            "storage_metadata_bytes",
+            "Estimated size of all filters and indexes, in bytes. They should fit in `storage.cache_mb`.",
+            m.metadata_bytes as f64,
+        ),
+        metric(
+            "storage_metadata_read_bytes",
+            "Bytes of filters and indexes that missed the cache and were read from files.",
+            m.metadata_read_bytes as f64,
+        ),
+        metric(
+            "storage_metadata_reads",
+            "Filters and indexes that missed the cache and were read from files.",
+            m.metadata_reads as f64,
+        ),
         metric(
             "storage_folds_refused",
             "Keys whose stored fragments could not be merged. Should be 0.",
