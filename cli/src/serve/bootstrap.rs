@@ -115,7 +115,8 @@ pub(super) fn create_cluster(
         zone: String::new(),
         weight: 1.0,
     }];
-    write(Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates }, node_dir)?;
+    let charter = Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates };
+    write(charter, json!({ "dir": "data", "cache_mb": "auto", "read_threads": "auto" }), node_dir)?;
     Ok(operator_dir)
 }
 
@@ -143,7 +144,8 @@ pub(super) fn join(token: &InviteToken, node_dir: &Path) -> Result<bool> {
     // Make sure that the directory is writable before the token is consumed.
     std::fs::create_dir_all(node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
     whole_file::replace(&noted, id.as_bytes(), ReadableBy::All)?;
-    write(token.redeem().map_err(refusal)?, node_dir).map(|()| true)
+    // The cluster may still go back to a release that cannot read `auto`.
+    write(token.redeem().map_err(refusal)?, json!({ "dir": "data" }), node_dir).map(|()| true)
 }
 
 pub(super) fn refusal(error: NotRedeemed) -> Failure {
@@ -167,7 +169,7 @@ pub(super) fn refusal(error: NotRedeemed) -> Failure {
 }
 
 /// Writes the node's files. The configuration comes last, so that a directory that has one is complete.
-fn write(join_bundle: Charter, node_dir: &Path) -> Result<()> {
+fn write(join_bundle: Charter, storage: serde_json::Value, node_dir: &Path) -> Result<()> {
     let Charter { cluster, name, invited_at, secret, members, certificates } = join_bundle;
     let member = |InvitedTo { name, client_address, peer_address, datacenter, zone, weight }| Member {
         name,
@@ -187,7 +189,7 @@ fn write(join_bundle: Charter, node_dir: &Path) -> Result<()> {
         "node": { "name": name },
         "cluster": { "name": cluster, "secret_file": "cluster.secret", "members": members },
         "listen": { "client": client, "peer": peer },
-        "storage": { "dir": "data" },
+        "storage": storage,
     });
     if let Some(version) = invited_at {
         config["node"]["invited_at"] = json!(version);
@@ -216,6 +218,7 @@ mod tests {
             .unwrap();
         let load = || merganser_server::Config::load(Some(&config_in(node_dir.path())), &[]).unwrap();
         assert_eq!(load().cluster.members[0].datacenter, "eu");
+        assert!(load().storage.read_threads >= 4, "it follows the machine");
         let secret = load().cluster.secret.0;
         let token = format!("merganser2/a/127.0.0.1:1/{}", "0".repeat(64)).parse().unwrap();
         assert!(join(&token, node_dir.path()).unwrap_err().to_string().contains("of another node"));

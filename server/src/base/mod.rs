@@ -6,6 +6,7 @@ pub(crate) mod data_dir;
 pub(crate) mod descriptors;
 pub(crate) mod environment;
 pub(crate) mod error;
+pub(crate) mod memory;
 pub(crate) mod niceness;
 pub(crate) mod owner;
 pub(crate) mod restored;

@@ -159,7 +159,7 @@ impl Config {
         let Config { storage, limits, listen, .. } = self;
         let ranges = [
             ("storage.memtable_mb", storage.memtable_mb, 1, 4_096),
-            ("storage.cache_mb", storage.cache_mb, 1, 1 << 20),
+            ("storage.cache_mb", storage.cache_mb, 1, super::auto::CACHE_MB_MAX),
             ("storage.log_file_mb", storage.log_file_mb, 1, 4_096),
             ("storage.ballast_mb", storage.ballast_mb, 0, 1 << 20),
             ("storage.sync_interval_ms", storage.sync_interval_ms, 1, 60_000),

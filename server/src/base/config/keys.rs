@@ -150,7 +150,12 @@ pub const KEYS: &[Key] = &[
         "64",
         "Amount of written data that is buffered in memory before it is flushed to a table, in MiB.",
     ),
-    key("storage.cache_mb", "128", "Size of the cache for blocks, values, indexes and filters, in MiB."),
+    key(
+        "storage.cache_mb",
+        "128",
+        "Size of the cache for blocks, values, indexes and filters, in MiB. `auto` takes a quarter of the memory \
+         beyond 1 GiB that the machine and the control group allow, and at least 128.",
+    ),
     key("storage.log_file_mb", "64", "Size of one write-ahead log file, in MiB."),
     key(
         "storage.ballast_mb",
@@ -170,7 +175,12 @@ pub const KEYS: &[Key] = &[
          loses its oldest entries before their retention ends.",
     ),
     key("storage.compaction_threads", "1", "Maximum number of concurrent compactions."),
-    key("storage.read_threads", "2", "Maximum number of concurrent reads that block on the disk."),
+    key(
+        "storage.read_threads",
+        "2",
+        "Maximum number of concurrent reads that block on the disk. `auto` takes four for each CPU that \
+         the process may use, and at most 64.",
+    ),
     key(
         "limits.in_flight",
         "20000",

@@ -4,7 +4,7 @@
 //! variables without `__` belong to other programs and are ignored.
 
 use super::keys::{DEPRECATED_KEYS, KEYS, Key, MEMBER_KEYS, nearest};
-use super::{Config, ConfigError, Origin, Origins, read_secret};
+use super::{Config, ConfigError, Origin, Origins, auto, read_secret};
 use ::config::{Environment, File, FileFormat, Value, ValueKind};
 use merganser_text::SMALL_FILE_BYTES_MAX;
 use std::collections::HashMap;
@@ -128,6 +128,10 @@ pub(super) fn read(
     for (key, value) in overrides {
         known(key)?;
         builder = builder.set_override(key, value.as_str()).map_err(unreadable)?;
+    }
+    let given = builder.build_cloned().map_err(unreadable)?;
+    for (key, value) in auto::resolve(&given) {
+        builder = builder.set_override(key, value.to_string()).map_err(unreadable)?;
     }
     let merged = builder.build().map_err(unreadable)?;
     let sections: HashMap<String, Value> = merged.clone().try_deserialize().map_err(unreadable)?;

@@ -4,6 +4,7 @@
 //! [`Config::load`] returns a validated configuration, or one error that names the key and the fix. Keyspaces
 //! and plugins are not configured here; they are in the cluster's catalog.
 
+mod auto;
 mod check;
 mod keys;
 mod load;

@@ -10,10 +10,9 @@
 //! which also calls `backlogs`.
 
 pub(crate) mod backlogs;
-mod memory;
 
 use crate::base::config::{Config, Origin};
-use crate::base::{descriptors, owner};
+use crate::base::{descriptors, memory, owner};
 use crate::cluster::addresses::AddressBook;
 use crate::cluster::directory::Directory;
 use crate::net::tls::{Role, Tls};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// Returns the available memory in MiB, or `None` if the system does not report it.
-pub(super) fn available_mb() -> Option<u64> {
+pub(crate) fn available_mb() -> Option<u64> {
     let bytes = if cfg!(target_os = "macos") { macos_bytes() } else { linux_bytes(Path::new("/")) };
     Some(bytes? >> 20)
 }
