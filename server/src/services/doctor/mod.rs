@@ -10,6 +10,7 @@
 //! which also calls `backlogs`.
 
 pub(crate) mod backlogs;
+mod cache;
 
 use crate::base::config::{Config, Origin};
 use crate::base::{descriptors, memory, owner};
@@ -91,6 +92,11 @@ pub(crate) fn examine_running(config: &Config, snapshot: &Snapshot, directory: &
     let mut findings = of_machine(config);
     findings.extend(certificates(directory.tls.as_deref()));
     findings.push(disk(snapshot));
+    findings.push(cache::examine(
+        config.storage.cache_mb,
+        value_of(snapshot, "storage_resident_bytes") as u64,
+        value_of(snapshot, "storage_metadata_bytes") as u64,
+    ));
     findings.push(clock(snapshot, directory));
     findings.extend(peers(snapshot, directory));
     findings.push(metadata_log(&snapshot.metadata_log, directory));
@@ -306,12 +312,13 @@ fn neighbours(config: &Config) -> Vec<Finding> {
     others.iter().map(check).collect()
 }
 
+fn value_of(snapshot: &Snapshot, name: &str) -> f64 {
+    let found = snapshot.metrics.iter().find(|metric| metric.name == name);
+    found.map_or(0.0, |metric| metric.value)
+}
+
 fn disk(snapshot: &Snapshot) -> Finding {
-    let value_of = |name: &str| {
-        let found = snapshot.metrics.iter().find(|metric| metric.name == name);
-        found.map_or(0.0, |metric| metric.value)
-    };
-    if value_of("storage_full") > 0.0 {
+    if value_of(snapshot, "storage_full") > 0.0 {
         let advice = "free up disk space, delete keys, or see `merganser cluster status` for other ways out; the \
                       node then accepts puts again by itself";
         return finding("disk", Verdict::Broken, "the disk is full: only deletes are accepted", advice);
@@ -322,7 +329,7 @@ fn disk(snapshot: &Snapshot) -> Finding {
                       instead; if this happens again, replace the disk";
         return finding("disk", Verdict::Warning, what, advice);
     }
-    let pressure = value_of("storage_pressure");
+    let pressure = value_of(snapshot, "storage_pressure");
     if pressure > 0.5 {
         let what = format!(
             "the disk is not keeping up with writes: the backlog is at {:.0} % of its limit",
