@@ -10,6 +10,7 @@ use crate::{
     cluster::{
         backlogs, datacenters,
         foreign::{self, Foreign},
+        hosts,
     },
     connect,
     failure::Exit,
@@ -139,6 +140,7 @@ async fn examine(admin: &Admin) -> Result<Vec<NodeFinding>> {
         statuses.extend(status);
     }
     found.extend(check_versions(&statuses).map(|finding| (String::new(), finding)));
+    found.extend(hosts::examine(all).into_iter().map(|finding| (String::new(), finding)));
     for (node, behind) in backlogs::examine(admin, statuses).await {
         found.extend(behind.into_iter().map(|finding| (node.clone(), from_local_check(finding))));
     }

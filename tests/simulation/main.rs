@@ -8,6 +8,7 @@ mod algebra;
 mod anti_entropy_cost;
 mod balance;
 mod datacenters;
+mod hosts;
 mod metadata_log_model;
 mod operators;
 mod pages;

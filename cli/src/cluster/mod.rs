@@ -8,6 +8,7 @@ pub(crate) mod datacenters;
 mod disks;
 mod drain;
 pub(crate) mod foreign;
+pub(crate) mod hosts;
 mod invite;
 mod losses;
 mod metadata;
