@@ -3,6 +3,7 @@
 //! `anti_entropy` does the counting, and `census` chooses the replicas. Input is never trusted.
 
 use crate::base::id::{Millis, OpId};
+use crate::base::ring::Slot;
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::leaf::SlotCounts;
 use crate::model::request::{Counts, KEY_BYTES_MAX};
@@ -10,6 +11,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum length of a range bound: a partition key and a sort key, with their prefix and separator.
 const BOUND_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
+/// The maximum number of runs of slots that are requested at once.
+pub(crate) const RUNS_MAX: usize = 4_096;
 
 /// A request for the counts of a range of keys.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +26,9 @@ pub struct CountRequest {
     /// Whether the range may cover nearly all of its slot, so that subtracting from the slot's counts is
     /// worth trying.
     pub may_subtract: bool,
+    /// The first and last slots of ascending runs within the range. If there are any, only they are counted,
+    /// and the reply is [`CountReply::Runs`]. Since protocol 9.
+    pub runs: Vec<(Slot, Slot)>,
 }
 
 /// The reply to a [`CountRequest`].
@@ -36,6 +42,13 @@ pub enum CountReply {
         upto: Bytes,
         /// The approximate counts.
         counts: Counts,
+    },
+    /// The counts of the requested runs.
+    Runs {
+        /// The id of the request.
+        op: OpId,
+        /// For each run, its counts, or `None` if the replica would have to read it.
+        counts: Vec<Option<Counts>>,
     },
     /// The replica cannot count at present.
     Unable {
@@ -51,12 +64,25 @@ impl CountRequest {
         b.put_u64(self.op.0);
         b.bytes(&self.from);
         b.bytes(&self.to);
-        b.put_u8(u8::from(self.may_subtract));
+        b.put_u8(u8::from(self.may_subtract) | u8::from(!self.runs.is_empty()) << 1);
+        if !self.runs.is_empty() {
+            b.varint(self.runs.len() as u64);
+            for (first, last) in &self.runs {
+                b.put_u16(first.0);
+                b.put_u16(last.0);
+            }
+        }
     }
 
     pub(crate) fn read(r: &mut Reader) -> Result<CountRequest, Malformed> {
         let op = OpId(r.u64("op")?);
-        Ok(CountRequest { op, from: read_bound(r)?, to: read_bound(r)?, may_subtract: r.flag("subtract")? })
+        let (from, to, flags) = (read_bound(r)?, read_bound(r)?, r.u8("count flags")?);
+        let runs = match flags {
+            0 | 1 => Vec::new(),
+            2 | 3 => read_runs(r)?,
+            _ => return Err(Malformed("count flags")),
+        };
+        Ok(CountRequest { op, from, to, may_subtract: flags & 1 != 0, runs })
     }
 }
 
@@ -74,6 +100,17 @@ impl CountReply {
                 b.put_u64(op.0);
                 b.put_u8(u8::from(*is_rebuilding));
             }
+            CountReply::Runs { op, counts } => {
+                b.put_u8(3);
+                b.put_u64(op.0);
+                b.varint(counts.len() as u64);
+                for counts in counts {
+                    b.put_u8(u8::from(counts.is_some()));
+                    if let Some(counts) = counts {
+                        counts.put(b);
+                    }
+                }
+            }
         }
     }
 
@@ -82,9 +119,35 @@ impl CountReply {
         match kind {
             1 => Ok(CountReply::Upto { op, upto: read_bound(r)?, counts: Counts::read(r)? }),
             2 => Ok(CountReply::Unable { op, is_rebuilding: r.flag("rebuilding")? }),
+            3 => {
+                let mut counts = Vec::new();
+                for _ in 0..read_run_count(r)? {
+                    counts.push(if r.flag("known")? { Some(Counts::read(r)?) } else { None });
+                }
+                Ok(CountReply::Runs { op, counts })
+            }
             _ => Err(Malformed("counted")),
         }
     }
+}
+
+fn read_run_count(r: &mut Reader) -> Result<usize, Malformed> {
+    let count = r.count(1, "runs")?;
+    if (1..=RUNS_MAX).contains(&count) { Ok(count) } else { Err(Malformed("runs")) }
+}
+
+/// Reads runs that do not overlap, so that a request costs at most one pass over the slots.
+fn read_runs(r: &mut Reader) -> Result<Vec<(Slot, Slot)>, Malformed> {
+    let mut runs: Vec<(Slot, Slot)> = Vec::new();
+    for _ in 0..read_run_count(r)? {
+        let first = Slot(u16::from_be_bytes(r.array("slot")?));
+        let last = Slot(u16::from_be_bytes(r.array("slot")?));
+        if first > last || runs.last().is_some_and(|(_, before)| *before >= first) {
+            return Err(Malformed("runs"));
+        }
+        runs.push((first, last));
+    }
+    Ok(runs)
 }
 
 fn read_bound(r: &mut Reader) -> Result<Bytes, Malformed> {
@@ -149,7 +212,8 @@ mod tests {
         let (plan, op, place) = (PlanVersion::FIRST, OpId(7), Bytes::from_static(b"place"));
         let slot_counts =
             SlotCounts { keys: 1, versions: 3, conflicts: 1, value_bytes: 900, oldest_conflict_ms: 5 };
-        let wanted = |to| CountRequest { op, from: place.clone(), to, may_subtract: true };
+        let wanted = |to| CountRequest { op, from: place.clone(), to, may_subtract: true, runs: Vec::new() };
+        let of_runs = |runs| Message::Count(plan, CountRequest { runs, ..wanted(place.clone()) });
         for message in [
             Message::Count(plan, wanted(place.clone())),
             Message::Counted(
@@ -157,10 +221,15 @@ mod tests {
                 CountReply::Upto { op, upto: place.clone(), counts: Counts::from_slot_counts(slot_counts) },
             ),
             Message::Counted(plan, CountReply::Unable { op, is_rebuilding: true }),
+            of_runs(vec![(Slot(1), Slot(1)), (Slot(2), Slot(u16::MAX))]),
+            Message::Counted(plan, CountReply::Runs { op, counts: vec![None, Some(Counts::default())] }),
         ] {
             let bytes = message.encode();
             assert_eq!(Message::decode(bytes.clone()), Ok(message));
             assert!((0..bytes.len()).all(|length| Message::decode(bytes.slice(..length)).is_err()));
+        }
+        for runs in [vec![(Slot(2), Slot(1))], vec![(Slot(1), Slot(2)), (Slot(2), Slot(3))]] {
+            assert_eq!(Message::decode(of_runs(runs).encode()), Err(Malformed("runs")));
         }
         let long = Message::Count(plan, wanted(vec![1; BOUND_BYTES_MAX + 1].into()));
         assert_eq!(Message::decode(long.encode()), Err(Malformed("place")));

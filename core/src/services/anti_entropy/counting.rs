@@ -78,6 +78,15 @@ impl AntiEntropy {
         self.trees.get(&keyspace).map_or(Some(SlotCounts::default()), |tree| tree.counts(slot))
     }
 
+    /// Returns the counts of a run of slots, or `None` if those of any slot are currently unknown.
+    fn run_counts(&self, keyspace: KeyspaceId, (first, last): (Slot, Slot)) -> Option<Counts> {
+        let mut counts = Counts::default();
+        for slot in first.0..=last.0 {
+            counts.join(Counts::from_slot_counts(self.slot_counts(keyspace, Slot(slot))?));
+        }
+        Some(counts)
+    }
+
     /// Returns the first part of a forward range in which this node may hold conflicts, or `None` if its counts
     /// rule them out in all of it.
     pub(crate) fn next_conflicts(&self, ctx: &StepContext, range: &Range) -> Option<Range> {
@@ -112,7 +121,7 @@ impl AntiEntropy {
         requester: NodeId,
         wanted: CountRequest,
     ) {
-        let CountRequest { op, from, to, may_subtract } = wanted;
+        let CountRequest { op, from, to, may_subtract, runs } = wanted;
         let (keyspace, is_rebuilding) = (storage_key::keyspace_of(&from), place.members.is_rebuilding);
         // A truncated bound would sort before its own slot.
         let from = storage_key::object_range(keyspace, storage_key::slot_at(&from)).0.max(from);
@@ -121,6 +130,10 @@ impl AntiEntropy {
             && to <= storage_key::objects(keyspace).1;
         if !is_valid || is_rebuilding || self.counting >= IN_FLIGHT_MAX {
             return ctx.send(requester, Message::Counted(ctx.plan, CountReply::Unable { op, is_rebuilding }));
+        }
+        if !runs.is_empty() {
+            let counts = runs.into_iter().map(|run| self.run_counts(keyspace, run)).collect();
+            return ctx.send(requester, Message::Counted(ctx.plan, CountReply::Runs { op, counts }));
         }
         let (counts, beginning) = (Counts::default(), may_subtract.then(|| from.clone()));
         let counting =

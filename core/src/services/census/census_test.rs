@@ -315,7 +315,7 @@ fn no_range_that_a_peer_asks_for_does_harm() {
     let last = [&first[..4], &[0xff; 30]].concat().into();
     let places = [Bytes::new(), short(&first, 4), short(&first, 5), short(&end, 4), first, last, end];
     for (from, to) in places.iter().flat_map(|from| places.iter().map(move |to| (from.clone(), to.clone()))) {
-        let wanted = CountRequest { op: OpId(1), from, to, may_subtract: true };
+        let wanted = CountRequest { op: OpId(1), from, to, may_subtract: true, runs: Vec::new() };
         let message = Message::Count(cluster.nodes[0].node_services.plan, wanted);
         cluster.queue.push_back((0, Event::Message { from: cluster.id(1), message }));
         cluster.run();

@@ -9,16 +9,21 @@
 //!
 //! The counts are approximate because that replica may be behind, and because expired keys count until they
 //! are collected. Results are paged like those of a `scan`. `anti_entropy::counting` is the replica's side.
+//! `batch` saves the requests for slots whose counts need no read.
+
+mod batch;
 
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::request::{Counts, Problem};
 use crate::model::storage_key;
 use crate::protocol::message::Message;
 use crate::protocol::message::census::{CountReply, CountRequest};
 use crate::runtime::step::{StepContext, Timer};
 use crate::services::scan::{Ended, ScanRequest};
+use batch::Batch;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -38,6 +43,7 @@ struct Leg {
     page: OpId,
     wanted: ScanRequest,
     counts: Counts,
+    batch: Batch,
     /// Whether part of the range has been counted.
     has_moved: bool,
     /// The replicas whose replies are outstanding, each with the end of its range.
@@ -73,6 +79,7 @@ impl Census {
         let leg = Leg {
             page,
             counts: Counts { is_approximate: true, ..Counts::default() },
+            batch: Batch::default(),
             has_moved: false,
             waiting: Vec::new(),
             unasked: Vec::new(),
@@ -86,7 +93,8 @@ impl Census {
 
     /// Handles a plan change: each count repeats its request for its current slots.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, place: &Placement) {
-        for (op, leg) in std::mem::take(&mut self.legs) {
+        for (op, mut leg) in std::mem::take(&mut self.legs) {
+            leg.batch = Batch::default();
             ctx.clear_timer(leg.due, Timer::Census(op));
             self.advance(ctx, place, leg);
         }
@@ -94,14 +102,14 @@ impl Census {
 
     /// Queries a replica of the next slots, or ends the page if it is done.
     fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut leg: Leg) {
+        while let Some((upto, counts)) = leg.batch.take(&leg.wanted) {
+            leg.add(upto, counts);
+        }
         if leg.wanted.range.is_empty() || leg.has_moved && ctx.now >= leg.enough_at {
             return self.end(leg);
         }
-        let slot = storage_key::slot_at(&leg.wanted.range.from);
-        let primaries = place.replica_map(&leg.wanted.entry).primaries(slot.first_token());
-        leg.unasked = primaries.iter().rev().copied().collect();
-        // Prefer this node, which needs no network message, and then its datacenter.
-        leg.unasked.sort_by_key(|node| (*node == place.own, !place.is_remote(*node)));
+        leg.batch.ask(ctx, place, &leg.wanted);
+        leg.unasked = ranked(place, &leg.wanted.entry, storage_key::slot_at(&leg.wanted.range.from));
         leg.waiting.clear();
         leg.rebuilding = 0;
         let op = ctx.op();
@@ -133,7 +141,15 @@ impl Census {
         by: NodeId,
         answer: CountReply,
     ) {
-        let (CountReply::Upto { op, .. } | CountReply::Unable { op, .. }) = answer;
+        let op = match &answer {
+            CountReply::Upto { op, .. } | CountReply::Unable { op, .. } => *op,
+            CountReply::Runs { op, counts } => {
+                for leg in self.legs.values_mut() {
+                    leg.batch.receive(by, *op, counts);
+                }
+                return;
+            }
+        };
         let waits = |leg: &Leg| leg.waiting.iter().position(|(replica, _)| *replica == by);
         let Some(at) = self.legs.get(&op).and_then(waits) else { return };
         let Some(mut leg) = self.legs.remove(&op) else { return };
@@ -141,12 +157,10 @@ impl Census {
         match answer {
             CountReply::Upto { upto, counts, .. } if leg.is_ahead(&upto, &end) => {
                 ctx.clear_timer(leg.due, Timer::Census(op));
-                leg.counts.join(counts);
-                leg.wanted.range.advance_to(upto);
-                leg.has_moved = true;
+                leg.add(upto, counts);
                 return self.advance(ctx, place, leg);
             }
-            CountReply::Upto { .. } => {}
+            CountReply::Upto { .. } | CountReply::Runs { .. } => {}
             CountReply::Unable { is_rebuilding, .. } => leg.rebuilding += u32::from(is_rebuilding),
         }
         if leg.ask_next(ctx, place, op) || !leg.waiting.is_empty() {
@@ -172,18 +186,44 @@ impl Census {
     }
 }
 
+/// Returns the primaries of a slot. The last one is asked first.
+fn ranked(place: &Placement, entry: &KeyspaceEntry, slot: Slot) -> Vec<NodeId> {
+    let primaries = place.replica_map(entry).primaries(slot.first_token());
+    let mut replicas = Vec::from_iter(primaries.iter().rev().copied());
+    // Prefer this node, which needs no network message, and then its datacenter.
+    replicas.sort_by_key(|node| (*node == place.own, !place.is_remote(*node)));
+    replicas
+}
+
+/// Returns the last of the consecutive slots from `first` on that a primary of `first` holds.
+fn last_held(place: &Placement, entry: &KeyspaceEntry, replica: NodeId, first: Slot) -> Slot {
+    let ahead = place.replica_map(entry).overlaps_between(first, Slot(u16::MAX));
+    ahead.take_while(|it| it.read.contains(&replica)).last().map_or(first, |it| it.last)
+}
+
 impl Leg {
+    /// Adds the counts of the range up to a position.
+    fn add(&mut self, upto: Bytes, counts: Counts) {
+        self.counts.join(counts);
+        self.wanted.range.advance_to(upto);
+        self.has_moved = true;
+    }
+
     /// Queries one more replica for all the consecutive slots that it holds. Returns `false` if none is left.
     fn ask_next(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) -> bool {
         self.unasked.retain(|replica| place.is_reachable(*replica));
         let Some(replica) = self.unasked.pop() else { return false };
         let ScanRequest { entry, range, .. } = &self.wanted;
-        let slot = storage_key::slot_at(&range.from);
-        let ahead = place.replica_map(entry).overlaps_between(slot, Slot(u16::MAX));
-        let last = ahead.take_while(|it| it.read.contains(&replica)).last();
-        let to = storage_key::object_range(entry.id, last.map_or(slot, |it| it.last)).1.min(range.to.clone());
+        let last = last_held(place, entry, replica, storage_key::slot_at(&range.from));
+        let to = storage_key::object_range(entry.id, last).1.min(range.to.clone());
         self.waiting.push((replica, to.clone()));
-        let wanted = CountRequest { op, from: range.from.clone(), to, may_subtract: !self.has_moved };
+        let wanted = CountRequest {
+            op,
+            from: range.from.clone(),
+            to,
+            may_subtract: !self.has_moved,
+            runs: Vec::new(),
+        };
         ctx.send(replica, Message::Count(ctx.plan, wanted));
         true
     }
