@@ -85,6 +85,7 @@ fn assert_covered(sum: &Summary) {
         "notice OldDisk",
         "notice ReadRepair",
         "notice WroteBack",
+        "page read ahead by a scan",
         "plugin delete",
         "plugin failed",
         "plugin rejected",

@@ -22,6 +22,8 @@ fn introduced_by(message: &Message) -> Protocol {
     match message {
         Message::Gossip(Gossip::Witnessed { .. }) => Protocol::V9,
         Message::Pages(_, Pages::Skip { .. } | Pages::Skipped { .. }) => Protocol::V9,
+        Message::Pages(_, Pages::ReadAhead(_) | Pages::Ahead(_)) => Protocol::V9,
+        Message::Count(_, request) if !request.runs.is_empty() => Protocol::V9,
         Message::Log(_, LogMessage::Read(_, request)) if request.last_seen.is_some() => Protocol::V9,
         Message::Atomic(..) | Message::Log(..) | Message::Read { is_durable: true, .. } => Protocol::V8,
         Message::Relay { .. } | Message::Tree(_, Exchange::Branch { .. }) => Protocol::V7,

@@ -177,6 +177,10 @@ impl World {
                     None => violated("C9", format!("a reply to a read that was never sent: {op:?}")),
                 }
             }
+            Message::Pages(_, Pages::Ahead(_)) => {
+                self.count("page read ahead by a scan");
+                Ok(())
+            }
             Message::Pages(_, Pages::Skipped { stretch, .. }) if stretch.keys > 0 => {
                 self.count("tombstones skipped by a scan");
                 Ok(())

@@ -61,6 +61,40 @@ pub enum Pages {
         /// As in [`Pages::Reply`].
         in_full: bool,
     },
+    /// Requests a node's next records, in whichever slots it holds them. Since protocol 9.
+    ReadAhead(AheadRequest),
+    /// The reply to [`Pages::ReadAhead`]. A node that cannot answer for all of its slots sends none.
+    Ahead(AheadReply),
+}
+
+/// A request for the first records of a range that spans the slots of many nodes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AheadRequest {
+    /// The id that the reply echoes.
+    pub op: OpId,
+    /// The lower bound, inclusive.
+    pub from: Bytes,
+    /// The upper bound, exclusive.
+    pub to: Bytes,
+    /// The maximum number of heads to read.
+    pub records_max: u32,
+    /// The page of heads ends with the one that exceeds this size.
+    pub heads_bytes_max: u32,
+    /// The room for records with their values. If not even the first one fits, the reply has only heads.
+    pub values_bytes_max: u32,
+}
+
+/// All records of a node from the beginning of the requested range up to a position.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AheadReply {
+    /// The id of the request.
+    pub op: OpId,
+    /// Storage keys and their records, in ascending order.
+    pub records: Rows,
+    /// The position up to which the records cover the range.
+    pub upto: Bytes,
+    /// Whether the records include their values.
+    pub has_values: bool,
 }
 
 /// How a replica skips deleted and expired keys.
@@ -176,6 +210,22 @@ impl Pages {
                 b.bytes(upto);
                 b.put_u8(u8::from(*in_full));
             }
+            Pages::ReadAhead(request) => {
+                b.put_u8(7);
+                b.put_u64(request.op.0);
+                b.bytes(&request.from);
+                b.bytes(&request.to);
+                b.varint(u64::from(request.records_max));
+                b.varint(u64::from(request.heads_bytes_max));
+                b.varint(u64::from(request.values_bytes_max));
+            }
+            Pages::Ahead(reply) => {
+                b.put_u8(8);
+                b.put_u64(reply.op.0);
+                reply.records.put(b);
+                b.bytes(&reply.upto);
+                b.put_u8(u8::from(reply.has_values));
+            }
         }
     }
 
@@ -224,6 +274,20 @@ impl Pages {
                 upto: r.bytes("upto")?,
                 in_full: r.flag("in full")?,
             },
+            7 => Pages::ReadAhead(AheadRequest {
+                op,
+                from: r.bytes("from")?,
+                to: r.bytes("to")?,
+                records_max: number(r, "records")?,
+                heads_bytes_max: number(r, "bytes of heads")?,
+                values_bytes_max: number(r, "bytes of values")?,
+            }),
+            8 => Pages::Ahead(AheadReply {
+                op,
+                records: Rows::read(r)?,
+                upto: r.bytes("upto")?,
+                has_values: r.flag("has values")?,
+            }),
             _ => return Err(Malformed("pages")),
         })
     }
@@ -231,8 +295,12 @@ impl Pages {
     /// Returns the approximate encoded size.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
-            Pages::Reply { records, .. } => records.size_bytes(),
-            Pages::Request { .. } | Pages::Unable { .. } | Pages::Skip { .. } | Pages::Skipped { .. } => 64,
+            Pages::Reply { records, .. } | Pages::Ahead(AheadReply { records, .. }) => records.size_bytes(),
+            Pages::Request { .. }
+            | Pages::Unable { .. }
+            | Pages::Skip { .. }
+            | Pages::Skipped { .. }
+            | Pages::ReadAhead(_) => 64,
         }
     }
 }
@@ -279,6 +347,20 @@ mod tests {
                 upto: key.clone(),
                 in_full: false,
             },
+            Pages::ReadAhead(AheadRequest {
+                op: OpId(5),
+                from: head.clone(),
+                to: key.clone(),
+                records_max: 7,
+                heads_bytes_max: 500,
+                values_bytes_max: 1_000,
+            }),
+            Pages::Ahead(AheadReply {
+                op: OpId(5),
+                records: Rows::from_iter([(key.clone(), Record::of_head(head.clone()))]),
+                upto: key.clone(),
+                has_values: true,
+            }),
         ];
         for message in all {
             let mut b = BytesMut::new();

@@ -27,6 +27,7 @@ impl<W> Leg<W> {
 
     /// Adds the joined replies to the page. Returns whether the page is complete.
     pub(super) fn merge_replies(&mut self, ctx: &StepContext, place: &Placement) -> bool {
+        self.read_ahead.observe(&self.answers, &self.part);
         // Stop where the shortest reply ends, because that replica may hold keys beyond it.
         let mut upto = self.part.end().clone();
         for answer in &self.answers {
@@ -38,7 +39,7 @@ impl<W> Leg<W> {
         }
         if let Some(skip) = self.skip {
             self.skip = self.pass_stretch(place, skip, upto);
-            return self.must_end(ctx);
+            return self.must_end(ctx, place);
         }
         let mut looked_at = self.part.clone();
         if looked_at.backwards {
@@ -87,17 +88,17 @@ impl<W> Leg<W> {
             self.records_max = taken.max(RECORDS_MIN);
         }
         self.records_max = (self.records_max * 2).min(RECORDS_MAX);
-        self.must_end(ctx)
+        self.must_end(ctx, place)
     }
 
-    /// Returns whether the page ends although it is not full.
-    fn must_end(&self, ctx: &StepContext) -> bool {
-        self.wanted.range.is_empty() || ctx.now >= self.enough_at
+    /// Returns whether the page ends although it is not full. Runs that were read ahead need no more time.
+    fn must_end(&self, ctx: &StepContext, place: &Placement) -> bool {
+        self.wanted.range.is_empty() || (ctx.now >= self.enough_at && !self.is_next_run_buffered(place))
     }
 
     /// Returns how many more keys and bytes fit in the page, or `None` if it is full. The key that exceeds
     /// the byte limit is the last one.
-    fn remaining_capacity(&self) -> Option<(usize, usize)> {
+    pub(super) fn remaining_capacity(&self) -> Option<(usize, usize)> {
         let (keys_max, bytes_max) = match self.wanted.show {
             Show::Values { bytes_max } | Show::States { bytes_max } => {
                 (self.wanted.limit, bytes_max as usize)

@@ -8,7 +8,8 @@
 //!
 //! One replica is asked for values, and the others only for heads. A key is returned with its state if R
 //! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get,
-//! as does an atomic key whose state may not be chosen. `skip` passes over stretches of tombstones.
+//! as does an atomic key whose state may not be chosen. `skip` passes over stretches of tombstones, and
+//! `read_ahead` saves the rounds of slots that hold few keys.
 //!
 //! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
 //! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
@@ -17,6 +18,8 @@
 
 mod fill;
 mod join;
+mod read_ahead;
+mod serve_ahead;
 mod skip;
 
 pub use crate::protocol::message::pages::{Pages, Range, Skip, Stretch};
@@ -35,6 +38,7 @@ use crate::protocol::message::Message;
 use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer};
 use crate::services::anti_entropy::AntiEntropy;
 use bytes::Bytes;
+use read_ahead::ReadAhead;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,6 +50,9 @@ const RECORDS_MAX: usize = 1_024;
 const HEADS_BYTES_MAX: usize = 128 << 10;
 /// The maximum size of a page with values.
 const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
+/// The maximum number of runs that were read ahead and are joined in one step. An ordinary round follows, so
+/// that other work gets its turn.
+const BUFFERED_RUNS_MAX: usize = 4_096;
 /// The other replicas are also queried if replies are still missing after this long.
 const LATE_MS: u64 = 100;
 /// The retry delay suggested to a client whose scan is rejected for overload.
@@ -115,6 +122,8 @@ pub(crate) struct Scans<W> {
     rounds: BTreeMap<OpId, Leg<W>>,
     /// The number of peers' requests that are waiting for the disk.
     serving: usize,
+    /// The same for requests to read ahead, which must not displace those that a scan waits for.
+    serving_ahead: usize,
     tasks: Tasks<Task>,
     ended: Vec<(W, Ended)>,
 }
@@ -123,6 +132,7 @@ pub(crate) struct Scans<W> {
 enum Task {
     Own(OpId),
     Peer { to: NodeId, op: OpId, range: Range, skip: Option<Skip> },
+    Ahead(serve_ahead::Reading),
 }
 
 impl step::Task for Task {
@@ -148,6 +158,7 @@ struct Leg<W> {
     must_confirm: bool,
     /// The request of this round, if it only skips deleted and expired keys.
     skip: Option<Skip>,
+    read_ahead: ReadAhead,
     /// Which of these slots' replicas must answer.
     required: Requirement,
     answers: Vec<Answer>,
@@ -186,7 +197,13 @@ impl Answer {
 
 impl<W> Default for Scans<W> {
     fn default() -> Scans<W> {
-        Scans { rounds: BTreeMap::new(), serving: 0, tasks: Tasks::default(), ended: Vec::new() }
+        Scans {
+            rounds: BTreeMap::new(),
+            serving: 0,
+            serving_ahead: 0,
+            tasks: Tasks::default(),
+            ended: Vec::new(),
+        }
     }
 }
 
@@ -236,6 +253,7 @@ impl<W: Copy> Scans<W> {
             only_conflicts: false,
             must_confirm: false,
             skip: None,
+            read_ahead: ReadAhead::default(),
             required: Requirement::of_any(0, Primaries::default()),
             answers: Vec::new(),
             counted: Vec::new(),
@@ -250,28 +268,43 @@ impl<W: Copy> Scans<W> {
 
     /// Handles a plan change: each scan repeats its requests for its current slots.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, place: &Placement) {
-        for (op, round) in std::mem::take(&mut self.rounds) {
+        for (op, mut round) in std::mem::take(&mut self.rounds) {
+            // A node that has become a primary may have replied before it received its keys.
+            round.read_ahead = ReadAhead::default();
             ctx.clear_timer(round.due, Timer::Scan(op));
             self.advance(ctx, place, round);
         }
     }
 
-    /// Queries the replicas of the next slots.
+    /// Joins the next runs of slots that were read ahead, and queries the replicas of the run after them.
     fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut round: Leg<W>) {
-        let (end, required) = ahead(place, &round.wanted);
-        let mut replicas: Vec<NodeId> =
-            required.primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
-        // Prefer this node, which needs no network message, and then its datacenter.
-        replicas.sort_by_key(|node| (*node != place.own, place.is_remote(*node)));
-        required.put_enough_first(&mut replicas);
-        let (needed, missing) = (required.needed, required.missing(replicas.iter().copied()));
-        round.required = required;
-        if missing > 0 {
-            return self.give_up(round, missing);
+        let mut buffered_runs = 0;
+        let mut replicas = loop {
+            let (part, required) = next_run(place, &round.wanted);
+            let replicas = ranked(place, &required);
+            let missing = required.missing(replicas.iter().copied());
+            round.required = required;
+            if missing > 0 {
+                return self.give_up(round, missing);
+            }
+            round.part = part;
+            if buffered_runs == BUFFERED_RUNS_MAX {
+                break replicas;
+            }
+            let Some(answers) = round.buffered_answers(&round.part, &round.required, &replicas) else {
+                break replicas;
+            };
+            buffered_runs += 1;
+            (round.answers, round.skip) = (answers, None);
+            if round.merge_replies(ctx, place) {
+                return self.ended.push((round.requester, round.into_page()));
+            }
+        };
+        if buffered_runs > 0 && ctx.now >= round.enough_at {
+            return self.ended.push((round.requester, round.into_page()));
         }
-        round.unasked = replicas.split_off(needed as usize);
-        round.part = round.wanted.range.clone();
-        round.part.to = round.part.to.min(end);
+        round.ask_ahead(ctx, place);
+        round.unasked = replicas.split_off(round.required.needed as usize);
         let may_skip = round.wanted.show == Show::Conflicts
             && !round.part.backwards
             && place.metadata_service.catalog().protocol() >= Protocol::V6;
@@ -390,15 +423,18 @@ impl<W: Copy> Scans<W> {
                 self.answered(ctx, place, (op, from), Some(answer), in_full);
             }
             Pages::Unable { op } => self.answered(ctx, place, (op, from), None, true),
+            Pages::ReadAhead(request) => self.serve_ahead(ctx, place, from, request),
+            Pages::Ahead(reply) => {
+                for round in self.rounds.values_mut() {
+                    round.read_ahead.receive(from, &reply);
+                }
+            }
         }
     }
 
     /// Returns whether a peer's range lies within one keyspace, and this node has room for its request.
     fn can_serve(&self, range: &Range) -> bool {
-        let keyspace = storage_key::keyspace_of(&range.from);
-        let (begin, end) = storage_key::objects(keyspace);
-        let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
-        !is_outside && !range.is_empty() && self.serving < IN_FLIGHT_MAX
+        is_valid(range) && self.serving < IN_FLIGHT_MAX
     }
 
     /// Handles a page of this node's own records.
@@ -431,6 +467,7 @@ impl<W: Copy> Scans<W> {
                 };
                 ctx.send(to, Message::Pages(ctx.plan, reply));
             }
+            Some(Task::Ahead(reading)) => self.scanned_ahead(ctx, place, reading, page),
             None => {}
         }
     }
@@ -505,6 +542,13 @@ impl<W: Copy> Scans<W> {
     }
 }
 
+/// Returns whether a peer's range is not empty, and lies within one keyspace.
+fn is_valid(range: &Range) -> bool {
+    let keyspace = storage_key::keyspace_of(&range.from);
+    let (begin, end) = storage_key::objects(keyspace);
+    keyspace.0 != 0 && range.from >= begin && range.to <= end && !range.is_empty()
+}
+
 fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
     let (records, bytes) = (records.clamp(1, RECORDS_MAX), bytes.clamp(1, VALUES_BYTES_MAX));
     let size = if with_values { PageSize::records } else { PageSize::heads };
@@ -518,11 +562,28 @@ impl<W> Leg<W> {
     }
 }
 
-/// Returns the end of the scan's next slots in which the same primaries count, and what it needs of those.
-fn ahead(place: &Placement, ScanRequest { entry, range, need, .. }: &ScanRequest) -> (Bytes, Requirement) {
+/// Returns what a scan needs of the primaries of a slot.
+fn requirement(place: &Placement, wanted: &ScanRequest, slot: Slot) -> Requirement {
+    let own = place.ring.datacenter_of(place.own).unwrap_or_default();
+    wanted.need.among(place.replica_map(&wanted.entry).read_set(slot.first_token()), own)
+}
+
+/// Returns the reachable primaries in the order in which they are asked.
+fn ranked(place: &Placement, required: &Requirement) -> Vec<NodeId> {
+    let mut replicas: Vec<NodeId> =
+        required.primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
+    // Prefer this node, which needs no network message, and then its datacenter.
+    replicas.sort_by_key(|node| (*node != place.own, place.is_remote(*node)));
+    required.put_enough_first(&mut replicas);
+    replicas
+}
+
+/// Returns the scan's next run of slots in which the same primaries count, and what it needs of those.
+fn next_run(place: &Placement, wanted: &ScanRequest) -> (Range, Requirement) {
+    let ScanRequest { entry, range, need, .. } = wanted;
     let (slot, replica_map) = (storage_key::slot_at(&range.from), place.replica_map(entry));
     let own = place.ring.datacenter_of(place.own).unwrap_or_default();
-    let required = need.among(replica_map.read_set(slot.first_token()), own);
+    let required = requirement(place, wanted, slot);
     let has_same_primaries = |overlap: &Overlap| {
         let others = match need.scope {
             Scope::Local => replica_map.read_set(overlap.first.first_token()).serving(own).primaries,
@@ -532,9 +593,12 @@ fn ahead(place: &Placement, ScanRequest { entry, range, need, .. }: &ScanRequest
             && others.iter().all(|node| required.primaries.contains(node))
     };
     let last = replica_map.overlaps_between(slot, Slot(u16::MAX)).take_while(has_same_primaries).last();
-    (storage_key::object_range(entry.id, last.map_or(slot, |overlap| overlap.last)).1, required)
+    let end = storage_key::object_range(entry.id, last.map_or(slot, |overlap| overlap.last)).1;
+    (Range { to: end.min(range.to.clone()), ..range.clone() }, required)
 }
 
+#[cfg(test)]
+mod read_ahead_test;
 #[cfg(test)]
 mod scan_test;
 #[cfg(test)]
