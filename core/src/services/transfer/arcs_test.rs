@@ -1,8 +1,8 @@
 //! Scenario tests of membership changes that proceed arc by arc, and of the chunks that carry their data.
 
 use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
-use crate::base::ring::{Arcs, Transition};
-use crate::model::catalog::Policy;
+use crate::base::ring::{Arcs, Transition, token};
+use crate::model::catalog::{Policy, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::plugin::{PluginFacts, World};
@@ -67,6 +67,43 @@ fn each_key_travels_once_in_a_chunk_also_where_every_old_holder_is_a_source() {
     assert_eq!((sent(&cluster), stored(&cluster, joiner)), ((KEYS as u64, 0), KEYS));
 }
 
+/// Returns a cluster with `n` copies of each key, one of which is on n1.
+fn filled_on_n1(nodes: usize, n: u32, keys: usize) -> Cluster {
+    let mut cluster = Cluster::new(nodes);
+    cluster.keyspace_with("k", Settings { n, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+    let entry = &cluster.nodes[0].catalog().keyspaces["k"];
+    let replica_map = cluster.nodes[0].replica_map(entry);
+    let is_on_n1 = |key: &String| replica_map.holds(cluster.id(1), token(entry.id, key.as_bytes()));
+    let keys: Vec<String> = (0..u32::MAX).map(|key| key.to_string()).filter(is_on_n1).take(keys).collect();
+    for key in keys {
+        cluster.key = key.into();
+        cluster.wrote(1, Level::All, "v", Basis::Blind);
+    }
+    cluster
+}
+
+#[test]
+fn no_donor_of_a_replacement_sends_over_a_third() {
+    const MOVED: usize = 150;
+    // With a limit of 0, every chunk fails.
+    for chunk_keys_max in [8, 0] {
+        let mut cluster = filled_on_n1(8, 3, MOVED);
+        cluster.chunk_keys_max = chunk_keys_max;
+        let joiner = cluster.invite(0);
+        commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+        until(&mut cluster, Some(Phase::Join));
+        assert_eq!(stored(&cluster, joiner), MOVED);
+        if chunk_keys_max > 0 {
+            until(&mut cluster, Some(Phase::Switch));
+            let sent: Vec<usize> =
+                cluster.nodes.iter().map(|node| node.transfer(cluster.now).keys_sent as usize).collect();
+            println!("keys sent by each node: {sent:?}");
+            assert_eq!(sent.iter().sum::<usize>(), MOVED);
+            assert!(sent.iter().all(|keys| 3 * keys <= MOVED), "{sent:?}");
+        }
+    }
+}
+
 #[test]
 fn no_arc_begins_while_a_joiner_compiles_a_built_in_plugin_that_a_keyspace_uses() {
     let (name, version, summary) = Default::default();
@@ -104,7 +141,7 @@ fn keys_go_over_the_link_where_no_chunk_arrives_and_the_status_says_why() {
 #[test]
 fn a_donor_that_starts_again_goes_on_behind_its_last_chunk_unless_the_joiner_has_lost_its_disk() {
     for is_lost in [false, true] {
-        let mut cluster = filled(3);
+        let mut cluster = filled_on_n1(3, 1, KEYS);
         let joiner = cluster.invite(0);
         commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
         while stored(&cluster, joiner) < 24 {

@@ -7,11 +7,15 @@ use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::mutant::{Mutant, mutant};
 use crate::base::ring::{Arcs, Factors, Overlap, ReplicaMap, SECTORS, Slot};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::storage_key;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// A replica that stays copies this many ranges for each one that a leaving member copies. The leaving member has all
+/// the ranges that move, so an equal turn would leave it with a third of the work.
+const TURNS_OF_STAYING: usize = 2;
 
 /// Why keys are being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +25,8 @@ pub(super) enum Purpose {
     Copy,
     /// The gaining nodes must hold everything that this node has acknowledged.
     Pass,
-    /// Like `Pass`, but ahead of the arc's `Join` phase, so that the real pass is short and succeeds.
+    /// Like `Pass`, but ahead of the arc's `Join` phase, so that the real pass is short and succeeds. It also
+    /// covers the keys of `Copy`, whose chunks may have failed.
     Rehearsal,
     /// This node no longer holds the keys, and removes them afterwards.
     Sweep,
@@ -54,7 +59,7 @@ impl Routes {
             let mut routes: Vec<Route> = Vec::new();
             for overlap in arcs.split(SECTORS).flat_map(|arc| replica_map.overlaps(arc)) {
                 let (Overlap { first, last, .. }, receivers) =
-                    (&overlap, receivers(place, purpose, mutant, &overlap));
+                    (&overlap, receivers(place, replica_map, purpose, mutant, &overlap));
                 match routes.last_mut() {
                     Some(before) if before.last.0 + 1 == first.0 && before.receivers == receivers => {
                         before.last = *last
@@ -89,7 +94,34 @@ pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), curso
         .min(1.0)
 }
 
-fn receivers(place: &Placement, purpose: Purpose, mutant: Option<Mutant>, overlap: &Overlap) -> Vec<NodeId> {
+/// Returns the replica that copies the keys for which `source` is responsible. If that is leaving the cluster, the
+/// replicas of its datacenter take turns. Its pass still sends whatever they lacked.
+fn donor(place: &Placement, replica_map: &ReplicaMap, overlap: &Overlap, source: NodeId) -> NodeId {
+    let layout = place.metadata_service.layout();
+    let is_leaving =
+        layout.moving.as_ref().is_some_and(|it| !it.record.is_aborted && it.leavers.contains(&source));
+    // A node of an earlier release would not take its turn.
+    if !is_leaving || place.metadata_service.catalog().protocol() < Protocol::V9 {
+        return source;
+    }
+    let mut turns = vec![source];
+    for &node in overlap.read.iter() {
+        if node != source && !layout.is_absent(node) && !place.ring.are_remote(source, node) {
+            turns.extend([node; TURNS_OF_STAYING]);
+        }
+    }
+    // Nodes divide the ring into different arcs, and so into different overlaps, but agree on the territories.
+    let territory = replica_map.territories().partition_point(|it| it.last < overlap.first);
+    turns[territory % turns.len()]
+}
+
+fn receivers(
+    place: &Placement,
+    replica_map: &ReplicaMap,
+    purpose: Purpose,
+    mutant: Option<Mutant>,
+    overlap: &Overlap,
+) -> Vec<NodeId> {
     let (layout, Overlap { read, other, .. }) = (place.metadata_service.layout(), overlap);
     let datacenter_of = |node| place.ring.datacenter_of(node).filter(|_| !mutant!(mutant, PairsAcrossDcs));
     let receivers_of = |source| {
@@ -97,17 +129,21 @@ fn receivers(place: &Placement, purpose: Purpose, mutant: Option<Mutant>, overla
         receivers.retain(|to| !(mutant!(mutant, PassOnlyLocal) && place.ring.are_remote(source, *to)));
         receivers
     };
-    let correct = match purpose {
-        Purpose::Copy => {
-            let source_of = |to| {
-                let sources = read.iter().filter(|node| receivers_of(**node).contains(&to));
-                sources.min_by_key(|node| place.ring.are_remote(**node, to))
-            };
-            let mut receivers = receivers_of(place.own);
-            receivers.retain(|to| !read.contains(to) && source_of(*to) == Some(&place.own));
-            receivers
+    let copies_to = |to: &NodeId| {
+        if read.contains(to) || !read.contains(&place.own) {
+            return false;
         }
-        Purpose::Pass | Purpose::Rehearsal => receivers_of(place.own),
+        let sources = read.iter().filter(|node| receivers_of(**node).contains(to));
+        let source = sources.min_by_key(|node| place.ring.are_remote(**node, *to));
+        source.is_some_and(|source| donor(place, replica_map, overlap, *source) == place.own)
+    };
+    let correct: Vec<NodeId> = match purpose {
+        Purpose::Copy => other.iter().copied().filter(copies_to).collect(),
+        Purpose::Pass => receivers_of(place.own),
+        Purpose::Rehearsal => {
+            let of_pass = receivers_of(place.own);
+            other.iter().copied().filter(|to| of_pass.contains(to) || copies_to(to)).collect()
+        }
         Purpose::Sweep if read.contains(&place.own) || other.contains(&place.own) => Vec::new(),
         Purpose::Sweep => layout.present_or_all(read),
     };
