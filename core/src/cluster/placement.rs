@@ -7,9 +7,11 @@ use crate::base::id::NodeId;
 use crate::base::ring::{ReplicaMap, Ring, RingToken};
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::KeyspaceEntry;
+use crate::model::rebuilt::RebuiltRanges;
 use crate::model::storage_key;
 use crate::model::version::KeyState;
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// The ring, the cluster metadata, the members' status and the keys in memory, borrowed for one step.
 pub(crate) struct Placement<'a> {
@@ -49,6 +51,8 @@ pub(crate) struct Members {
     /// Whether this node's disk replaced another one and has not yet been proven equal to the other replicas
     /// (R17).
     pub(crate) is_rebuilding: bool,
+    /// The ranges of such a disk that already count.
+    pub(crate) rebuilt_ranges: Option<Arc<RebuiltRanges>>,
     /// Whether this node is about to stop, and is handing off its hints.
     pub(crate) is_draining: bool,
     /// This node's uptime, which no change of its clock affects.
@@ -80,6 +84,17 @@ impl<'a> Placement<'a> {
     /// hints.
     pub(crate) fn is_in_scope(&self, storage_key: &Bytes) -> bool {
         self.position(storage_key).is_none_or(|(token, map)| map.is_in_scope(self.own, token))
+    }
+
+    /// Returns whether this disk counts for reads of a range of one keyspace's storage keys (R17).
+    pub(crate) fn has_complete_data(&self, from: &Bytes, to: &Bytes) -> bool {
+        if !self.members.is_rebuilding {
+            return true;
+        }
+        let entry = self.metadata_service.by_id(storage_key::keyspace_of(from));
+        let (Some(ranges), Some(entry)) = (&self.members.rebuilt_ranges, entry) else { return false };
+        let (first, last) = (storage_key::slot_at(from), storage_key::last_slot_before(to));
+        first <= last && ranges.cover(entry.id, self.replica_map(&entry), first, last)
     }
 
     /// Returns the ring token of the key at a storage key, and the replicas of its keyspace.

@@ -18,6 +18,7 @@ pub mod pass;
 pub mod plugin;
 pub(crate) mod presence;
 pub(crate) mod quorum;
+pub(crate) mod rebuilt;
 pub(crate) mod recent;
 pub mod request;
 pub(crate) mod slot_range;

@@ -26,6 +26,7 @@ impl Node {
             earlier: self.membership.linked().filter(is_earlier).collect(),
             is_serving: self.membership.is_serving(),
             is_rebuilding: self.membership.is_rebuilding(),
+            rebuilt_ranges: self.membership.rebuilt_ranges.clone(),
             is_draining: self.membership.drain.is_on(),
             running_ms: self.membership.running_ms(),
         }
@@ -65,9 +66,8 @@ impl Node {
                         }
                     });
                 }
-                Action::RebuiltLocally => self.membership.set_rebuilt_locally(true),
+                Action::RangesRebuilt(ranges) => self.membership.rebuilt_ranges = Some(ranges),
                 Action::Rebuilt if self.enter_change_logs(now, effects, ChangeLogs::rebuild_proven) => {
-                    self.membership.set_rebuilt_locally(false);
                     self.enter_membership(now, effects, |component, ctx| component.rebuilt(ctx))
                 }
                 // The next round finds the proof again, when the logs may have been copied.

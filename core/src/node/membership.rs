@@ -41,7 +41,6 @@ impl Node {
                     effects.extend(self.all_replicas_empty(peer).map(Effect::Notice));
                 }
                 Action::OwnDiskIsNew => {
-                    self.membership.set_rebuilt_locally(false);
                     self.anti_entropy.rebuild_begins();
                     self.change_logs.rebuild_begins();
                     self.fence_rebuild();

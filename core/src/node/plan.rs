@@ -77,7 +77,7 @@ impl Node {
         }
         self.transfers.replan(has_other_holders);
         self.anti_entropy.replan();
-        self.membership.set_rebuilt_locally(false);
+        self.membership.rebuilt_ranges = None;
         self.hints.replan(now, &mut self.node_services.timers);
         self.enter_scrub(now, effects, |component, ctx, _| component.replan(ctx));
         self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {

@@ -1,8 +1,8 @@
 //! Read-only cluster state for the request path, with queries that several components share.
 
-use crate::base::id::{Millis, NodeId};
+use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::mutant::mutant;
-use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring};
+use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring, Slot};
 use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
@@ -149,11 +149,22 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether a key's absence here proves that this node never acknowledged it. That is not so while
-    /// the disk is being rebuilt (R17). A read that `is_local` asks only about its datacenter's quorums.
-    pub(crate) fn has_complete_data(&self, is_local: bool) -> bool {
-        !self.membership.is_rebuilding()
-            || (is_local && self.membership.is_rebuilt_locally())
+    /// its slot is being rebuilt (R17). A read that `is_local` asks only about its datacenter's quorums.
+    pub(crate) fn has_complete_data(&self, slot: (KeyspaceId, Slot), is_local: bool) -> bool {
+        self.is_rebuilt(slot, is_local && !mutant!(self.config, RebuildWaitsForRemote))
             || mutant!(self.config, RebuildingAnswers)
+    }
+
+    /// Returns whether a slot needs no rebuild or, if `is_local`, no more from this datacenter.
+    pub(crate) fn is_rebuilt(&self, (keyspace, slot): (KeyspaceId, Slot), is_local: bool) -> bool {
+        if !self.membership.is_rebuilding() {
+            return true;
+        }
+        let entry = self.metadata_service.by_id(keyspace);
+        let (Some(ranges), Some(entry)) = (&self.membership.rebuilt_ranges, entry) else { return false };
+        let map = self.metadata_service.replica_map(&entry);
+        ranges.cover(keyspace, map, slot, slot)
+            || (is_local && ranges.cover_locally(keyspace, map, self.ring, slot))
     }
 
     /// Returns whether a keyspace is set to merge at write, and has a plugin that can.

@@ -37,15 +37,4 @@ impl Membership {
         margins.retain(|_, margin| *margin <= 0 && !mutant!(self, ForgetsAcrossCut));
         margins.into_keys().collect()
     }
-
-    /// Returns whether this node's disk, which may still be being rebuilt, holds every write that had a quorum in its
-    /// datacenter (R17).
-    pub(crate) fn is_rebuilt_locally(&self) -> bool {
-        self.is_rebuilt_locally && !mutant!(self, RebuildWaitsForRemote)
-    }
-
-    /// Records whether the disk is proven equal to the other replicas of its datacenter.
-    pub(crate) fn set_rebuilt_locally(&mut self, is_proven: bool) {
-        self.is_rebuilt_locally = is_proven;
-    }
 }

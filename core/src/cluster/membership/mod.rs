@@ -48,6 +48,7 @@ use crate::model::boot_info::ADDRESS_BYTES_MAX;
 use crate::model::catalog::{CatalogDigest, Protocol};
 use crate::model::config::Config;
 use crate::model::layout::Metadata;
+use crate::model::rebuilt::RebuiltRanges;
 use crate::model::version::Clock;
 use crate::protocol::event::{ScanPage, StorageFailure};
 use crate::runtime::step::{self, Component, StepContext, Tasks};
@@ -55,6 +56,7 @@ use detector::{Detector, LocalTime, Thresholds};
 use join::JoinState;
 use stamps::StampBound;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A follow-up action for other components. Actions must be carried out in order.
 #[derive(Debug, PartialEq)]
@@ -113,8 +115,8 @@ pub(crate) struct Membership {
     peer: BTreeMap<NodeId, members::NonMember>,
     /// This node's datacenter.
     datacenter: Datacenter,
-    /// Whether the disk that is being rebuilt already equals the other replicas of its datacenter.
-    is_rebuilt_locally: bool,
+    /// The ranges that already count, while the disk is being rebuilt.
+    pub(crate) rebuilt_ranges: Option<Arc<RebuiltRanges>>,
     /// Whether the metadata names this node.
     is_member: bool,
     /// The actors of members that have left.
@@ -273,7 +275,7 @@ impl Membership {
             peers: others.map(|id| (id, Peer::default())).collect(),
             peer: BTreeMap::new(),
             datacenter: Datacenter::DEFAULT,
-            is_rebuilt_locally: false,
+            rebuilt_ranges: None,
             is_member: true,
             departed_actors: Vec::new(),
             lost: BTreeMap::new(),

@@ -103,8 +103,9 @@ impl Reads {
             Err(reason) if !read.is_orphaned => return self.fail(ctx, op, Problem::Storage { reason }),
             state => state,
         };
+        let slot = (read.target.entry.id, read.target.token.slot());
         let answer = match &state {
-            Ok(state) if cluster_view.has_complete_data(read.is_local) => Answer::Holds(state.digest()),
+            Ok(state) if cluster_view.has_complete_data(slot, read.is_local) => Answer::Holds(state.digest()),
             Ok(state) => Answer::Rebuilding(state.digest()),
             // A damaged copy must not count as "not found". Other replicas are asked instead.
             Err(_) => Answer::Refused,

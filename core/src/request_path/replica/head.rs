@@ -11,6 +11,7 @@
 use super::{ActiveKey, Job, Neighbours, PeerRead, Replica, Task};
 use crate::base::mutant::mutant;
 use crate::model::leaf::Share;
+use crate::model::storage_key;
 use crate::model::version::{KeyState, Kind, Siblings, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
 use crate::protocol::message::ReadAnswer;
@@ -115,17 +116,18 @@ impl Replica {
         (read, key): (PeerRead, Bytes),
         result: Result<Option<Record>, StorageFailure>,
     ) {
+        let slot = (storage_key::keyspace_of(&key), storage_key::slot_at(&key));
         let is_same = match result {
-            Ok(None) => return read.answer_from_disk(ctx, cluster_view, Ok(None)),
+            Ok(None) => return read.answer_from_disk(ctx, cluster_view, slot, Ok(None)),
             Ok(Some(record)) => {
                 codec::outline(&record.head).is_ok_and(|state| read.unless == Some(state.digest()))
             }
             Err(_) => false,
         };
-        if is_same && cluster_view.has_complete_data(read.is_local) {
+        if is_same && cluster_view.has_complete_data(slot, read.is_local) {
             return read.reply(ctx, ReadAnswer::Same);
         }
-        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read));
+        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read, slot));
         ctx.effects.push(Effect::Read { ticket, key });
     }
 }

@@ -79,7 +79,7 @@ enum Task {
     Load(Bytes),
     /// The same for its head alone.
     LoadHead(Bytes),
-    PeerRead(PeerRead),
+    PeerRead(PeerRead, (KeyspaceId, Slot)),
     /// Comparing the head at this storage key with a peer's digest.
     PeerHead(PeerRead, Bytes),
     /// Reading the local copy, to pass it on in place of a state that it supersedes.

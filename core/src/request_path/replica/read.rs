@@ -2,6 +2,7 @@
 
 use super::{Action, ActiveKey, Job, Neighbours, Replica, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId, Ticket};
+use crate::base::ring::Slot;
 use crate::cluster::placement::Copies;
 use crate::model::leaf::Share;
 use crate::model::request::Problem;
@@ -68,7 +69,9 @@ impl Replica {
             Some(Task::PeerHead(read, key)) => {
                 self.compare_head(ctx, &components.cluster_view(), (read, key), result)
             }
-            Some(Task::PeerRead(read)) => read.answer_from_disk(ctx, &components.cluster_view(), result),
+            Some(Task::PeerRead(read, slot)) => {
+                read.answer_from_disk(ctx, &components.cluster_view(), slot, result)
+            }
             Some(Task::PassOn(relayed)) => self.pass_on_stored(ctx, components, *relayed, result),
             Some(Task::Store(_) | Task::Call { .. }) | None => {}
         }
@@ -145,8 +148,9 @@ impl Replica {
                 .push(Action::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
         }
         let storage_key = storage_key::object(keyspace, key);
+        let slot = (keyspace, storage_key::slot_at(&storage_key));
         if let Some(state) = self.state(&storage_key).filter(|_| !read.is_durable) {
-            let answer = match cluster_view.has_complete_data(read.is_local) {
+            let answer = match cluster_view.has_complete_data(slot, read.is_local) {
                 true => read.answer(state, || codec::record(state)),
                 false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),
             };
@@ -156,7 +160,7 @@ impl Replica {
             let ticket = self.tasks.ticket(ctx, Task::PeerHead(read, storage_key.clone()));
             return ctx.effects.push(Effect::ReadHead { ticket, key: storage_key });
         }
-        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read));
+        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read, slot));
         ctx.effects.push(Effect::Read { ticket, key: storage_key });
     }
 }
@@ -166,10 +170,11 @@ impl PeerRead {
         self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
+        slot: (KeyspaceId, Slot),
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let answer = match result {
-            Ok(record) if !cluster_view.has_complete_data(self.is_local) => {
+            Ok(record) if !cluster_view.has_complete_data(slot, self.is_local) => {
                 match record.as_ref().map(codec::state) {
                     Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
                     _ => ReadAnswer::Rebuilding(record),

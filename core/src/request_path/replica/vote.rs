@@ -94,7 +94,7 @@ impl ActiveKey {
             Phase::Accept(_) => false,
         };
         let cluster_view = components.cluster_view();
-        let vote = match abstention(ctx, &cluster_view, plan) {
+        let vote = match abstention(ctx, &cluster_view, &self.draft.target, plan) {
             // A rebuild ends when the replicas are equal, which a busy key would never be without its new values.
             Some(Vote::Rebuilding) if matches!(phase, Phase::Accept(_)) => {
                 cast(ctx, &cluster_view, &mut self.draft, phase);
@@ -111,8 +111,13 @@ impl ActiveKey {
     }
 }
 
-/// Returns why this node must not vote under `plan`, if it must not.
-fn abstention(ctx: &StepContext, cluster_view: &ClusterView, plan: PlanVersion) -> Option<Vote> {
+/// Returns why this node must not vote on a key under `plan`, if it must not.
+fn abstention(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    target: &Target,
+    plan: PlanVersion,
+) -> Option<Vote> {
     let ClusterView { metadata_service, membership, config, .. } = cluster_view;
     // The key may already have been handed to its next replicas, which would never learn of this vote.
     if plan != ctx.plan || !metadata_service.is_plan_durable() {
@@ -121,7 +126,7 @@ fn abstention(ctx: &StepContext, cluster_view: &ClusterView, plan: PlanVersion) 
     if mutant!(ctx, RebuildingVotes) {
         return None;
     }
-    if membership.is_rebuilding() {
+    if !cluster_view.is_rebuilt((target.entry.id, target.token.slot()), false) {
         return Some(Vote::Rebuilding);
     }
     // The disk may be a replacement or an old image without knowing it yet.

@@ -107,7 +107,7 @@ fn a_new_disk_is_full_once_it_was_found_equal_to_everybody() {
     let answer = other.receive(question).remove(0);
     assert!(new.component.take_actions().is_empty());
     new.receive(answer);
-    assert!(matches!(new.component.take_actions()[..], [Action::Rebuilt]));
+    assert!(matches!(new.component.take_actions()[..], [Action::RangesRebuilt(_), Action::Rebuilt]));
 }
 
 /// Returns whether a round ends after two passes that each repaired many keys, as happens under a steady

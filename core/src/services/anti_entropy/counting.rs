@@ -122,7 +122,8 @@ impl AntiEntropy {
         wanted: CountRequest,
     ) {
         let CountRequest { op, from, to, may_subtract, runs } = wanted;
-        let (keyspace, is_rebuilding) = (storage_key::keyspace_of(&from), place.members.is_rebuilding);
+        let (keyspace, is_rebuilding) =
+            (storage_key::keyspace_of(&from), !place.has_complete_data(&from, &to));
         // A truncated bound would sort before its own slot.
         let from = storage_key::object_range(keyspace, storage_key::slot_at(&from)).0.max(from);
         let is_valid = place.metadata_service.by_id(keyspace).is_some()

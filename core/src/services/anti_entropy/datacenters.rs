@@ -56,19 +56,6 @@ impl AntiEntropy {
         self.repair_requested_at.is_some() || last.is_none_or(|last| ctx.now.since(*last) >= pause_ms)
     }
 
-    /// Returns whether each of this node's slots has another primary in its datacenter, and all of those were found
-    /// equal (R17).
-    pub(super) fn is_proven_locally(&mut self, place: &Placement) -> bool {
-        let has_local_peers = place.metadata_service.replica_maps().all(|replica_map| {
-            let sets = self.shared.sets(replica_map, place.own);
-            let local =
-                sets.iter().filter(|(peer, _)| !place.is_remote(**peer) && !place.is_forgotten(**peer));
-            SlotSet::union(local.map(|(_, set)| &**set)) == SlotSet::union(sets.values().map(|set| &**set))
-        });
-        has_local_peers
-            && self.is_proven(place, Millis(0), |peer| place.is_remote(peer) || place.is_forgotten(peer))
-    }
-
     /// Returns, for each replication factor under which this node shares slots with a datacenter, the uptime before
     /// which all its writes of those slots are known to be there.
     pub(crate) fn compared_with(&mut self, place: &Placement, datacenter: Datacenter) -> Vec<Option<u64>> {

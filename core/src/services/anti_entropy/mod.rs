@@ -7,6 +7,7 @@
 //!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
 //!   a peer's request ─▶ a reply                                      answer
+//!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            rebuild
 //!   a key count ─▶ the counts in the leaves, or a scan of heads      counting
 //! ```
 //!
@@ -22,6 +23,7 @@ mod groups;
 mod ingest;
 mod lost_leaves;
 mod range_digests;
+mod rebuild;
 mod rescans;
 mod roots;
 mod round;
@@ -42,12 +44,14 @@ use crate::base::budget::Budget;
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::cluster::placement::Placement;
 use crate::model::config::Config;
+use crate::model::rebuilt::RebuiltRanges;
 use crate::model::target::Target;
 use crate::model::version::KeyState;
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
 use crate::runtime::step::{self, Component, StepContext, Tasks};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 /// The anti-entropy component: this node's Merkle trees, its current rounds, and the results of past
 /// comparisons.
@@ -123,8 +127,8 @@ pub(crate) enum Action {
     Ingest { from: NodeId, target: Target, state: KeyState, record: Record, batch: OpId },
     /// The rebuild is complete: this node's disk holds what the other replicas hold (R17).
     Rebuilt,
-    /// The disk holds what the other replicas in its datacenter hold.
-    RebuiltLocally,
+    /// These ranges are rebuilt so far.
+    RangesRebuilt(Arc<RebuiltRanges>),
 }
 
 impl AntiEntropy {

@@ -1,5 +1,6 @@
 //! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
 
+use crate::base::ring::token;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Scan};
 use crate::protocol::event::Notice;
@@ -167,4 +168,46 @@ fn a_new_disk_whose_keys_have_no_other_replica_waits_for_nobody() {
     assert!(cluster.nodes[0].is_rebuilding());
     cluster.run_for(15_000);
     assert!(!cluster.nodes[0].is_rebuilding());
+}
+
+#[test]
+fn a_range_waits_only_for_its_own_replicas() {
+    const KEYS: usize = 60;
+    let (emptied, down, later) = (1, 5, 2);
+    for policy in [Policy::Siblings, Policy::Atomic] {
+        let mut cluster = Cluster::new(6);
+        cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(policy) });
+        cluster.run_for(3_000);
+        for key in 0..KEYS {
+            cluster.key = key.to_string().into();
+            cluster.wrote(0, Level::Keyspace, "v", Basis::Blind);
+        }
+        cluster.crash(down, true);
+        cluster.crash(emptied, true);
+        cluster.disks[emptied].clear();
+        cluster.boot(emptied);
+        cluster.run_for(15_000);
+        assert!(cluster.nodes[emptied].is_rebuilding());
+        // The keys of this node now have no quorum without the new disk.
+        cluster.crash(later, true);
+        let (mut served, mut refused) = (0, 0);
+        for key in 0..KEYS {
+            cluster.key = key.to_string().into();
+            let entry = &cluster.nodes[0].catalog().keyspaces["k"];
+            let (map, at) = (cluster.nodes[0].replica_map(entry), token(entry.id, &cluster.key));
+            let holders = [emptied, down, later].map(|node| map.holds(cluster.id(node), at));
+            if holders == [true, false, true] {
+                for via in [0, emptied] {
+                    assert_eq!(values(&cluster.get(via, Level::Keyspace)), ["v"]);
+                }
+                served += 1;
+            } else if holders == [true, true, false] {
+                let outcome = cluster.get_outcome(emptied, Level::Keyspace);
+                assert!(matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
+                refused += 1;
+            }
+        }
+        println!("the new disk serves {served} keys, and {refused} wait for a replica");
+        assert!(served > 0 && refused > 0);
+    }
 }

@@ -5,14 +5,15 @@
 //! The recorded proofs end a
 //! rebuild and an operator's repair, and operators see them as [`RepairView`]s.
 
+use super::AntiEntropy;
 use super::round::{RepairRound, send};
 use super::shared::SlotSet;
-use super::{Action, AntiEntropy};
 use crate::base::budget::KEY_COST_BYTES;
 use crate::base::counters::Counters;
 use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::ring::{Datacenter, Factors};
 use crate::cluster::placement::Placement;
+use crate::model::rebuilt::Branches;
 use crate::protocol::message::exchange::Exchange;
 use crate::runtime::step::{StepContext, Timer, Timers};
 use std::cmp::Reverse;
@@ -42,6 +43,13 @@ pub(crate) struct RepairStatus {
 }
 
 impl RepairStatus {
+    /// Returns the branches that have been found equal at least once.
+    pub(super) fn proven_branches(&self) -> Branches {
+        let mut branches = if self.all_proven.is_some() { Branches::ALL } else { Branches::default() };
+        self.proven.keys().for_each(|branch| branches.insert(*branch));
+        branches
+    }
+
     /// Returns the time since which every shared branch has been found equal at least once.
     fn equal_since(&self, shared: &SlotSet) -> Option<Millis> {
         if self.proven.is_empty() {
@@ -145,26 +153,6 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the rebuild if every range is proven equal. Returns `false` if the disk is still being rebuilt.
-    fn end_rebuild(&mut self, place: &Placement) -> bool {
-        if !place.members.is_rebuilding {
-            return true;
-        }
-        // Listing this disk in the metadata restarts the rebalancing phase, so that data sent to the previous
-        // disk is sent again.
-        let awaits_listing =
-            place.metadata_service.layout().moving.is_some() && !place.metadata_service.is_listed(place.own);
-        let is_fenced = place.metadata_service.is_fenced();
-        let is_proven =
-            !awaits_listing && is_fenced && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
-        if is_proven {
-            self.actions.push(Action::Rebuilt);
-        } else if !awaits_listing && place.ring.datacenters().len() > 1 && self.is_proven_locally(place) {
-            self.actions.push(Action::RebuiltLocally);
-        }
-        is_proven
-    }
-
     /// Starts a full repair at an operator's request.
     pub(crate) fn repair_now(&mut self, now: Millis, timers: &mut Timers) {
         self.repair_requested_at = Some(now);
@@ -255,6 +243,10 @@ impl AntiEntropy {
         // A disk that shares no keys has no peer to wait for. That cannot be decided until a keyspace is known.
         if reachable.is_empty() && self.rounds.is_empty() && place.metadata_service.all().next().is_some() {
             self.end_rebuild(place);
+        }
+        // A round can take hours, and proves ranges as it goes.
+        if !self.rounds.is_empty() {
+            self.report_rebuilt_ranges(place);
         }
         for (datacenter, peers) in reachable {
             // Each node starts after its own id. Otherwise all nodes would pick the same partner at once.

@@ -395,9 +395,10 @@ impl<W: Copy> Scans<W> {
                 ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
             }
             Pages::Request { op, mut range, records_max, bytes_max, with_values, only_conflicts } => {
-                if only_conflicts {
+                // A slot that is not rebuilt may lack a conflict, so it must not be skipped.
+                if only_conflicts && place.has_complete_data(&range.from, &range.to) {
                     let Some(next) = trees.next_conflicts(ctx, &range) else {
-                        let (records, in_full) = (Rows::default(), !place.members.is_rebuilding);
+                        let (records, in_full) = (Rows::default(), true);
                         return ctx.send(
                             from,
                             Message::Pages(ctx.plan, Pages::Reply { op, records, upto: range.to, in_full }),
@@ -445,17 +446,20 @@ impl<W: Copy> Scans<W> {
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let in_full = !place.members.is_rebuilding || mutant!(ctx, ListsUnfilled);
+        let always_counts = mutant!(ctx, ListsUnfilled);
+        let counts = |range: &Range| always_counts || place.has_complete_data(&range.from, &range.to);
         // It is unknown which keys a damaged range holds, so the page is unusable.
         let page = result.ok().filter(|page| page.damaged.is_empty());
         match self.tasks.remove(ticket) {
             Some(Task::Own(op)) => {
                 let Some(round) = self.rounds.get(&op) else { return };
                 let answer = page.map(|page| Answer::of(ctx, page, &round.part, round.skip));
+                let in_full = counts(&round.part);
                 self.answered(ctx, place, (op, place.own), answer, in_full);
             }
             Some(Task::Peer { to, op, range, skip }) => {
                 self.serving -= 1;
+                let in_full = counts(&range);
                 let reply = match page.map(|page| Answer::of(ctx, page, &range, skip)) {
                     Some(Answer { upto, stretch: Some(stretch), .. }) => {
                         Pages::Skipped { op, stretch, upto, in_full }

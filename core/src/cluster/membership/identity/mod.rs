@@ -241,6 +241,7 @@ impl Membership {
     /// (R17).
     pub(super) fn begin_rebuild(&mut self, ctx: &mut StepContext) {
         self.identity.now.rebuilding = true;
+        self.rebuilt_ranges = None;
         self.actions.push(Action::OwnDiskIsNew);
         self.store_identity(ctx);
     }
@@ -262,6 +263,7 @@ impl Membership {
     /// Ends the rebuild: this node now has everything that the other replicas hold of its keys.
     pub(crate) fn rebuilt(&mut self, ctx: &mut StepContext) {
         self.identity.now.rebuilding = false;
+        self.rebuilt_ranges = None;
         ctx.effects.push(Effect::Notice(Notice::Rebuilt));
         self.store_identity(ctx);
     }

@@ -24,8 +24,10 @@ pub(super) fn start(cx: &FlowContext) -> Step {
             ..Read::of_reachable(cx.ctx, cx.cluster_view, cx.write)
         });
     }
-    let is_own_copy_enough =
-        cx.write.target.entry.settings.r <= 1 && is_primary(cx) && cx.cluster_view.has_complete_data(true);
+    let slot = (cx.write.target.entry.id, cx.write.target.token.slot());
+    let is_own_copy_enough = cx.write.target.entry.settings.r <= 1
+        && is_primary(cx)
+        && cx.cluster_view.has_complete_data(slot, true);
     if is_own_copy_enough || mutant!(cx.ctx, OperationOnOwnCopy) { Step::Load } else { Step::ShareRead }
 }
 
