@@ -84,7 +84,7 @@ pub struct Config {
     pub anti_entropy_period_ms: u64,
     /// The rate limit for data that repair sends.
     pub repair_bytes_per_s: u64,
-    /// The rate limit for data that this node sends during rebalancing.
+    /// The rate limit for data that this node sends during rebalancing, or pulls during a rebuild.
     pub transfer_bytes_per_s: u64,
     /// Rebalancing proceeds in arcs of which this node stores at most about this many bytes. Must be at least
     /// 1.

@@ -120,6 +120,8 @@ impl AntiEntropy {
         if !stale && mine == Some(theirs) {
             self.all_proven(ctx.now, from, keyspace);
             send(ctx, from, Exchange::Same { op });
+        } else if self.pull.is_due(place, from) {
+            return None;
         } else {
             let sums = branch_sums(tree, &shared);
             send(ctx, from, Exchange::Branches { op, sums });

@@ -7,7 +7,7 @@
 //!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
 //!   a peer's request ─▶ a reply                                      answer
-//!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            rebuild
+//!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            pull, rebuild
 //!   a key count ─▶ the counts in the leaves, or a scan of heads      counting
 //! ```
 //!
@@ -22,6 +22,7 @@ mod datacenters;
 mod groups;
 mod ingest;
 mod lost_leaves;
+mod pull;
 mod range_digests;
 mod rebuild;
 mod rescans;
@@ -79,8 +80,9 @@ pub(crate) struct AntiEntropy {
     last_round_with: BTreeMap<NodeId, Millis>,
     /// The last complete round with each peer in another datacenter.
     compared: BTreeMap<NodeId, datacenters::Comparison>,
-    /// The rounds that this node started, by peer. There is at most one with each datacenter.
+    /// The rounds that this node started, by peer. There is at most one with each datacenter, except in `pull`.
     rounds: BTreeMap<NodeId, round::RepairRound>,
+    pull: pull::Pull,
     ingests: ingest::Ingests,
     /// The number of scans in flight for peers.
     serving: usize,

@@ -2,13 +2,17 @@
 //! replicas.
 
 use super::anti_entropy_test::{POLICIES, key};
+use crate::base::budget::KEY_COST_BYTES;
 use crate::model::catalog::Policy;
 use crate::model::request::Level;
 use crate::model::storage_key;
-use crate::protocol::event::Event;
+use crate::protocol::event::{Effect, Event};
+use crate::protocol::message::Message;
 use crate::scenario::Cluster;
 use crate::services::scrub::Check;
 use bytes::Bytes;
+use std::cell::Cell;
+use std::rc::Rc;
 
 const KEYS: usize = 2_000;
 
@@ -135,8 +139,55 @@ fn a_replaced_disk_is_rebuilt_with_each_key_about_once() {
         cluster.assert_equal(KEYS);
         let (by_exchanges, by_rebuild) = sent(&cluster);
         assert!(
-            (KEYS..KEYS * 13 / 10).contains(&by_exchanges) && by_rebuild == 0,
+            (KEYS..KEYS * 11 / 10).contains(&by_exchanges) && by_rebuild == 0,
             "{by_exchanges} {by_rebuild}"
         );
+    }
+}
+
+/// Large enough that the hashes, which cost 2 KB for each branch however few keys it has, are a small part.
+const VALUE_BYTES: usize = 60_000;
+/// At this rate the rebuild lasts longer than a period, so the peers begin rounds of their own.
+const PULL_BYTES_PER_S: u64 = 768 << 10;
+
+/// Returns a cluster whose second node has just lost about 240 values.
+fn slow_rebuild(nodes: usize) -> Cluster {
+    let (mut cluster, value) = (Cluster::new(nodes), "v".repeat(VALUE_BYTES));
+    cluster.keyspace("k", Policy::Siblings);
+    (0..80 * nodes).for_each(|i| cluster.write(0, Level::All, &key(i), &value));
+    cluster.run_for(1_000);
+    cluster.crash(1, true);
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    cluster.nodes[1].node_services.config.transfer_bytes_per_s = PULL_BYTES_PER_S;
+    cluster
+}
+
+#[test]
+fn a_new_disk_pulls_each_byte_once_at_its_own_rate() {
+    let many = if merganser_long_tests::exhaustive() { 12 } else { 6 };
+    for nodes in [3, many] {
+        let mut cluster = slow_rebuild(nodes);
+        let (begun, receiver, received) = (cluster.now, cluster.id(1), Rc::new(Cell::new(0_usize)));
+        let counted = Rc::clone(&received);
+        cluster.watcher = Box::new(move |_, effect| {
+            if let Effect::Send { to, message: message @ Message::Tree(..) } = effect
+                && *to == receiver
+            {
+                counted.set(counted.get() + message.encode().len());
+            }
+        });
+        while cluster.nodes[1].is_rebuilding() {
+            cluster.run_for(50);
+            assert!(cluster.now.since(begun) < 60_000);
+        }
+        let keys = cluster.disks[1].keys().filter_map(storage_key::parse_object).count();
+        let (sent, stored, took_ms) = (received.get(), keys * VALUE_BYTES, cluster.now.since(begun));
+        let due_ms = (stored + keys * KEY_COST_BYTES) as u64 * 1_000 / PULL_BYTES_PER_S;
+        println!(
+            "{nodes} nodes: {sent} bytes sent for {stored}, in {took_ms} ms; the rate needs {due_ms} ms"
+        );
+        assert!((stored..stored * 11 / 10).contains(&sent));
+        assert!((due_ms * 7 / 10..due_ms * 3 / 2).contains(&took_ms));
     }
 }

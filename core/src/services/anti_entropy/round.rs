@@ -75,7 +75,7 @@ pub(crate) struct Pass {
     branches: VecDeque<u8>,
     /// The branches that are being rescanned or requested from the peer.
     in_flight: BTreeSet<u8>,
-    slots: VecDeque<Slot>,
+    pub(super) slots: VecDeque<Slot>,
     pub(super) works: BTreeMap<OpId, SlotWork>,
     pub(super) repaired: u64,
     /// The number of slots that differed.
@@ -212,6 +212,10 @@ impl AntiEntropy {
 
     fn advance_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
         loop {
+            // The end of the other round's work advances this one too.
+            if place.members.is_rebuilding && self.awaits_other_donor(peer) {
+                return;
+            }
             let Some(round) = self.rounds.get_mut(&peer) else { return };
             let window = if round.is_remote { WAN_WINDOW_FACTOR } else { 1 };
             let Some(pass) = round.pass.as_mut() else {
@@ -440,7 +444,10 @@ impl AntiEntropy {
         }
         let silent = self.rounds.get(&peer).is_some_and(|round| round.unanswered >= UNANSWERED_MAX);
         if silent || !place.is_reachable(peer) {
-            self.rounds.remove(&peer);
+            // A pull that was interrupted is repeated. One that found nothing may have been declined.
+            if self.rounds.remove(&peer).is_some_and(|round| round.idle) && place.is_reachable(peer) {
+                self.pull.visited.insert(peer);
+            }
             return self.after_round(ctx, place);
         }
         ctx.set_timer(ctx.now.after(ctx.config.timeout_ms), Timer::Exchange);
@@ -448,6 +455,7 @@ impl AntiEntropy {
     }
 
     fn end_round(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
+        self.pull.visited.insert(peer);
         if let Some(round) = self.rounds.remove(&peer)
             && round.unanswered == 0
         {

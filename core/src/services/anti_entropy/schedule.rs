@@ -1,8 +1,8 @@
 //! Schedules anti-entropy rounds, rate-limits outgoing states, and records which ranges were proven equal.
 //!
 //! A round starts once per jittered period, or more often if the node has many partners. It goes to the peer
-//! whose last round was longest ago. No round starts while another with the same datacenter is running.
-//! The recorded proofs end a
+//! whose last round was longest ago. No round starts while another with the same datacenter is running,
+//! except in `pull`. The recorded proofs end a
 //! rebuild and an operator's repair, and operators see them as [`RepairView`]s.
 
 use super::AntiEntropy;
@@ -195,6 +195,7 @@ impl AntiEntropy {
     /// Discards all proofs, because this node's disk is new.
     pub(crate) fn rebuild_begins(&mut self) {
         self.proofs.clear();
+        self.pull.visited.clear();
         self.last_round_with.clear();
         self.compared.clear();
     }
@@ -249,14 +250,22 @@ impl AntiEntropy {
             self.report_rebuilt_ranges(place);
         }
         for (datacenter, peers) in reachable {
+            let idle = peers.iter().filter(|peer| !self.rounds.contains_key(*peer));
             // Each node starts after its own id. Otherwise all nodes would pick the same partner at once.
             let longest_ago =
-                peers.iter().min_by_key(|peer| (self.last_round_with.get(peer).copied(), **peer < place.own));
+                idle.min_by_key(|peer| (self.last_round_with.get(peer).copied(), **peer < place.own));
             let Some(&peer) = longest_ago else { continue };
-            if self.rounds.keys().any(|busy| place.ring.datacenter_of(*busy) == datacenter)
+            let running =
+                self.rounds.keys().filter(|busy| place.ring.datacenter_of(**busy) == datacenter).count();
+            let rounds_max = self.pull.rounds_max(place, &peers);
+            if running >= rounds_max
                 || (place.is_remote(peer) && !self.is_remote_round_due(ctx, place, &peers, replaying))
             {
                 continue;
+            }
+            if running + 1 < rounds_max {
+                let at = ctx.now.after(REBUILD_PAUSE_MS);
+                self.begin_round_at(ctx.timers(), at);
             }
             self.last_round_with.insert(peer, ctx.now);
             let round = RepairRound::new(ctx.now, place, peer, self.keyspaces_with(place, peer));
@@ -298,6 +307,7 @@ impl AntiEntropy {
 
     /// Resumes sending and the rounds, once the rate limit allows it again.
     pub(crate) fn resume_sending(&mut self, ctx: &mut StepContext, place: &Placement) {
+        self.resume_pulls(ctx);
         self.flush_outbox(ctx);
         self.advance_rounds(ctx, place);
     }

@@ -42,7 +42,7 @@ const RUN_GAP_MAX: usize = 8;
 
 /// The comparison of a range of slots whose leaves differ.
 pub(crate) struct SlotWork {
-    slots: SlotRange,
+    pub(super) slots: SlotRange,
     /// `from..to` is the range being compared, and `end` is the end of the last slot.
     from: Bytes,
     to: Bytes,
@@ -390,6 +390,7 @@ impl AntiEntropy {
         let states: Vec<_> =
             states.into_iter().filter(|(key, _)| asked.iter().any(|(_, asked)| asked == key)).collect();
         work.storing = states.len() as u32;
+        self.pull.charge(place, &states);
         self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
     }
 
@@ -411,7 +412,7 @@ impl AntiEntropy {
         stored: u32,
     ) {
         self.count_repaired(id, stored);
-        self.next_run(ctx, id);
+        self.pull_next(ctx, place, id);
         self.advance_rounds(ctx, place);
     }
 

@@ -288,7 +288,8 @@ pub const KEYS: &[Key] = &[
     key(
         "repair.transfer_mb_per_s",
         "256",
-        "Send rate limit for rebalancing during a membership change, in MiB/s. Reduced to one eighth \
+        "Rate limit for what a node sends in a membership change, and for what it receives while its \
+         disk is rebuilt, in MiB/s. Reduced to one eighth \
          while the node is serving clients.",
     ),
     key(

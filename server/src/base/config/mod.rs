@@ -345,7 +345,7 @@ pub struct Repair {
     pub period_ms: u64,
     /// Send rate limit for repair, and separately for hint replay.
     pub mb_per_s: u64,
-    /// Send rate limit for rebalancing.
+    /// Send rate limit for rebalancing, and receive rate limit for a rebuild.
     pub transfer_mb_per_s: u64,
     /// Approximate maximum amount of data that a node stores in one arc, the unit of rebalancing.
     pub arc_mb: u64,
