@@ -10,7 +10,7 @@ use crate::model::target::Target;
 use crate::protocol::event::Effects;
 use crate::request_path::replica::{Completion, Neighbours, Replica};
 use crate::runtime::step::StepContext;
-use crate::services::anti_entropy::{Action, AntiEntropy, REBUILD_PAUSE_MS, RepairView};
+use crate::services::anti_entropy::{Action, AntiEntropy, REBUILD_PAUSE_MS, RebuildProgress, RepairView};
 use crate::services::change_log::ChangeLogs;
 
 impl Node {
@@ -117,6 +117,14 @@ impl Node {
             members: Members::default(),
         };
         self.anti_entropy.views(now, &place)
+    }
+
+    /// Returns how far the rebuild of this node's disk is.
+    pub(super) fn rebuild_progress(&self) -> RebuildProgress {
+        let (own, members) = (self.node_services.config.node, self.members_now());
+        let (ring, metadata_service, copies) =
+            (self.metadata_service.ring(), &self.metadata_service, &self.replica);
+        self.anti_entropy.rebuild_progress(&Placement { own, ring, metadata_service, copies, members })
     }
 
     /// Returns the Merkle leaf of a slot, or `None` if it is not currently known. Used by checkers.

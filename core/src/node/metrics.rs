@@ -9,6 +9,7 @@ impl Node {
         let (c, m) = (&self.node_services.counters, &self.membership.counters);
         let (multiplier, suspect, down) = self.membership.presence();
         let (hints, hint_bytes) = self.hints.totals();
+        let rebuild = self.rebuild_progress();
         let collection = self.collection(now);
         let (metadata_log, layout) = (self.metadata_log(), self.metadata_service.layout());
         let metrics = vec![
@@ -215,6 +216,21 @@ impl Node {
                 "rebuilding",
                 "1 while this node's disk is being rebuilt from the other replicas",
                 u64::from(self.membership.is_rebuilding()),
+            ),
+            (
+                "rebuild_copied_percent",
+                "estimated share of this node's ranges that its rebuild has copied, or 0 without one",
+                rebuild.copied_percent,
+            ),
+            (
+                "rebuild_left_ms",
+                "estimated time until this node's rebuild has copied all ranges, or 0 if unknown",
+                rebuild.left_ms,
+            ),
+            (
+                "rebuild_serving_percent",
+                "estimated share of this node's ranges that serve during its rebuild, or 0 without one",
+                rebuild.serving_percent,
             ),
             ("members_suspect", "members that are slow to respond or whose link is down", suspect),
             ("members_down_now", "members that are down", down),

@@ -7,7 +7,7 @@
 //!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
 //!   a peer's request ─▶ a reply                                      answer
-//!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            pull, rebuild
+//!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            pull, rebuild, rebuild_progress
 //!   a key count ─▶ the counts in the leaves, or a scan of heads      counting
 //! ```
 //!
@@ -25,6 +25,7 @@ mod lost_leaves;
 mod pull;
 mod range_digests;
 mod rebuild;
+mod rebuild_progress;
 mod rescans;
 mod roots;
 mod round;
@@ -37,6 +38,7 @@ mod upkeep;
 pub use crate::model::leaf;
 pub use crate::model::slot_range::SlotRange;
 pub use crate::protocol::message::exchange::Exchange;
+pub(crate) use rebuild_progress::RebuildProgress;
 pub(crate) use schedule::REBUILD_PAUSE_MS;
 pub use schedule::RepairView;
 pub(crate) use upkeep::TreeWrite;

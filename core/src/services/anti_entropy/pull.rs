@@ -25,6 +25,8 @@ pub(super) struct Pull {
     /// The peers with which a round has ended since the rebuild began. A declined round counts too, or two new disks
     /// would decline each other for ever.
     pub(super) visited: BTreeSet<NodeId>,
+    /// This node's uptime when the first states arrived.
+    pub(super) began_running_ms: Option<u64>,
     budget: Budget,
     /// The slot works that wait for the budget. Each keeps its place in its round's window, which bounds them.
     waiting: VecDeque<OpId>,
@@ -45,6 +47,7 @@ impl Pull {
     /// Charges pulled states to the budget.
     pub(super) fn charge(&mut self, place: &Placement, states: &[(Bytes, Record)]) {
         if place.members.is_rebuilding {
+            self.began_running_ms.get_or_insert(place.members.running_ms);
             let (_, bytes) = count_and_bytes(states);
             self.budget.spend(bytes as usize + states.len() * KEY_COST_BYTES);
         }

@@ -191,3 +191,20 @@ fn a_new_disk_pulls_each_byte_once_at_its_own_rate() {
         assert!((due_ms * 7 / 10..due_ms * 3 / 2).contains(&took_ms));
     }
 }
+
+#[test]
+fn a_rebuild_reports_its_progress() {
+    let progress = |cluster: &Cluster| {
+        let metrics = cluster.nodes[1].status(cluster.now).metrics;
+        ["rebuild_copied_percent", "rebuild_left_ms"]
+            .map(|name| metrics.iter().find(|metric| metric.0 == name).unwrap().2 as u64)
+    };
+    let mut cluster = slow_rebuild(3);
+    // With one peer, the rebuild copies everything but cannot end.
+    cluster.crash(2, true);
+    cluster.run_for(5_000);
+    let [copied, left_ms] = progress(&cluster);
+    assert!((20..95).contains(&copied) && (1..30_000).contains(&left_ms), "{copied} %, {left_ms} ms");
+    cluster.run_for(25_000);
+    assert_eq!(progress(&cluster), [100, 0]);
+}

@@ -71,15 +71,15 @@ pub(crate) struct RepairRound {
 pub(crate) struct Pass {
     pub(super) keyspace: KeyspaceId,
     pub(super) shared: Arc<SlotSet>,
-    number: u32,
-    branches: VecDeque<u8>,
+    pub(super) number: u32,
+    pub(super) branches: VecDeque<u8>,
     /// The branches that are being rescanned or requested from the peer.
-    in_flight: BTreeSet<u8>,
+    pub(super) in_flight: BTreeSet<u8>,
     pub(super) slots: VecDeque<Slot>,
     pub(super) works: BTreeMap<OpId, SlotWork>,
     pub(super) repaired: u64,
     /// The number of slots that differed.
-    differing: u64,
+    pub(super) differing: u64,
 }
 
 #[derive(Clone, Copy)]

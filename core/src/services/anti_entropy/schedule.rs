@@ -196,6 +196,7 @@ impl AntiEntropy {
     pub(crate) fn rebuild_begins(&mut self) {
         self.proofs.clear();
         self.pull.visited.clear();
+        self.pull.began_running_ms = None;
         self.last_round_with.clear();
         self.compared.clear();
     }
