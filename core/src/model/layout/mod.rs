@@ -15,6 +15,7 @@ mod codec;
 mod datacenters;
 mod document;
 mod edits;
+mod founders;
 mod ledger;
 mod losses;
 mod members;
@@ -193,6 +194,8 @@ fn interleaved(members: Vec<&Member>, group: fn(&RingNode) -> (Datacenter, &str)
 
 #[cfg(test)]
 mod datacenters_test;
+#[cfg(test)]
+mod founders_test;
 #[cfg(test)]
 mod layout_test;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::Node;
 use crate::base::id::{ActorId, ClientTicket, Dot, KeyspaceId, RequestId, Ticket};
-use crate::base::ring::{PlanVersion, token};
+use crate::base::ring::token;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness, Want};
 use crate::model::version::{KeyState, Register, Stamp, codec};
@@ -407,7 +407,8 @@ fn a_hint_that_is_updated_during_its_replay_is_not_removed() {
     scene.cluster.run();
     // Now the reply to the first state arrives, but the hint has grown since.
     let op = *scene.cluster.nodes[fallback].hints.sending.keys().next().expect("one is under way");
-    let message = Message::Replicated { plan: PlanVersion::FIRST, op, result: Ok(()) };
+    let plan = scene.cluster.nodes[fallback].ring().version();
+    let message = Message::Replicated { plan, op, result: Ok(()) };
     scene.cluster.queue.push_back((fallback, Event::Message { from: peer, message }));
     scene.cluster.run();
     assert_eq!(scene.hints_on_disk(), 1);
@@ -433,8 +434,9 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
     };
     let record = codec::record(&KeyState::Lww(Register::of(dot, version)));
     let (from, op) = (scene.id(0), OpId(77));
+    let plan = scene.cluster.nodes[0].ring().version();
     let hint = |target: NodeId, record: &Record| Message::Hint {
-        plan: PlanVersion::FIRST,
+        plan,
         op,
         target,
         keyspace: Scene::keyspace(),
@@ -452,7 +454,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         let result = Err(refusal);
         assert!(
             matches!(&effects[..], [Effect::Send { to, message }]
-                if *to == from && *message == Message::Replicated { plan: PlanVersion::FIRST, op, result }),
+                if *to == from && *message == Message::Replicated { plan, op, result }),
             "{effects:?}"
         );
     };

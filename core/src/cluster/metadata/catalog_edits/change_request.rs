@@ -206,6 +206,10 @@ impl MetadataService {
         self.plan_change_feeds(&mut plan.entries, revision);
         self.plan_conflict_logs(&mut plan.entries, revision);
         if plan.entries != Catalog::default() {
+            if founding.is_some() && plan.layout.is_none() {
+                plan.layout =
+                    self.next_layout(membership).with_balanced_founders(PlanVersion(revision.counter));
+            }
             plan.entries.cluster_settings = plan.entries.cluster_settings.or(founding);
         }
         if !mutant!(config, FinalizesTooEarly) {
