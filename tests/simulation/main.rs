@@ -13,6 +13,7 @@ mod metadata_log_model;
 mod operators;
 mod pages;
 mod quorums;
+mod scale;
 mod scenarios;
 mod scope_model;
 mod small_model;

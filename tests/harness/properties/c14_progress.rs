@@ -12,12 +12,15 @@ use merganser_core::model::request::Problem;
 const EVENTS_MAX: u64 = 600_000;
 /// The number of queued events above which the nodes count as being in a feedback loop.
 const QUEUE_MAX: usize = 20_000;
+/// Both limits are for up to this many nodes. Beyond that they grow with the number of links.
+const NODES_MAX: usize = 64;
 /// The virtual time after which clients count as stuck.
 const CLIENTS_US_MAX: u64 = 300_000_000;
 
 /// Checks for livelock after each step.
-pub fn on_step(events: u64, under_way: usize) -> Check {
-    if events > EVENTS_MAX || under_way > QUEUE_MAX {
+pub fn on_step(nodes: usize, events: u64, under_way: usize) -> Check {
+    let factor = nodes.div_ceil(NODES_MAX).pow(2);
+    if events > EVENTS_MAX * factor as u64 || under_way > QUEUE_MAX * factor {
         return violated("C14", format!("livelock: {events} events, {under_way} queued"));
     }
     Ok(())

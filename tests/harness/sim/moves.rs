@@ -181,7 +181,7 @@ impl World {
     }
 
     /// Returns an invitation for the first machine that is not a member.
-    fn invitation(&self) -> Option<AdminRequest> {
+    pub(super) fn invitation(&self) -> Option<AdminRequest> {
         let machine =
             self.machines.iter().find(|machine| self.moves.layout.member(&machine.member).is_none())?;
         let (zone, client_address, peer_address) = Default::default();

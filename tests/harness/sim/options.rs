@@ -163,6 +163,8 @@ options! {
     /// The number of fallback replicas per key; 0 means the production value, which exceeds the number of
     /// nodes.
     stand_ins,
+    /// The number of ring tokens for each unit of weight; 0 means 8.
+    vnodes,
     /// If 1, nothing fails in this run, so membership changes must be invisible to clients (C33). Only
     /// `wan_fault_period_us` may partition the datacenters, which must be invisible at local levels (C41).
     calm,

@@ -27,6 +27,7 @@ use super::rng::SeededRng;
 use super::second::Second;
 use super::sessions::GC_MARKER_MS;
 use super::trace::Trace;
+use super::traffic::Traffic;
 use super::upgrade::{self, Upgrade};
 use super::watchers::Watchers;
 use super::workload::{self, DOCUMENTS};
@@ -149,6 +150,7 @@ pub(super) struct World {
     /// The coordinator that was isolated last.
     pub(super) isolated: Option<usize>,
     pub(super) network: Network,
+    pub(super) traffic: Traffic,
     pub(super) clients: Vec<Client>,
     pub(super) attempts: Vec<Attempt>,
     pub(super) ops_left: u64,
@@ -209,8 +211,9 @@ pub(super) struct World {
     pub(super) effects: Effects,
 }
 
-fn member(machine: &Machine, weight: f64) -> Member {
-    let ring = RingNode { datacenter: machine.datacenter, ..RingNode::new(machine.id, "", weight, 8) };
+fn member(options: &Options, machine: &Machine, weight: f64) -> Member {
+    let vnodes = if options.vnodes == 0 { 8 } else { options.vnodes as u32 };
+    let ring = RingNode { datacenter: machine.datacenter, ..RingNode::new(machine.id, "", weight, vnodes) };
     Member { name: machine.member.clone(), ring }
 }
 
@@ -225,7 +228,7 @@ impl World {
             // This disk must not count as a founder's first disk, which starts with the catalog.
             (machines[node as usize].is_outside, machines[node as usize].boots) = (true, 1);
         }
-        let members: Vec<Member> = machines.inside().map(|machine| member(machine, 1.0)).collect();
+        let members: Vec<Member> = machines.inside().map(|machine| member(&options, machine, 1.0)).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
         // A cluster on the older release has not chosen its first decree yet, so it lists no disks.
         layout.disks.extend(
@@ -247,6 +250,7 @@ impl World {
             events: 0,
             network: Network::new(machines.len() + 1, rng.fork(1)),
             machines,
+            traffic: Traffic::default(),
             second: None,
             back_us: 0,
             isolated: None,
@@ -391,7 +395,7 @@ impl World {
             return violated("C14", "the event queue is empty".into());
         };
         self.events += 1;
-        c14_progress::on_step(self.events, self.queue.len())?;
+        c14_progress::on_step(self.machines.len(), self.events, self.queue.len())?;
         self.now_us = at_us;
         // Events for a paused process are held back, and delivered in order when it resumes.
         let node = match &due {
@@ -491,7 +495,7 @@ impl World {
         let (machine, mut members) = (&self.machines[node], self.first.layout.members.clone());
         if machine.invited_at.is_some() {
             members.retain(|member| member.ring.id != machine.id);
-            members.push(member(machine, 0.0));
+            members.push(member(&self.options, machine, 0.0));
         }
         let mut config = Config::new(machine.id, members, SECRET.to_vec());
         config.invited_at = machine.invited_at;
@@ -565,8 +569,8 @@ impl World {
                 let mut effects = std::mem::take(&mut self.effects);
                 if let Some(process) = &mut self.machines[node].process {
                     let stored_bytes = self.options.arcs << 32;
-                    let available_bytes =
-                        if self.options.crowded >> node & 1 == 1 { 0 } else { stored_bytes };
+                    let is_crowded = self.options.crowded.checked_shr(node as u32).unwrap_or(0) & 1 == 1;
+                    let available_bytes = if is_crowded { 0 } else { stored_bytes };
                     process.node.set_disk_usage(DiskUse { stored_bytes, keys: 0, available_bytes });
                     process.node.start(now, &mut effects);
                 }

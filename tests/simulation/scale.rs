@@ -1,0 +1,76 @@
+//! Compares the traffic of 140 nodes with that of 14, under load, with one node down and one being replaced.
+
+use merganser_tests::sim::scale::{Measurement, SECONDS, measure};
+use merganser_tests::sim::traffic::Kind;
+
+/// The kinds that are counted for each request. The others are counted for each node and second.
+const REQUESTS: [Kind; 3] = [Kind::Forward, Kind::Read, Kind::Replicate];
+const BACKGROUND: [Kind; 4] = [Kind::Consensus, Kind::Transfer, Kind::Scrub, Kind::Other];
+/// The limit on a ratio that must not depend on the size. It exceeds 1 because a node sends nothing to itself: the
+/// simulated clients pick any node, which forwards 11 of 14 requests, or 137 of 140.
+const CONSTANT: f64 = 1.25;
+/// The limit on a ratio that is proportional to the members, and so about 10. The square would be 100.
+const LINEAR: f64 = 20.0;
+/// The limit for the number of decrees. If the node that was down has missed some, every member sends them to it.
+const DECREES: f64 = 2.0;
+const ROUND_MEMBERS_MAX: usize = 32;
+
+/// Returns the messages and bytes of these kinds together.
+fn cost(run: &Measurement, kinds: &[Kind]) -> (f64, f64) {
+    let mut total = (0.0, 0.0);
+    for kind in kinds {
+        let (messages, bytes) = run.traffic.sent.get(kind).copied().unwrap_or_default();
+        let units = if REQUESTS.contains(kind) { run.requests as f64 } else { (run.nodes * SECONDS) as f64 };
+        total.0 += messages as f64 / units;
+        total.1 += bytes as f64 / units;
+    }
+    total
+}
+
+fn print_table(few: &Measurement, many: &Measurement) {
+    println!(
+        "| Kind | For each | Messages, {0} nodes | {1} nodes | Bytes, {0} nodes | {1} nodes |",
+        few.nodes, many.nodes
+    );
+    println!("|---|---|---|---|---|---|");
+    for &kind in many.traffic.sent.keys() {
+        let unit = if REQUESTS.contains(&kind) { "request" } else { "node and second" };
+        let (small, large) = (cost(few, &[kind]), cost(many, &[kind]));
+        println!("| {kind:?} | {unit} | {:.2} | {:.2} | {:.0} | {:.0} |", small.0, large.0, small.1, large.1);
+    }
+}
+
+#[test]
+fn traffic_of_140_nodes() {
+    if merganser_long_tests::skipped_unless_exhaustive() {
+        return;
+    }
+    let [few, many] = [14, 140].map(|nodes| {
+        measure(nodes).unwrap_or_else(|it| panic!("{nodes} nodes, {}: {}", it.property, it.text))
+    });
+    print_table(&few, &many);
+    for run in [&few, &many] {
+        println!(
+            "{} nodes: {} requests, {} acknowledged writes",
+            run.nodes, run.requests, run.acknowledged_writes
+        );
+        assert!(run.acknowledged_writes > run.requests / 3);
+    }
+    let check = |kinds: &[Kind], messages_max: f64, bytes_max: f64| {
+        let (small, large) = (cost(&few, kinds), cost(&many, kinds));
+        let (messages, bytes) = (large.0 / small.0, large.1 / small.1);
+        println!("{kinds:?}: {messages:.2} times the messages, {bytes:.2} times the bytes");
+        messages <= messages_max && bytes <= bytes_max
+    };
+    let are_met = [
+        check(&REQUESTS, CONSTANT, CONSTANT),
+        check(&BACKGROUND, CONSTANT, CONSTANT),
+        // Each phase of a change is a decree that lists all members.
+        check(&[Kind::Decree], DECREES, LINEAR),
+        // A node compares its trees with every partner within six periods, however many there are.
+        check(&[Kind::Repair], LINEAR, LINEAR),
+    ];
+    assert_eq!(are_met, [true; 4]);
+    // Collection has no useful ratio: the two nodes block it for nearly all keys of the small cluster.
+    assert!((1..=ROUND_MEMBERS_MAX).contains(&many.traffic.round_members_max), "{many:?}");
+}
