@@ -84,6 +84,8 @@ pub struct Config {
     pub anti_entropy_period_ms: u64,
     /// The rate limit for data that repair sends.
     pub repair_bytes_per_s: u64,
+    /// Anti-entropy compares a slot with more keys than this by the sums of its parts, instead of listing it.
+    pub large_slot_keys: u64,
     /// The rate limit for data that this node sends during rebalancing, or pulls during a rebuild.
     pub transfer_bytes_per_s: u64,
     /// Rebalancing proceeds in arcs of which this node stores at most about this many bytes. Must be at least
@@ -156,6 +158,7 @@ impl Config {
             hint_period_ms: 500,
             anti_entropy_period_ms: 10_000,
             repair_bytes_per_s: 32 << 20,
+            large_slot_keys: 256,
             transfer_bytes_per_s: 256 << 20,
             change_log_percent: 5,
             arc_bytes_max: 4 << 30,

@@ -20,6 +20,7 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 /// Returns the oldest protocol that has this message.
 fn introduced_by(message: &Message) -> Protocol {
     match message {
+        Message::Tree(_, Exchange::AskParts { .. } | Exchange::Parts { .. }) => Protocol::V9,
         Message::Gossip(Gossip::Witnessed { .. }) => Protocol::V9,
         Message::Pages(_, Pages::Skip { .. } | Pages::Skipped { .. }) => Protocol::V9,
         Message::Pages(_, Pages::ReadAhead(_) | Pages::Ahead(_)) => Protocol::V9,

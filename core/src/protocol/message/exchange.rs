@@ -8,6 +8,7 @@
 //!                                               ◀─ Same, or Branches: 256 sums
 //!     AskLeaves of a branch ─▶                  ◀─ Leaves: 256 sums
 //!     or Branch, with its sum ─▶                ◀─ Same, or Leaves
+//!     AskParts of a large range ─▶              ◀─ Parts: up to 8 bounds and sums
 //!     Keys of a range of slots, with digests ─▶ ◀─ Differing: its own head of each that differs
 //!     AskStates of what it lacks ─▶             ◀─ States
 //!     Take what the other lacks ─▶              ◀─ Taken
@@ -30,6 +31,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 pub(crate) const KEYS_MAX: usize = if cfg!(test) { 16 } else { 1024 };
 /// Maximum number of keyspaces in one message. Each root may be a sum over thousands of leaves.
 pub(crate) const ROOTS_MAX: usize = 32;
+/// Maximum number of parts into which a range is split.
+pub(crate) const PARTS_MAX: usize = 8;
 /// Maximum size of the heads or states in one message, unless a single one is larger.
 pub(crate) const BYTES_MAX: usize = 256 << 10;
 
@@ -108,6 +111,27 @@ pub enum Exchange {
         /// The sum of each leaf.
         sums: Sums,
     },
+    /// Asks the responder to split a range into parts, and to add up each. Requires protocol 9.
+    AskParts {
+        /// The id that the reply echoes.
+        op: OpId,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The slots in which the range lies.
+        slots: SlotRange,
+        /// The first storage key of the range, inclusive.
+        from: Bytes,
+        /// The end of the range, exclusive.
+        to: Bytes,
+    },
+    /// The reply to `AskParts`.
+    Parts {
+        /// The id of the request.
+        op: OpId,
+        /// Consecutive parts from the start of the range. They end early if the responder ran out of time, and
+        /// there are none if it could not read every head.
+        parts: Vec<Part>,
+    },
     /// Lists the initiator's keys in a range, and asks which of them differ.
     Keys {
         /// The id that the reply echoes.
@@ -180,6 +204,17 @@ pub enum Exchange {
     },
 }
 
+/// A part of a range of storage keys. It begins where the previous part ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The end of the part, exclusive.
+    pub to: Bytes,
+    /// The sum over its keys.
+    pub sum: Sum,
+    /// The number of its keys.
+    pub keys: u64,
+}
+
 /// The 256 sums of the branches, or of one branch's leaves. Each may be unknown. Half of a sum's bits is
 /// enough to detect a difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -235,6 +270,8 @@ impl Exchange {
             | Exchange::AskLeaves { op, .. }
             | Exchange::Branch { op, .. }
             | Exchange::Leaves { op, .. }
+            | Exchange::AskParts { op, .. }
+            | Exchange::Parts { op, .. }
             | Exchange::Keys { op, .. }
             | Exchange::Differing { op, .. }
             | Exchange::AskStates { op, .. }
@@ -264,6 +301,8 @@ impl Exchange {
             Exchange::Roots { sums, .. } => 21 * sums.len(),
             Exchange::Equal { keyspaces, .. } => 5 * keyspaces.len(),
             Exchange::Branches { .. } | Exchange::Leaves { .. } => 32 + 256 * 8,
+            Exchange::AskParts { from, to, .. } => from.len() + to.len(),
+            Exchange::Parts { parts, .. } => parts.iter().map(|part| part.to.len() + 22).sum(),
             Exchange::Keys { from, to, keys, unread, .. } => {
                 let unread = unread.iter().map(|(from, to)| from.len() + to.len() + 4).sum::<usize>();
                 from.len() + to.len() + unread + keys.iter().map(|(key, _)| key.len() + 17).sum::<usize>()
@@ -376,6 +415,23 @@ impl Exchange {
                 b.put_u8(*branch);
                 b.put_u128(sum.0);
             }
+            Exchange::AskParts { op, keyspace, slots, from, to } => {
+                start(17, op);
+                b.varint(u64::from(keyspace.0));
+                b.put_u16(slots.first.0);
+                b.put_u16(slots.last.0);
+                b.bytes(from);
+                b.bytes(to);
+            }
+            Exchange::Parts { op, parts } => {
+                start(18, op);
+                b.varint(parts.len() as u64);
+                for part in parts {
+                    b.bytes(&part.to);
+                    b.put_u128(part.sum.0);
+                    b.varint(part.keys);
+                }
+            }
         }
     }
 
@@ -406,9 +462,7 @@ impl Exchange {
             5 => Exchange::Leaves { op, sums: Sums::read(r)? },
             6 => {
                 let keyspace = keyspace(r)?;
-                let slot = |r: &mut Reader| r.array("slot").map(u16::from_be_bytes).map(Slot);
-                let (first, last) = (slot(r)?, slot(r)?);
-                let slots = SlotRange::between(first, last).ok_or(Malformed("slots"))?;
+                let slots = read_slots(r)?;
                 let (from, to) = (r.bytes("range")?, r.bytes("range")?);
                 let keys_count = count(r, 17)?;
                 let entry = |_| Ok((r.bytes("key")?, Digest(r.array("digest")?)));
@@ -462,9 +516,36 @@ impl Exchange {
                 branch: r.u8("branch")?,
                 sum: Sum(u128::from_be_bytes(r.array("sum")?)),
             },
+            17 => Exchange::AskParts {
+                op,
+                keyspace: keyspace(r)?,
+                slots: read_slots(r)?,
+                from: r.bytes("range")?,
+                to: r.bytes("range")?,
+            },
+            18 => Exchange::Parts { op, parts: read_parts(r)? },
             _ => return Err(Malformed("exchange kind")),
         })
     }
+}
+
+fn read_slots(r: &mut Reader) -> Result<SlotRange, Malformed> {
+    let slot = |r: &mut Reader| r.array("slot").map(u16::from_be_bytes).map(Slot);
+    let (first, last) = (slot(r)?, slot(r)?);
+    SlotRange::between(first, last).ok_or(Malformed("slots"))
+}
+
+fn read_parts(r: &mut Reader) -> Result<Vec<Part>, Malformed> {
+    let count = r.count(18, "parts")?;
+    if count > PARTS_MAX {
+        return Err(Malformed("parts"));
+    }
+    let mut parts = Vec::with_capacity(count);
+    for _ in 0..count {
+        let (to, sum) = (r.bytes("range")?, Sum(u128::from_be_bytes(r.array("sum")?)));
+        parts.push(Part { to, sum, keys: r.varint("keys")? });
+    }
+    Ok(parts)
 }
 
 fn put_states(b: &mut BytesMut, states: &[(Bytes, Record)]) {
@@ -508,6 +589,17 @@ mod tests {
             Exchange::AskLeaves { op, keyspace, branch: 255 },
             Exchange::Branch { op, keyspace, branch: 255, sum: Sum(1 << 100) },
             Exchange::Leaves { op, sums },
+            Exchange::AskParts {
+                op,
+                keyspace,
+                slots: SlotRange::one(Slot(9)),
+                from: key.clone(),
+                to: Bytes::from_static(b"to"),
+            },
+            Exchange::Parts {
+                op,
+                parts: vec![Part { to: key.clone(), sum: Sum(1 << 100), keys: 300 }; PARTS_MAX],
+            },
             Exchange::Keys {
                 op,
                 keyspace,

@@ -41,7 +41,7 @@ pub(crate) enum Timer {
     Exchange,
     /// The repair budget allows another leaf to be recomputed.
     Rescans,
-    /// The repair budget allows another message or slot.
+    /// The repair budget allows more work, or a round is due to compare leaves again.
     Budget,
     /// Continue the scrub.
     Scrub,

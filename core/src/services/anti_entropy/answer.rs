@@ -5,8 +5,11 @@
 //! keys and bytes.
 
 use super::ingest::Waiter;
+use super::range_sums::Summing;
 use super::rescans::AfterRescan;
 use super::round::{branch_sum, branch_sums, leaf_sums, root_sum, send};
+use super::schedule::Paced;
+use super::upkeep::head_bytes;
 use super::{AntiEntropy, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
@@ -83,6 +86,15 @@ impl AntiEntropy {
                 let asked = LeavesRequest { to: from, op, branch, theirs: Some(sum) };
                 self.on_leaves_request(ctx, place, keyspace, asked)
             }
+            Exchange::AskParts { op, keyspace, slots, from: start, to } => {
+                let range = (start, to);
+                let admitted = self.admit_range(place, from, keyspace, slots, &range);
+                if admitted.is_some() {
+                    let summing = Summing::answering(ctx, from, op, range);
+                    self.pace(ctx, Paced::Sum(Box::new(summing)));
+                }
+                admitted
+            }
             Exchange::Keys { op, keyspace, slots, from: start, to, keys, unread } => {
                 self.on_keys_request(ctx, place, from, op, keyspace, slots, (start, to), keys, unread)
             }
@@ -158,6 +170,25 @@ impl AntiEntropy {
         send(ctx, to, Exchange::Leaves { op, sums: leaf_sums(tree, &shared, branch) });
     }
 
+    /// Counts a request to read a range as being served. Returns `None` if it is invalid or this node is too busy.
+    fn admit_range(
+        &mut self,
+        place: &Placement,
+        peer: NodeId,
+        keyspace: KeyspaceId,
+        slots: SlotRange,
+        (start, end): &(Bytes, Bytes),
+    ) -> Option<()> {
+        let shared = self.shared_if_loaded(place, peer, keyspace)?;
+        let whole = slots.objects(keyspace);
+        let is_valid = *start >= whole.0 && *end <= whole.1 && start < end && shared.contains_all(slots);
+        if !is_valid || self.serving >= SERVING_MAX {
+            return None;
+        }
+        self.serving += 1;
+        Some(())
+    }
+
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     fn on_keys_request(
         &mut self,
@@ -171,13 +202,9 @@ impl AntiEntropy {
         keys: Vec<(Bytes, Digest)>,
         unread: Vec<(Bytes, Bytes)>,
     ) -> Option<()> {
-        let shared = self.shared_if_loaded(place, to, keyspace)?;
+        self.admit_range(place, to, keyspace, slots, &range)?;
         let whole = slots.objects(keyspace);
         let (start, end) = &range;
-        let is_valid = *start >= whole.0 && *end <= whole.1 && start < end && shared.contains_all(slots);
-        if !is_valid || self.serving >= SERVING_MAX {
-            return None;
-        }
         let mut theirs: Vec<(Bytes, Bytes, Digest)> = keys
             .into_iter()
             .filter(|(key, _)| !key.is_empty())
@@ -191,7 +218,6 @@ impl AntiEntropy {
             let slot = slots.only()?;
             Some((slot, tree.begin_rescan(slot)?))
         });
-        self.serving += 1;
         let is_remote = place.is_remote(to);
         let asked = KeysRequest { to, op, keyspace, end: range.1.clone(), begun, theirs, unread, is_remote };
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
@@ -211,6 +237,7 @@ impl AntiEntropy {
         // Another datacenter must not take a round for complete that has skipped an unreadable range.
         let page = result.ok().filter(|page| page.damaged.is_empty() || !is_remote);
         let Some(page) = page else { return send(ctx, to, Exchange::Unable { op }) };
+        self.budget.spend(head_bytes(&page));
         let limit = page.next.clone().unwrap_or(end);
         let is_whole = page.next.is_none() && page.damaged.is_empty();
         // A key that one side cannot read does not count as missing there.
@@ -261,7 +288,7 @@ impl AntiEntropy {
         {
             self.settle_leaf(ctx, keyspace, slot, begun, sum);
         }
-        send(ctx, to, Exchange::Differing { op, upto, heads });
+        self.send_paced(ctx, to, Exchange::Differing { op, upto, heads });
     }
 
     fn on_states_request(

@@ -192,7 +192,7 @@ impl AntiEntropy {
     ) {
         let end = reading.to.clone();
         let (number, (from, to)) =
-            self.range_digests.next_page((&from, &end), None, |slot, it| reading.add(slot, it));
+            self.range_digests.next_page((&from, &end), |slot, it| reading.add(slot, it.total));
         counting.pages_left -= 1;
         self.counting += 1;
         let task = Task::Count(Box::new((counting, reading)), (number, to.clone()));

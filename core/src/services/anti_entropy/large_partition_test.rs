@@ -1,21 +1,33 @@
 //! Tests that repair and tombstone GC read only a small part of a large partition when one of its keys
 //! differs or is deleted.
 
+use super::Exchange;
 use crate::base::id::RequestId;
 use crate::base::key;
-use crate::model::catalog::Policy;
+use crate::model::catalog::{Policy, Protocol};
 use crate::model::request::{Basis, Level, Operation, Outcome};
+use crate::model::storage_key;
+use crate::protocol::message::Message;
 use crate::scenario::Cluster;
 use bytes::Bytes;
 
 const KEYS: usize = 1_200;
+const LARGE_SLOT_KEYS: u64 = 32;
 
 fn item(index: usize) -> Bytes {
     key::joined(b"partition", format!("{index:06}").as_bytes()).expect("a key")
 }
 
 fn filled(policy: Policy) -> Cluster {
+    filled_with(policy, Protocol::NEWEST)
+}
+
+fn filled_with(policy: Policy, protocol: Protocol) -> Cluster {
     let mut cluster = Cluster::new(2);
+    for node in &mut cluster.nodes {
+        node.node_services.config.large_slot_keys = LARGE_SLOT_KEYS;
+        node.node_services.config.protocol = protocol;
+    }
     cluster.keyspace("k", policy);
     cluster.rounds(1);
     (0..KEYS).for_each(|index| cluster.write(0, Level::Count(2), &item(2 * index), "v"));
@@ -42,9 +54,58 @@ fn a_large_partition_is_read_once_and_then_only_where_it_was_written() {
         let read: Vec<usize> =
             (0..12).map(|nth| heads_read_for(&mut cluster, nth % 2, 1 + 190 * nth)).collect();
         cluster.assert_equal(KEYS + read.len());
-        // Each node compares all keys once, when one of its own rounds first finds a difference.
+        // Each node reads all keys once, when the slot first differs.
         assert!(read.iter().filter(|heads| **heads > KEYS / 4).count() <= 2, "{read:?}");
     }
+}
+
+#[test]
+fn a_write_in_flight_causes_no_reads() {
+    let mut cluster = filled(Policy::Siblings);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.hint_bytes_max = 0);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    cluster.exchanges.clear();
+    cluster.write(0, Level::One, &item(1), "late");
+    let begun = cluster.now;
+    while !cluster.exchanges.iter().any(|it| matches!(it, Exchange::Leaves { .. })) {
+        cluster.advance(50);
+        assert!(cluster.now.since(begun) < 30_000);
+    }
+    cluster.release();
+    cluster.rounds(1);
+    cluster.assert_equal(KEYS + 1);
+    assert!(
+        !cluster.exchanges.iter().any(|it| matches!(it, Exchange::AskParts { .. } | Exchange::Keys { .. }))
+    );
+}
+
+#[test]
+fn ranges_are_split_only_once_finalized() {
+    let mut cluster = filled_with(Policy::Siblings, Protocol::V8);
+    heads_read_for(&mut cluster, 0, 1);
+    cluster.assert_equal(KEYS + 1);
+    assert!(!cluster.exchanges.iter().any(|it| matches!(it, Exchange::AskParts { .. })));
+}
+
+#[test]
+fn slow_reads_are_answered_in_pieces() {
+    let mut cluster = filled(Policy::Siblings);
+    // One page of heads takes longer than a responder may wait.
+    let keyspace = cluster.nodes[0].catalog().keyspaces["k"].id;
+    let first = storage_key::object(keyspace, &item(0));
+    let page_bytes = super::upkeep::PAGE_RECORDS * (first.len() + cluster.disks[0][&first].head.len());
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.node_services.config.repair_bytes_per_s = page_bytes as u64 / 5);
+    heads_read_for(&mut cluster, 0, 2 * KEYS - 1);
+    cluster.rounds(6);
+    cluster.assert_equal(KEYS + 1);
+    let first_reply = cluster.exchanges.iter().find_map(|it| match it {
+        Exchange::Parts { parts, .. } => Some(parts.iter().map(|part| part.keys).sum::<u64>()),
+        _ => None,
+    });
+    assert!(first_reply.is_some_and(|keys| (1..KEYS as u64).contains(&keys)), "{first_reply:?}");
 }
 
 #[test]

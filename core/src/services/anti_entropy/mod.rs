@@ -4,7 +4,8 @@
 //!   a write ─▶ its leaf, in the same batch                           tree, upkeep, rescans, lost_leaves
 //!   a timer ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, groups, roots, round
 //!              (in other datacenters, less often)                    datacenters
-//!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
+//!           ─▶ sums of ever smaller parts of a large slot            range_sums, range_digests
+//!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
 //!   a peer's request ─▶ a reply                                      answer
 //!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            pull, rebuild, rebuild_progress
@@ -24,6 +25,7 @@ mod ingest;
 mod lost_leaves;
 mod pull;
 mod range_digests;
+mod range_sums;
 mod rebuild;
 mod rebuild_progress;
 mod rescans;
@@ -66,6 +68,8 @@ pub(crate) struct AntiEntropy {
     /// Whether leaves are stored with their slot counts. This is set once no node can be downgraded to a
     /// release that cannot read such leaves. Until then, the counts are kept only in memory.
     stores_counts: bool,
+    /// Whether every node answers [`Exchange::AskParts`]. Until then, all keys of a differing slot are listed.
+    splits_ranges: bool,
     /// The number of count requests that are waiting for the disk.
     counting: usize,
     /// The storage key ranges of leaves that could not be read at startup.
@@ -89,8 +93,8 @@ pub(crate) struct AntiEntropy {
     /// The number of scans in flight for peers.
     serving: usize,
     proofs: schedule::Proofs,
-    /// Messages with states that are waiting for the rate limit.
-    outbox: VecDeque<(NodeId, Exchange)>,
+    /// Messages and reads that are waiting for the rate limit.
+    outbox: VecDeque<schedule::Paced>,
     budget: Budget,
     /// The rate limit for rescanning local heads.
     scan_budget: Budget,
@@ -109,6 +113,8 @@ enum Task {
     Leaf(upkeep::Rescan, (range_digests::PageNumber, Bytes)),
     /// Reads heads for a count. Holds the page number and the end of the page's range.
     Count(Box<(counting::Counting, counting::Reading)>, (range_digests::PageNumber, Bytes)),
+    /// Reads heads to add up a range. Holds the page number and the end of the page's range.
+    Sum(Box<range_sums::Summing>, (range_digests::PageNumber, Bytes)),
     /// Writes a leaf, either as the result of a rescan or together with a range that the scrub rewrites.
     Settled(TreeWrite),
     /// Reads the local keys of slots that differ from a peer's.
@@ -154,6 +160,7 @@ impl AntiEntropy {
             Some(Task::LostLeaves(lost)) => self.lost_leaves_scanned(ctx, lost, result),
             Some(Task::Leaf(rescan, page)) => self.leaf_scanned(ctx, place, rescan, page, result),
             Some(Task::Count(count, page)) => self.count_scanned(ctx, *count, page, result),
+            Some(Task::Sum(summing, page)) => self.sum_scanned(ctx, place, summing, page, result),
             Some(Task::Work { id, scan }) => self.work_scanned(ctx, place, id, scan, result),
             Some(Task::Keys(asked)) => self.keys_scanned(ctx, asked, result),
             Some(Task::States(asked)) => self.states_read(ctx, asked, result),

@@ -3,18 +3,15 @@
 //!
 //! ```text
 //!   a page of heads of a large slot ─▶ digests: a key range and its total
-//!   a peer holds the same keys      ─▶ the peer is recorded in the digest
 //!   a write completes               ─▶ the digest that covers its key is dropped
-//!   a rescan skips every digest; a comparison skips those in which its peer is recorded
+//!   rescans, counts and comparisons add up the digests, and read only the heads between them
 //! ```
 //!
 //! They are needed because a partition lies in one slot, however many keys it has. Replicas need not agree on
-//! digests: a write drops the digest on the node that stores it, and that node's next round finds the
-//! difference (see `docs/decisions/anti-entropy.md`). Digests are not persisted, so after a restart a node
-//! reads a large slot once, when the slot first differs.
+//! the ranges. Digests are not persisted, so after a restart a node reads a large slot once, when the slot first
+//! differs.
 
 use super::leaf::{Share, Total};
-use crate::base::id::NodeId;
 use crate::base::ring::Slot;
 use crate::model::storage_key;
 use bytes::Bytes;
@@ -41,15 +38,13 @@ pub(super) struct RangeDigests {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PageNumber(u64);
 
-struct RangeDigest {
+/// The total of the keys in a range.
+#[derive(Clone)]
+pub(super) struct RangeDigest {
     /// The exclusive end of the range.
-    to: Bytes,
-    total: Total,
-    keys: usize,
-    /// No write in the range has completed since this page was requested.
-    since: PageNumber,
-    /// The peers that were found to hold the same keys at some time since then.
-    equal: Vec<NodeId>,
+    pub(super) to: Bytes,
+    pub(super) total: Total,
+    pub(super) keys: usize,
 }
 
 /// A page in which every head could be read.
@@ -63,24 +58,19 @@ pub(super) struct Shares {
 }
 
 impl RangeDigests {
-    /// Returns the part of a range to read next, which is never empty. Calls `skipped` with the total of each
-    /// digest skipped before that part. With a `peer`, skips only digests found equal with that peer. The
-    /// caller must call [`RangeDigests::read`] afterwards.
+    /// Returns the part of a range to read next, which is never empty. Calls `skipped` with each digest
+    /// skipped before that part. The caller must call [`RangeDigests::read`] afterwards.
     pub(super) fn next_page(
         &mut self,
         (from, end): (&Bytes, &Bytes),
-        peer: Option<NodeId>,
-        mut skipped: impl FnMut(Slot, Total),
+        mut skipped: impl FnMut(Slot, &RangeDigest),
     ) -> (PageNumber, (Bytes, Bytes)) {
         let mut from = from;
         for (first, range_digest) in self.range_digests.range::<Bytes, _>(from..) {
-            if first != from
-                || range_digest.to >= *end
-                || peer.is_some_and(|peer| !range_digest.equal.contains(&peer))
-            {
+            if first != from || range_digest.to >= *end {
                 break;
             }
-            skipped(storage_key::slot_at(first), range_digest.total);
+            skipped(storage_key::slot_at(first), range_digest);
             from = &range_digest.to;
         }
         let edge = match self.holding(from) {
@@ -115,19 +105,9 @@ impl RangeDigests {
             keys[first..end].iter().for_each(|(_, share)| total.add(*share));
             // Copy the keys, because a key borrowed from a page keeps the page's whole block alive.
             let own = Bytes::copy_from_slice;
-            let range_digest =
-                RangeDigest { to: own(to), total, keys: end - first, since: page, equal: Vec::new() };
+            let range_digest = RangeDigest { to: own(to), total, keys: end - first };
             self.range_digests.insert(own(&from), range_digest);
             from = to.clone();
-        }
-    }
-
-    /// Records that a peer holds the same keys in this range as `page` showed.
-    pub(super) fn found_equal(&mut self, page: PageNumber, (from, to): (&Bytes, &Bytes), peer: NodeId) {
-        for (_, range_digest) in self.range_digests.range_mut::<Bytes, _>(from..to) {
-            if range_digest.to <= *to && range_digest.since <= page && !range_digest.equal.contains(&peer) {
-                range_digest.equal.push(peer);
-            }
         }
     }
 
@@ -163,7 +143,8 @@ impl RangeDigests {
             .filter(|(_, range_digest)| *key < range_digest.to)
     }
 
-    fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
+    /// Returns whether a digest overlaps a range, which shows that a slot there is large.
+    pub(super) fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
         self.range_digests
             .range::<Bytes, _>(..to)
             .next_back()

@@ -34,7 +34,7 @@ const BRANCHES_MAX: usize = 2;
 const WORKS_MAX: usize = 8;
 /// With a peer in another datacenter, so many times more is in flight, because each request takes longer.
 const WAN_WINDOW_FACTOR: usize = 8;
-/// The budget charged for comparing one slot range, in addition to the states that it transfers.
+/// The budget charged for comparing one slot range, in addition to what it reads and sends.
 const WORK_COST_BYTES: usize = 4 << 10;
 /// The next branch is not started while this many slots are queued.
 const SLOTS_AHEAD: usize = 64;
@@ -44,9 +44,11 @@ const REPEAT_PASS_KEYS_MIN: u64 = 64;
 /// finds many differences, so without a limit other keyspaces and peers would starve.
 const PASSES_MAX: u32 = 2;
 /// The timeout of an anti-entropy request, as a multiple of the client request timeout.
-const TIMEOUT_FACTOR: u64 = 4;
+pub(super) const TIMEOUT_FACTOR: u64 = 4;
 /// The round is abandoned after this many unanswered requests.
 const UNANSWERED_MAX: u32 = 4;
+/// The pause before the leaves of large slots are compared again. Writes in flight reach both replicas meanwhile.
+const RECHECK_PAUSE_MS: u64 = 100;
 
 /// A round with one peer.
 pub(crate) struct RepairRound {
@@ -75,6 +77,10 @@ pub(crate) struct Pass {
     pub(super) branches: VecDeque<u8>,
     /// The branches that are being rescanned or requested from the peer.
     pub(super) in_flight: BTreeSet<u8>,
+    /// The large slots whose leaves have differed once, by branch.
+    pub(super) suspects: BTreeMap<u8, Vec<Slot>>,
+    /// When each of those branches is due to be requested again, in that order.
+    rechecks: VecDeque<(Millis, u8)>,
     pub(super) slots: VecDeque<Slot>,
     pub(super) works: BTreeMap<OpId, SlotWork>,
     pub(super) repaired: u64,
@@ -195,7 +201,12 @@ impl AntiEntropy {
         }
     }
 
-    fn register_request(&mut self, ctx: &mut StepContext, peer: NodeId, about: RequestKind) -> Option<OpId> {
+    pub(super) fn register_request(
+        &mut self,
+        ctx: &mut StepContext,
+        peer: NodeId,
+        about: RequestKind,
+    ) -> Option<OpId> {
         let op = ctx.op();
         // The peer may have to read from disk first, and rate-limits its replies.
         let until = ctx.now.after(TIMEOUT_FACTOR * ctx.config.timeout_ms);
@@ -232,6 +243,14 @@ impl AntiEntropy {
                 }
                 continue;
             };
+            if let Some(&(at, branch)) = pass.rechecks.front() {
+                if at <= ctx.now {
+                    pass.rechecks.pop_front();
+                    pass.branches.push_front(branch);
+                    continue;
+                }
+                ctx.set_timer(at, Timer::Budget);
+            }
             if pass.works.len() < WORKS_MAX * window && !pass.slots.is_empty() {
                 let rate = ctx.repair_rate();
                 match self.budget.check(ctx.now, rate) {
@@ -250,7 +269,7 @@ impl AntiEntropy {
                 continue;
             }
             let in_flight = !pass.works.is_empty() || !pass.in_flight.is_empty() || !round.asked.is_empty();
-            if in_flight {
+            if in_flight || !pass.rechecks.is_empty() {
                 return;
             }
             let (keyspace, number) = (pass.keyspace, pass.number);
@@ -301,6 +320,8 @@ impl AntiEntropy {
             number,
             branches: VecDeque::new(),
             in_flight: BTreeSet::new(),
+            suspects: BTreeMap::new(),
+            rechecks: VecDeque::new(),
             slots: VecDeque::new(),
             works: BTreeMap::new(),
             repaired: 0,
@@ -413,16 +434,29 @@ impl AntiEntropy {
         let Some(pass) = round.pass.as_mut() else { return };
         let keyspace = pass.keyspace;
         pass.in_flight.remove(&branch);
-        let mine = leaf_sums(self.trees.get(&keyspace), &pass.shared, branch);
-        let before = pass.slots.len();
-        pass.slots.extend(pass.shared.of_branch(branch).filter(|slot| !mine.is_same(theirs, slot.0 as u8)));
-        let differing = (pass.slots.len() - before) as u64;
-        pass.differing += differing;
-        if differing == 0 {
-            self.proven(ctx.now, peer, keyspace, branch);
-        } else {
-            round.idle = false;
+        let tree = self.trees.get(&keyspace);
+        let mine = leaf_sums(tree, &pass.shared, branch);
+        let mut slots: Vec<Slot> =
+            pass.shared.of_branch(branch).filter(|slot| !mine.is_same(theirs, slot.0 as u8)).collect();
+        if slots.is_empty() {
+            return self.proven(ctx.now, peer, keyspace, branch);
         }
+        round.idle = false;
+        pass.differing += slots.len() as u64;
+        if let Some(suspects) = pass.suspects.remove(&branch) {
+            // The other slots were equal in the first reply, or have been queued already.
+            slots.retain(|slot| suspects.contains(slot));
+        } else {
+            // A write in flight makes a leaf differ too, and asking again is cheaper than reading a large slot.
+            let keys_max = ctx.config.large_slot_keys;
+            let is_large = |slot: &mut Slot| tree.is_some_and(|tree| tree.last_known_keys(*slot) > keys_max);
+            let suspects: Vec<Slot> = slots.extract_if(.., is_large).collect();
+            if !suspects.is_empty() {
+                pass.suspects.insert(branch, suspects);
+                pass.rechecks.push_back((ctx.now.after(RECHECK_PAUSE_MS), branch));
+            }
+        }
+        pass.slots.extend(slots);
     }
 
     /// Handles the timer that checks the rounds in progress.

@@ -6,11 +6,12 @@
 //! rebuild and an operator's repair, and operators see them as [`RepairView`]s.
 
 use super::AntiEntropy;
+use super::range_sums::Summing;
 use super::round::{RepairRound, send};
 use super::shared::SlotSet;
 use crate::base::budget::KEY_COST_BYTES;
 use crate::base::counters::Counters;
-use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::base::ring::{Datacenter, Factors};
 use crate::cluster::placement::Placement;
 use crate::model::rebuilt::Branches;
@@ -29,6 +30,15 @@ pub(crate) const REBUILD_PAUSE_MS: u64 = 250;
 /// An operator's repair request expires after this long, because under a steady stream of writes something
 /// may always differ.
 const REPAIR_REQUEST_TIMEOUT_MS: u64 = 3_600_000;
+
+/// Work that waits for the rate limit. Messages and reads share one queue, so that neither starves the other.
+pub(super) enum Paced {
+    Send(NodeId, Box<Exchange>),
+    /// Reads the next keys that a slot work lists.
+    Heads(OpId),
+    /// Reads the next page of a range that is being added up.
+    Sum(Box<Summing>),
+}
 
 /// The results of comparing one keyspace with one peer.
 #[derive(Default)]
@@ -205,7 +215,8 @@ impl AntiEntropy {
     /// answered.
     pub(crate) fn replan(&mut self) {
         (self.shared, self.roots, self.rounds, self.compared) = Default::default();
-        self.outbox.clear();
+        // A sum for a peer counts in `serving` until it ends.
+        self.outbox.retain(|paced| matches!(paced, Paced::Sum(_)));
         self.proofs
             .values_mut()
             .for_each(|known| (known.all_proven, known.proven, known.differing) = Default::default());
@@ -313,25 +324,38 @@ impl AntiEntropy {
         self.advance_rounds(ctx, place);
     }
 
-    /// Queues a message with states behind the rate limit. Drops it if the outbox is full.
+    /// Queues a message with heads or states behind the rate limit. Drops it if the outbox is full.
     pub(super) fn send_paced(&mut self, ctx: &mut StepContext, to: NodeId, exchange: Exchange) {
         if self.outbox.len() < OUTBOX_MAX {
-            self.outbox.push_back((to, exchange));
-            self.flush_outbox(ctx);
+            self.pace(ctx, Paced::Send(to, Box::new(exchange)));
         }
     }
 
-    /// Sends as many queued messages as the rate limit allows.
+    /// Queues work behind the rate limit. Each slot work and each request being served has at most one read here.
+    pub(super) fn pace(&mut self, ctx: &mut StepContext, paced: Paced) {
+        self.outbox.push_back(paced);
+        self.flush_outbox(ctx);
+    }
+
+    /// Sends a message at once, and charges it to the rate limit.
+    pub(super) fn send_charged(&mut self, ctx: &mut StepContext, to: NodeId, exchange: Exchange) {
+        let keys = exchange.states().map_or(0, |(_, states)| states.len());
+        self.budget.spend(exchange.size_bytes() + keys * KEY_COST_BYTES);
+        send(ctx, to, exchange);
+    }
+
+    /// Starts as much queued work as the rate limit allows.
     fn flush_outbox(&mut self, ctx: &mut StepContext) {
         let rate = ctx.repair_rate();
         while !self.outbox.is_empty() {
             if let Err(at) = self.budget.check(ctx.now, rate) {
                 return ctx.set_timer(at, Timer::Budget);
             }
-            if let Some((to, exchange)) = self.outbox.pop_front() {
-                let keys = exchange.states().map_or(0, |(_, states)| states.len());
-                self.budget.spend(exchange.size_bytes() + keys * KEY_COST_BYTES);
-                send(ctx, to, exchange);
+            match self.outbox.pop_front() {
+                Some(Paced::Send(to, exchange)) => self.send_charged(ctx, to, *exchange),
+                Some(Paced::Heads(id)) => self.read_heads(ctx, id),
+                Some(Paced::Sum(summing)) => self.read_to_sum(ctx, summing),
+                None => {}
             }
         }
     }

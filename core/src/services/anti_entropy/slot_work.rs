@@ -7,6 +7,9 @@
 //!        └───────────────────────── the next range ◀────────────────────┘
 //! ```
 //!
+//! A large slot is not listed whole. The nodes compare the sums of its parts (`range_sums`), split the differing
+//! parts again, and list only small ranges.
+//!
 //! A *run* is a group of keys that lie close together, so that one scan reads them with few unneeded values
 //! in between. Every local head of a slot is either read or covered by a range digest, so this also detects a
 //! leaf that differs although no key does.
@@ -16,8 +19,11 @@
 
 use super::compare::lack;
 use super::ingest::Waiter;
-use super::range_digests::{PageNumber, Shares};
+use super::range_digests::RangeDigest;
+use super::range_sums::Summing;
 use super::round::{RepairRound, RequestKind};
+use super::schedule::Paced;
+use super::upkeep::head_bytes;
 use super::{AntiEntropy, Task};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::ring::Slot;
@@ -29,7 +35,7 @@ use crate::model::target::Target;
 use crate::model::version::{Digest, codec};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
 use crate::protocol::message::count_and_bytes;
-use crate::protocol::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
+use crate::protocol::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX, Part};
 use crate::runtime::step::{PageSize, StepContext};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,23 +45,36 @@ use std::collections::{BTreeMap, VecDeque};
 const RUN_KEYS_MAX: usize = 16;
 /// The maximum number of unneeded local keys between two keys of a run.
 const RUN_GAP_MAX: usize = 8;
+/// How often a range may be split. Without a limit, a comparison could follow the end of a growing partition forever.
+const SPLITS_MAX: u32 = 12;
+/// A differing part is listed once it has at most `Config::large_slot_keys` divided by this.
+const LISTED_DIVISOR: u64 = 4;
 
 /// The comparison of a range of slots whose leaves differ.
 pub(crate) struct SlotWork {
     pub(super) slots: SlotRange,
-    /// `from..to` is the range being compared, and `end` is the end of the last slot.
+    /// `from..end` is what remains of the current range, and `from..to` is the page being compared.
     from: Bytes,
     to: Bytes,
     end: Bytes,
     own: Vec<LocalKey>,
-    /// The page that `own` came from, or `None` if part of that page was unreadable.
-    page: Option<PageNumber>,
+    /// How often the current range may still be split. At 0, its keys are listed.
+    splits_left: u32,
+    /// The ranges that follow the current one, with the next one last.
+    pending: Vec<PendingRange>,
     runs: VecDeque<Run>,
     /// The number of states that are being stored, here or on the peer.
     storing: u32,
     /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
     /// `None` if the result cannot settle the leaf.
     sum: Option<(Slot, u64, Total)>,
+}
+
+/// A range that has not been found equal.
+struct PendingRange {
+    from: Bytes,
+    end: Bytes,
+    splits_left: u32,
 }
 
 struct LocalKey {
@@ -76,7 +95,7 @@ struct Run {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WorkScan {
     /// Local heads.
-    Heads(PageNumber),
+    Heads,
     /// Local states.
     States,
 }
@@ -102,8 +121,10 @@ impl AntiEntropy {
 
     /// Sends a request for a slot work to the peer of its round.
     fn ask_for_work(&mut self, ctx: &mut StepContext, id: OpId, question: impl FnOnce(OpId) -> Exchange) {
-        if let Some(peer) = self.peer_of_work(id) {
-            self.ask_peer(ctx, peer, RequestKind::Work(id), question);
+        if let Some(peer) = self.peer_of_work(id)
+            && let Some(op) = self.register_request(ctx, peer, RequestKind::Work(id))
+        {
+            self.send_charged(ctx, peer, question(op));
         }
     }
 
@@ -117,6 +138,7 @@ impl AntiEntropy {
             let slot = slots.only()?;
             Some((slot, tree.begin_rescan(slot)?, Total::default()))
         });
+        let splits_at_once = self.splits_ranges && self.range_digests.any_within(&from, &end);
         let to = end.clone();
         let work = SlotWork {
             slots,
@@ -124,26 +146,73 @@ impl AntiEntropy {
             to,
             end,
             own: Vec::new(),
-            page: None,
+            splits_left: if self.splits_ranges { SPLITS_MAX } else { 0 },
+            pending: Vec::new(),
             runs: VecDeque::new(),
             storing: 0,
             sum,
         };
         pass.works.insert(id, work);
-        self.read_heads(ctx, id);
+        if splits_at_once { self.ask_parts(ctx, id) } else { self.read_heads(ctx, id) }
     }
 
-    fn read_heads(&mut self, ctx: &mut StepContext, id: OpId) {
-        let peer = self.peer_of_work(id);
+    /// Reads the next page of the current range.
+    pub(super) fn read_heads(&mut self, ctx: &mut StepContext, id: OpId) {
         let Some((work, _)) = work_of(&mut self.rounds, id) else {
             return;
         };
-        let (number, range) = self.range_digests.next_page((&work.from, &work.end), peer, |_, known| {
-            work.sum.iter_mut().for_each(|(.., sum)| sum.join(known));
-        });
-        (work.from, work.to) = range.clone();
+        let range = (work.from.clone(), work.end.clone());
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
-        self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::Heads(number) }, range, page);
+        self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::Heads }, range, page);
+    }
+
+    /// Asks the peer to split the current range.
+    fn ask_parts(&mut self, ctx: &mut StepContext, id: OpId) {
+        let Some((work, keyspace)) = work_of(&mut self.rounds, id) else { return };
+        let (slots, from, to) = (work.slots, work.from.clone(), work.end.clone());
+        self.ask_for_work(ctx, id, |op| Exchange::AskParts { op, keyspace, slots, from, to });
+    }
+
+    fn parts_answered(&mut self, ctx: &mut StepContext, id: OpId, theirs: Vec<Part>) {
+        let Some((work, _)) = work_of(&mut self.rounds, id) else { return };
+        match Summing::comparing(id, (&work.from, &work.end), theirs) {
+            Some(summing) => self.pace(ctx, Paced::Sum(Box::new(summing))),
+            None => self.compare_parts(ctx, id, &[], &[]),
+        }
+    }
+
+    /// Replaces the current range by its parts that differ. `own` is empty if either side could not add them up.
+    pub(super) fn compare_parts(
+        &mut self,
+        ctx: &mut StepContext,
+        id: OpId,
+        own: &[RangeDigest],
+        theirs: &[Part],
+    ) {
+        let Some((work, _)) = work_of(&mut self.rounds, id) else { return };
+        let listed_keys_max = (ctx.config.large_slot_keys / LISTED_DIVISOR).max(1);
+        let mut from = std::mem::replace(&mut work.from, work.end.clone());
+        let mut ranges: Vec<PendingRange> = Vec::new();
+        for (mine, theirs) in own.iter().zip(theirs) {
+            let (from, end) = (std::mem::replace(&mut from, mine.to.clone()), mine.to.clone());
+            if mine.total.sum == theirs.sum {
+                work.sum.iter_mut().for_each(|(.., sum)| sum.join(mine.total));
+            } else if theirs.keys.min(mine.keys as u64) > listed_keys_max {
+                ranges.push(PendingRange { from, end, splits_left: work.splits_left.saturating_sub(1) });
+            } else if let Some(last) =
+                ranges.last_mut().filter(|last| last.splits_left == 0 && last.end == from)
+            {
+                last.end = end;
+            } else {
+                ranges.push(PendingRange { from, end, splits_left: 0 });
+            }
+        }
+        if from < work.end {
+            let splits_left = if own.is_empty() { 0 } else { work.splits_left };
+            ranges.push(PendingRange { from, end: work.end.clone(), splits_left });
+        }
+        work.pending.extend(ranges.into_iter().rev());
+        self.next_run(ctx, id);
     }
 
     /// Handles a page of a scan for a [`SlotWork`].
@@ -159,24 +228,24 @@ impl AntiEntropy {
             self.mark_incomplete(id);
         }
         match (result, scan) {
-            (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(ctx, id, number, page),
-            (Err(_), WorkScan::Heads(number)) => {
-                self.range_digests.read(number, None);
-                self.end_work(id);
-            }
+            (Ok(page), WorkScan::Heads) => self.heads_scanned(ctx, id, page),
             (Ok(page), WorkScan::States) => self.states_scanned(ctx, id, page),
-            (Err(_), WorkScan::States) => self.end_work(id),
+            (Err(_), _) => self.end_work(id),
         }
         self.advance_rounds(ctx, place);
     }
 
-    fn heads_scanned(&mut self, ctx: &mut StepContext, id: OpId, number: PageNumber, page: ScanPage) {
+    fn heads_scanned(&mut self, ctx: &mut StepContext, id: OpId, page: ScanPage) {
+        self.budget.spend(head_bytes(&page));
         let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
-            return self.range_digests.read(number, None);
+            return;
         };
-        let is_truncated = page.next.is_some();
-        work.to = page.next.unwrap_or_else(|| work.to.clone());
-        work.page = page.damaged.is_empty().then_some(number);
+        if !page.damaged.is_empty() {
+            work.sum = None;
+        } else if work.splits_left > 0 && has_large_slot(&page, ctx.config.large_slot_keys) {
+            return self.ask_parts(ctx, id);
+        }
+        work.to = page.next.unwrap_or_else(|| work.end.clone());
         work.own.clear();
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
@@ -189,13 +258,9 @@ impl AntiEntropy {
                 Ok(_) => {}
                 // Treat the key as absent, so that the peer sends its copy. The undecodable record is
                 // reported separately.
-                Err(_) => work.page = None,
+                Err(_) => work.sum = None,
             }
         }
-        work.sum = work.page.and(work.sum);
-        let keys = work.own.iter().map(|own| (own.storage_key.clone(), own.share)).collect();
-        self.range_digests
-            .read(number, work.page.map(|_| Shares { keys, to: work.to.clone(), is_truncated }));
         let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
         let keys = work.own.iter().map(|own| (own.key.clone(), own.digest)).collect();
         // A state stored in a damaged range would stay hidden and be resent in every round. The rebuild
@@ -215,6 +280,7 @@ impl AntiEntropy {
         answer: Exchange,
     ) {
         match answer {
+            Exchange::Parts { parts, .. } => self.parts_answered(ctx, id, parts),
             Exchange::Differing { upto, heads, .. } => {
                 self.keys_answered(ctx, place, id, upto, heads);
                 self.next_run(ctx, id);
@@ -242,15 +308,11 @@ impl AntiEntropy {
         upto: Option<Bytes>,
         heads: Vec<(Bytes, Bytes)>,
     ) {
-        let Some(peer) = self.peer_of_work(id) else { return };
         let Some((work, keyspace)) = work_of(&mut self.rounds, id) else {
             return;
         };
         let upto = upto.filter(|upto| *upto > work.from && *upto <= work.to).unwrap_or(work.to.clone());
         let from = std::mem::replace(&mut work.from, upto.clone());
-        if let Some(page) = work.page.filter(|_| heads.is_empty()) {
-            self.range_digests.found_equal(page, (&from, &upto), peer);
-        }
         let own = std::mem::take(&mut work.own);
         let Some(entry) = place.metadata_service.by_id(keyspace) else {
             // The keyspace is gone. Its keys are not added up, so the sum must not correct its leaf.
@@ -327,8 +389,15 @@ impl AntiEntropy {
                 let question = |op| Exchange::AskStates { op, keyspace, keys };
                 self.ask_for_work(ctx, id, question);
             }
-            None if work.from < work.end => self.read_heads(ctx, id),
+            None if work.from < work.end => self.pace(ctx, Paced::Heads(id)),
             None => {
+                if let Some(PendingRange { from, end, splits_left }) = work.pending.pop() {
+                    (work.from, work.end, work.splits_left) = (from, end, splits_left);
+                    if splits_left > 0 {
+                        return self.ask_parts(ctx, id);
+                    }
+                    return self.pace(ctx, Paced::Heads(id));
+                }
                 let sum = work.sum.take();
                 self.end_work(id);
                 if let Some((slot, begun, sum)) = sum {
@@ -427,6 +496,14 @@ impl AntiEntropy {
 fn work_of(rounds: &mut BTreeMap<NodeId, RepairRound>, id: OpId) -> Option<(&mut SlotWork, KeyspaceId)> {
     let mut passes = rounds.values_mut().filter_map(|round| round.pass.as_mut());
     passes.find_map(|pass| Some((pass.works.get_mut(&id)?, pass.keyspace)))
+}
+
+/// Returns whether a slot has more than `keys_max` keys in a page, or fills the page and continues after it.
+fn has_large_slot(page: &ScanPage, keys_max: u64) -> bool {
+    let Some((first, _)) = page.entries.first() else { return false };
+    let mut slots = page.entries.chunk_by(|one, next| storage_key::share_slot(&one.0, &next.0));
+    slots.any(|keys| keys.len() as u64 > keys_max)
+        || page.next.as_ref().is_some_and(|next| storage_key::share_slot(first, next))
 }
 
 /// Groups keys into runs that are each read by one scan. Each key comes with its position among the local

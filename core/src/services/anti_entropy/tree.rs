@@ -140,6 +140,11 @@ impl Tree {
         })
     }
 
+    /// Returns an estimate of the number of keys in a slot, even if its leaf is stale.
+    pub(crate) fn last_known_keys(&self, slot: Slot) -> u64 {
+        self.leaf(slot).map_or(0, |leaf| u64::try_from(leaf.counts.keys).unwrap_or(0))
+    }
+
     /// Returns the sum of all leaves of a branch, or `None` if one of them is stale.
     pub(crate) fn branch_sum(&self, branch: u8) -> Option<Sum> {
         let branch = self.branches[usize::from(branch)].as_ref();

@@ -23,7 +23,7 @@ use crate::runtime::step::{PageSize, StepContext, Timer};
 use bytes::Bytes;
 
 /// The budget charged for a scan, in addition to the heads that it reads.
-const SCAN_COST_BYTES: usize = 1 << 10;
+pub(super) const SCAN_COST_BYTES: usize = 1 << 10;
 /// The number of records in a page of leaves, or of heads for a rescan. Processing a page takes a few hundred
 /// microseconds.
 pub(super) const PAGE_RECORDS: usize = 512;
@@ -259,8 +259,12 @@ impl AntiEntropy {
     }
 
     fn rescan_from(&mut self, ctx: &mut StepContext, from: Bytes, mut rescan: Rescan) {
-        let (number, (from, to)) = self.range_digests.next_page((&from, &rescan.to), None, |slot, known| {
-            rescan.slots.iter_mut().filter(|(of, ..)| *of == slot).for_each(|(.., sum)| sum.join(known));
+        let (number, (from, to)) = self.range_digests.next_page((&from, &rescan.to), |slot, known| {
+            rescan
+                .slots
+                .iter_mut()
+                .filter(|(of, ..)| *of == slot)
+                .for_each(|(.., sum)| sum.join(known.total));
         });
         let page = PageSize::heads(PAGE_RECORDS, PAGE_BYTES);
         self.tasks.scan(ctx, Task::Leaf(rescan, (number, to.clone())), (from, to), page);
@@ -284,8 +288,7 @@ impl AntiEntropy {
                 return self.rescanned(ctx, place, rescan.keyspace, &slots);
             }
         };
-        let bytes: usize = page.entries.iter().map(|(key, record)| key.len() + record.head.len()).sum();
-        self.scan_budget.spend(bytes + SCAN_COST_BYTES);
+        self.scan_budget.spend(head_bytes(&page) + SCAN_COST_BYTES);
         let (keys, is_whole) = shares_of(ctx, page.entries);
         for (storage_key, share) in &keys {
             let slot = storage_key::slot_at(storage_key);
@@ -336,6 +339,7 @@ impl AntiEntropy {
     /// Records the protocol version for which the cluster was finalized.
     pub(crate) fn finalized_for(&mut self, protocol: Protocol) {
         self.stores_counts = protocol >= Protocol::V4;
+        self.splits_ranges = protocol >= Protocol::V9;
     }
 
     fn stored_as(&self, leaf: LeafRecord) -> Record {
@@ -345,6 +349,11 @@ impl AntiEntropy {
     fn merge_leaf(&self, keyspace: KeyspaceId, slot: Slot, leaf: LeafRecord) -> WriteOp {
         WriteOp::Merge { key: storage_key::leaf(keyspace, slot), record: self.stored_as(leaf) }
     }
+}
+
+/// Returns the size of the keys and heads of a page.
+pub(super) fn head_bytes(page: &ScanPage) -> usize {
+    page.entries.iter().map(|(key, record)| key.len() + record.head.len()).sum()
 }
 
 /// Returns what each head of a page adds to its leaf, by storage key, and whether all heads could be decoded.
