@@ -7,15 +7,19 @@
 use bytes::Bytes;
 use merganser_core::Node;
 use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
+use merganser_core::base::key::joined;
 use merganser_core::base::ring::{PlanVersion, RingNode, RingToken, TokenFunction, VNODES_DEFAULT, token};
 use merganser_core::model::boot;
-use merganser_core::model::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings};
+use merganser_core::model::catalog::{
+    Catalog, ClusterSettings, ContextKey, KeyspaceEntry, Policy, Protocol, Revision, Settings,
+};
 use merganser_core::model::config::{Config, Member};
 use merganser_core::model::layout::{Layout, Ledger, Metadata};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
 use merganser_core::protocol::event::{Effect, Effects, Event, PageWanted, Record, ScanPage, WriteOp};
 use merganser_core::protocol::message::Message;
+use merganser_core::services::anti_entropy::Exchange;
 use merganser_core::services::anti_entropy::leaf::{LeafRecord, Share, Sum, Total};
 use merganser_core::services::fold;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +27,10 @@ use std::time::{Duration, Instant};
 
 const KEYSPACE: &str = "orders";
 const VALUE_BYTES: usize = 100;
+/// A period so long that no round starts during a measurement.
+const YEAR_MS: u64 = 365 * 86_400_000;
+/// The time between two steady writes, which is also how long each takes to reach the second node.
+const WRITE_PERIOD_MS: u64 = 20;
 
 /// The cost of one phase of the measurement.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +39,8 @@ pub struct Cost {
     pub messages: u64,
     /// Total size of the anti-entropy messages.
     pub bytes: u64,
+    /// Keys listed for comparison.
+    pub listed: u64,
     /// Record heads read by scans.
     pub heads: u64,
     /// Full states read by scans.
@@ -44,18 +54,20 @@ pub struct Cost {
 /// All keys as (ring token, number), in storage key order.
 struct Keys {
     keyspace: KeyspaceId,
+    /// Returns the key with a number.
+    key: fn(u32) -> Bytes,
     all: Vec<(u64, u32)>,
 }
 
 impl Keys {
-    fn new(keyspace: KeyspaceId, count: u32) -> Keys {
-        let mut all: Vec<(u64, u32)> = (0..count).map(|i| (token(keyspace, &i.to_be_bytes()).0, i)).collect();
+    fn new(keyspace: KeyspaceId, count: u32, key: fn(u32) -> Bytes) -> Keys {
+        let mut all: Vec<(u64, u32)> = (0..count).map(|i| (token(keyspace, &key(i)).0, i)).collect();
         all.sort_unstable();
-        Keys { keyspace, all }
+        Keys { keyspace, key, all }
     }
 
     fn storage_key(&self, (place, number): (u64, u32)) -> Bytes {
-        storage_key::object_at(self.keyspace, RingToken(place), &number.to_be_bytes())
+        storage_key::object_at(self.keyspace, RingToken(place), &(self.key)(number))
     }
 
     /// Returns the index of the first key whose storage key is at least `from`.
@@ -151,8 +163,10 @@ impl Disk {
         for (place, number) in &keys.all {
             let key = storage_key::leaf(keys.keyspace, RingToken(*place).slot());
             let leaf = leaves.entry(key).or_default();
-            let share = Share::of(&number.to_be_bytes(), &state(*number, self.has_again(*number)), 0);
+            let share =
+                Share::of(&(keys.key)(*number), &state(*number, self.has_again(*number)), VALUE_BYTES);
             leaf.sum.join(Total::from(share).sum);
+            leaf.counts = Some(leaf.counts.unwrap_or_default().and(Total::from(share).counts));
             leaf.to += 1;
         }
         self.written.extend(leaves.into_iter().map(|(key, leaf)| (key, leaf.record())));
@@ -179,6 +193,19 @@ pub struct Pair {
 impl Pair {
     /// Creates a pair with `count` keys. The first node has a newer version of one key in `again_one_in`.
     pub fn new(count: u32, again_one_in: u32) -> Pair {
+        Pair::with(count, again_one_in, |number| Bytes::copy_from_slice(&number.to_be_bytes()), true)
+    }
+
+    /// Creates a pair that has just started, with `count` equal keys in one slot. Only the first node starts rounds,
+    /// so that the cost does not depend on whether both find a difference at the same time.
+    pub fn of_one_slot(count: u32) -> Pair {
+        let key = |number: u32| {
+            joined(b"partition", format!("{number:016}").as_bytes()).expect("a valid partition")
+        };
+        Pair::with(count, 0, key, false)
+    }
+
+    fn with(count: u32, again_one_in: u32, key: fn(u32) -> Bytes, both_start_rounds: bool) -> Pair {
         let id = KeyspaceEntry::id_of(KEYSPACE);
         let mut catalog = Catalog::default();
         let revision = Revision { counter: 1, stamp: Stamp { millis: 1, logical: 0 }, node: NodeId(0) };
@@ -193,6 +220,9 @@ impl Pair {
             revision,
         };
         catalog.keyspaces.insert(KEYSPACE.into(), entry);
+        let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
+        catalog.cluster_settings =
+            Some(ClusterSettings { revision, protocol: Protocol::NEWEST, context_keys });
         let names = ["a", "b"];
         let ring = |name: &str| RingNode::new(NodeId::from_name(name), "", 1.0, VNODES_DEFAULT);
         let members: Vec<Member> =
@@ -201,7 +231,10 @@ impl Pair {
             // Tombstone GC scans all keys once after a boot, which must not count as repair cost.
             let collect_period_ms = 0;
             let new = Config::new(members[index].ring.id, members.clone(), b"secret".to_vec());
-            let config = Config { collect_period_ms, ..new };
+            let mut config = Config { collect_period_ms, ..new };
+            if index == 1 && !both_start_rounds {
+                config.anti_entropy_period_ms = YEAR_MS;
+            }
             let (identity, _) =
                 boot::begin(None, &boot::DiskOwner::default(), 1_000 + index as u64, 2_000 + index as u64)
                     .expect("there is no record yet");
@@ -209,7 +242,7 @@ impl Pair {
             let ledger = Ledger::new(Metadata::first(layout, catalog.clone()), identity.disk);
             Node::new(config, identity, ledger, index as u64)
         };
-        let keys = Keys::new(id, count);
+        let keys = Keys::new(id, count, key);
         let mut disks = [again_one_in, 0].map(|again_one_in| Disk { again_one_in, written: BTreeMap::new() });
         disks.iter_mut().for_each(|disk| disk.add_leaves(&keys));
         let mut pair = Pair {
@@ -247,7 +280,25 @@ impl Pair {
 
     /// Delivers a newer state of one key to the first node only.
     pub fn write_one(&mut self, number: u32) {
-        let key = Bytes::copy_from_slice(&number.to_be_bytes());
+        self.write_to(0, number);
+    }
+
+    /// Writes `writes` keys to both nodes, so that one is always in flight, and returns the cost of the rounds
+    /// meanwhile.
+    pub fn under_writes(&mut self, writes: u32) -> Cost {
+        self.cost = Cost::default();
+        let stride = self.keys.all.len() as u32 / writes;
+        for nth in 0..writes {
+            self.write_to(0, nth * stride);
+            let arrival = self.now.after(WRITE_PERIOD_MS);
+            self.advance_to(arrival);
+            self.write_to(1, nth * stride);
+        }
+        self.cost
+    }
+
+    fn write_to(&mut self, node: usize, number: u32) {
+        let key = (self.keys.key)(number);
         let record = codec::record(&state(number, true));
         let message = Message::Replicate {
             plan: PlanVersion::FIRST,
@@ -256,7 +307,7 @@ impl Pair {
             key,
             record,
         };
-        self.queue.push_back((0, Event::Message { from: NodeId::from_name("b"), message }));
+        self.queue.push_back((node, Event::Message { from: NodeId::from_name(["b", "a"][node]), message }));
         self.deliver();
     }
 
@@ -268,7 +319,11 @@ impl Pair {
     /// Advances the clock to the next deadline and fires the timers.
     fn advance(&mut self) {
         let next = self.nodes.iter().filter_map(Node::next_deadline).min();
-        self.now = next.map_or(self.now.after(1), |at| at.max(self.now.after(1)));
+        self.advance_to(next.map_or(self.now.after(1), |at| at.max(self.now.after(1))));
+    }
+
+    fn advance_to(&mut self, now: Millis) {
+        self.now = now;
         (0..2).for_each(|node| self.queue.push_back((node, Event::TimerFired)));
         self.deliver();
     }
@@ -331,6 +386,9 @@ impl Pair {
             self.cost.messages += 1;
             self.cost.bytes += size_bytes;
             self.cost.cpu += begun.elapsed();
+        }
+        if let Message::Tree(_, Exchange::Keys { keys, .. }) = message {
+            self.cost.listed += keys.len() as u64;
         }
         if let Ok(message) = decoded {
             let from = NodeId::from_name(["a", "b"][at]);

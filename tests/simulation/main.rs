@@ -92,6 +92,7 @@ fn assert_covered(sum: &Summary) {
         "plugin rejected",
         "plugin unresolved",
         "queried",
+        "range split by an exchange",
         "record refused",
         "rejoined empty",
         "request beside another",

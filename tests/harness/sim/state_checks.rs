@@ -12,6 +12,7 @@ use merganser_core::model::version::{DotSet, KeyState, codec};
 use merganser_core::protocol::event::{Record, WriteOp};
 use merganser_core::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use merganser_core::protocol::message::{Message, ReadAnswer};
+use merganser_core::services::anti_entropy::Exchange;
 use merganser_core::services::handoff;
 use merganser_core::services::scan::Pages;
 use merganser_core::services::transfer::Transfer;
@@ -204,6 +205,9 @@ impl World {
                 Ok(())
             }
             Message::Tree(_, exchange) => {
+                if matches!(exchange, Exchange::Parts { parts, .. } if parts.len() > 1) {
+                    self.count("range split by an exchange");
+                }
                 let Some((keyspace, states)) = exchange.states() else { return Ok(()) };
                 for (key, record) in states {
                     self.count("state sent by an exchange");

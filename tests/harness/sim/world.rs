@@ -522,6 +522,9 @@ impl World {
         config.hint_period_ms =
             if self.options.hint_period_ms == 0 { 100 } else { self.options.hint_period_ms };
         config.anti_entropy_period_ms = self.options.anti_entropy_period_ms;
+        if self.options.page_keys_max > 0 {
+            config.large_slot_keys = self.options.page_keys_max;
+        }
         // GC markers must outlast late duplicates of messages.
         config.collect_period_ms = self.options.collect_period_ms;
         config.gc_marker_ms = GC_MARKER_MS;

@@ -78,7 +78,7 @@ pub(crate) struct Pass {
     /// The branches that are being rescanned or requested from the peer.
     pub(super) in_flight: BTreeSet<u8>,
     /// The large slots whose leaves have differed once, by branch.
-    pub(super) suspects: BTreeMap<u8, Vec<Slot>>,
+    suspects: BTreeMap<u8, Vec<Slot>>,
     /// When each of those branches is due to be requested again, in that order.
     rechecks: VecDeque<(Millis, u8)>,
     pub(super) slots: VecDeque<Slot>,
