@@ -3,14 +3,18 @@
 //! A backup reuses only objects of the backup directly before it. `prune` relies on that.
 //!
 //! Backups share objects, so damage to one would pass into every later backup. Each backup therefore rereads
-//! what it reuses of one segment, in turn, and uploads a damaged segment again.
+//! what it reuses of every eighth segment, in turn, and uploads a damaged segment again.
 
 use crate::error::{Error, failed, unreadable};
 use crate::increment::{Increment, reusable};
+use crate::index::{Layout, segments_for};
 use crate::interfaces::{Cluster, Store};
-use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Users, objects};
-use crate::repository::{CONCURRENCY, Inventory, Repository};
+use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Segment, Users};
+use crate::parts::{LAYOUTS, Part};
+use crate::repository::{CONCURRENCY, Inventory, Repository, numbered};
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 
 /// How often a keyspace is read, if it is truncated or gets another policy or N meanwhile.
@@ -23,7 +27,7 @@ pub struct CreateOptions {
     pub keyspaces: Vec<String>,
     /// Whether to reuse nothing of earlier backups.
     pub is_full: bool,
-    /// Whether to reread every object that is reused, and not only those of one segment.
+    /// Whether to reread every object that is reused, and not only those of every eighth segment.
     pub rereads_all: bool,
     /// The keyspaces whose restore has not finished. The cluster does not describe them.
     pub restoring: Vec<String>,
@@ -52,22 +56,52 @@ pub struct Created {
     pub earlier_damage: Vec<Error>,
 }
 
+/// What is settled before a backup reads its first key.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) id: u64,
+    began_ms: u64,
+    pending_hints: Option<u64>,
+    restoring: Vec<String>,
+    pub(crate) keyspaces: Vec<Keyspace>,
+}
+
+/// What became of one keyspace of a plan. `None` means that it was dropped.
+pub(crate) type Read = Result<Option<SavedKeyspace>, Error>;
+
 /// A backup in progress.
-struct Backup<'a, S, C> {
+pub(crate) struct Backup<'a, S, C> {
     repository: &'a Repository<S>,
     cluster: &'a C,
     id: u64,
+    part: Option<Part>,
     options: &'a CreateOptions,
     previous: Option<Manifest>,
     inventory: Inventory,
     is_degraded: Cell<bool>,
-    earlier_damage: RefCell<Vec<Error>>,
+    pub(crate) earlier_damage: RefCell<Vec<Error>>,
 }
 
 impl<S: Store> Repository<S> {
     /// Creates the next backup. It is invisible until it is complete. A keyspace that cannot be read does not
     /// stop the others; see [`Created::failures`].
     pub async fn create(&self, cluster: &impl Cluster, options: &CreateOptions) -> Result<Created, Error> {
+        let plan = self.plan(cluster, options).await?;
+        let backup = self.begin(cluster, options, plan.id, None).await?;
+        if !options.is_single_writer {
+            self.check_conditional_writes().await?;
+        }
+        let mut reads = Vec::new();
+        for keyspace in &plan.keyspaces {
+            match backup.save_until_stable(keyspace.clone()).await {
+                Err(error) if !error.concerns_one_keyspace() => return Err(error),
+                read => reads.push(read),
+            }
+        }
+        backup.commit(&plan, reads, None).await
+    }
+
+    pub(crate) async fn plan(&self, cluster: &impl Cluster, options: &CreateOptions) -> Result<Plan, Error> {
         // The time is taken after the number, so that a later backup never holds earlier data.
         let last = self.last_id().await?;
         let began_ms = cluster.now_ms();
@@ -76,35 +110,57 @@ impl<S: Store> Repository<S> {
             return Err(Error::NoSuchKeyspace(name.clone()));
         }
         wanted.retain(|keyspace| options.keyspaces.is_empty() || options.keyspaces.contains(&keyspace.name));
+        let (pending_hints, restoring) = (options.pending_hints, options.restoring.clone());
+        Ok(Plan { id: last + 1, began_ms, pending_hints, restoring, keyspaces: wanted })
+    }
+
+    pub(crate) async fn begin<'a, C: Cluster>(
+        &'a self,
+        cluster: &'a C,
+        options: &'a CreateOptions,
+        id: u64,
+        part: Option<Part>,
+    ) -> Result<Backup<'a, S, C>, Error> {
         let mut backup = Backup {
             repository: self,
             cluster,
-            id: last + 1,
+            id,
+            part,
             options,
             previous: None,
-            inventory: self.inventory().await?,
+            inventory: self.inventory(None).await?,
             is_degraded: Cell::new(false),
             earlier_damage: RefCell::default(),
         };
-        if last > 0 {
-            backup.previous = backup.unless_damaged(self.manifest(last).await)?;
+        if id > 1 {
+            backup.previous = backup.unless_damaged(self.manifest(id - 1).await)?;
         }
-        if !options.is_single_writer {
-            self.check_conditional_writes().await?;
-        }
+        Ok(backup)
+    }
+}
+
+impl<S: Store, C: Cluster> Backup<'_, S, C> {
+    /// Writes the manifest. `reads` has one entry for each keyspace of the plan.
+    pub(crate) async fn commit(
+        &self,
+        plan: &Plan,
+        reads: Vec<Read>,
+        job: Option<&str>,
+    ) -> Result<Created, Error> {
+        let Backup { repository, cluster, options, .. } = *self;
         let (mut keyspaces, mut dropped) = (Vec::new(), Vec::new());
         let (mut unreadable, mut failures) = (Vec::new(), Vec::new());
-        let mut gone = backup.absent_from(&wanted);
-        for keyspace in wanted {
-            match backup.save_until_stable(keyspace.clone()).await {
+        let mut gone = self.absent_from(&plan.keyspaces);
+        for (keyspace, read) in plan.keyspaces.iter().zip(reads) {
+            let name = keyspace.name.clone();
+            match read {
                 Ok(Some(saved)) => keyspaces.push(saved),
-                Ok(None) if options.keyspaces.is_empty() => dropped.push(keyspace.name),
-                Ok(None) => return Err(Error::NoSuchKeyspace(keyspace.name)),
-                Err(error) if error.concerns_one_keyspace() => {
-                    unreadable.push(keyspace.name);
+                Ok(None) if options.keyspaces.is_empty() => dropped.push(name),
+                Ok(None) => return Err(Error::NoSuchKeyspace(name)),
+                Err(error) => {
+                    unreadable.push(name);
                     failures.push(error);
                 }
-                Err(error) => return Err(error),
             }
         }
         if keyspaces.is_empty() {
@@ -112,29 +168,28 @@ impl<S: Store> Repository<S> {
         }
         // Without their earlier copies, pruning would remove the last backups that have these keyspaces.
         let mut unread = unreadable.clone();
-        if gone.iter().any(|name| options.restoring.contains(name)) {
+        if gone.iter().any(|name| plan.restoring.contains(name)) {
             // The cluster is being restored, and the restore may not have reached the others yet.
             unread.append(&mut gone);
         }
         for name in &unread {
-            keyspaces.extend(backup.earlier_copy(name)?);
+            keyspaces.extend(self.earlier_copy(name).await?);
         }
         let manifest = Manifest {
-            id: backup.id,
-            began_ms,
+            id: self.id,
+            began_ms: plan.began_ms,
             ended_ms: cluster.now_ms(),
-            pending_hints: options.pending_hints,
+            pending_hints: plan.pending_hints,
             datacenter: options.datacenter.clone(),
             keyspaces,
             failed: unreadable,
             users: options.users.clone(),
+            job: job.map(str::to_owned),
         };
-        self.commit(&manifest, options.is_single_writer).await?;
-        Ok(Created { manifest, dropped, gone, failures, earlier_damage: backup.earlier_damage.take() })
+        repository.commit(&manifest, options.is_single_writer).await?;
+        Ok(Created { manifest, dropped, gone, failures, earlier_damage: self.earlier_damage.take() })
     }
-}
 
-impl<S: Store, C: Cluster> Backup<'_, S, C> {
     /// Notes damage to the previous backup, and turns it into `None`.
     fn unless_damaged<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
@@ -158,11 +213,18 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
     }
 
     /// Returns the previous backup's copy of a keyspace, unless it has none or objects of it are missing.
-    fn earlier_copy(&self, name: &str) -> Result<Option<SavedKeyspace>, Error> {
+    async fn earlier_copy(&self, name: &str) -> Result<Option<SavedKeyspace>, Error> {
         let Some(previous) = &self.previous else { return Ok(None) };
         let Some(saved) = previous.keyspace(name) else { return Ok(None) };
         let kept_from = saved.kept_from.or(Some(Origin { id: previous.id, began_ms: previous.began_ms }));
-        let checked = self.unless_damaged(self.inventory.check(saved.objects()))?;
+        let check = async {
+            for segment in &saved.segments {
+                let segment = self.repository.load(segment, None).await?;
+                self.repository.check_blocks(&segment.runs, &self.inventory).await?;
+            }
+            self.inventory.check(&saved.module)
+        };
+        let checked = self.unless_damaged(check.await)?;
         Ok(checked.map(|()| SavedKeyspace { kept_from, ..saved.clone() }))
     }
 
@@ -171,8 +233,26 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         self.previous.iter().filter(|_| !self.options.is_full).flat_map(|previous| &previous.keyspaces)
     }
 
+    /// Returns how to store a keyspace, and the earlier copy to build on.
+    pub(crate) fn layout(&self, keyspace: &Keyspace) -> (Layout, Option<&SavedKeyspace>) {
+        let parts = self.part.map_or(1, |part| part.count);
+        let base = self.bases().find(|it| it.keyspace.id == keyspace.id && it.suits(parts));
+        let earlier = self.previous.as_ref().and_then(|previous| previous.keyspace(&keyspace.name));
+        let segments = match base {
+            Some(base) => base.segments.len() as u32,
+            None => {
+                segments_for(earlier.map_or(0, SavedKeyspace::bytes), self.repository.sizes.segments * parts)
+            }
+        };
+        let had_indexes = self.previous.as_ref().is_some_and(|previous| previous.indexes().next().is_some());
+        (
+            Layout { keyspace: keyspace.id, segments, has_directories: self.part.is_some() || had_indexes },
+            base,
+        )
+    }
+
     /// Saves a keyspace under one id, policy epoch and N. Returns `None` if it is dropped meanwhile.
-    async fn save_until_stable(&self, mut keyspace: Keyspace) -> Result<Option<SavedKeyspace>, Error> {
+    pub(crate) async fn save_until_stable(&self, mut keyspace: Keyspace) -> Read {
         for _ in 0..ATTEMPTS_MAX {
             let saved = self.save(&keyspace).await;
             match self.cluster.describe(Some(&keyspace.name)).await.map(|mut found| found.pop()) {
@@ -187,36 +267,46 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         Err(Error::KeepsChanging(keyspace.name))
     }
 
+    /// Saves the segments of this process's part.
     async fn save(&self, keyspace: &Keyspace) -> Result<SavedKeyspace, Error> {
         let Backup { repository, cluster, id: backup, options, ref is_degraded, .. } = *self;
         let is_local = options.datacenter.is_some();
         repository.progress.begin("saving", &keyspace.name, None);
-        let count = repository.sizes.segments;
-        let is_comparable =
-            |it: &&SavedKeyspace| it.keyspace.id == keyspace.id && it.segments.len() == count as usize;
-        let previous = self.bases().find(is_comparable);
+        let (layout, previous) = self.layout(keyspace);
+        if layout.has_directories {
+            // This comes first, so that pruning finds the directories even if the backup is never committed.
+            let marker = format!("{}/{}-{}", numbered(LAYOUTS, backup), layout.keyspace, layout.segments);
+            repository.put(&marker, Bytes::new()).await?;
+        }
         let replicas_read = Cell::new(if is_local { keyspace.n / 2 + 1 } else { keyspace.n });
         let increment =
-            Increment { repository, cluster, backup, keyspace, is_local, is_degraded, replicas_read };
+            Increment { repository, cluster, backup, layout, keyspace, is_local, is_degraded, replicas_read };
         let save_segment = async |index: u32| {
             let runs_max = repository.sizes.runs_max;
-            let base = previous.map_or(&[][..], |saved| reusable(&saved.segments[index as usize], runs_max));
+            let mut earlier = Segment::default();
+            if let Some(saved) = previous {
+                let loaded = repository.load(&saved.segments[index as usize], None).await;
+                earlier = self.unless_damaged(loaded)?.unwrap_or_default();
+            }
+            let (base, turns) = (reusable(&earlier, runs_max), repository.sizes.segments);
             let on_base = async {
-                self.inventory.check(objects(base))?;
+                repository.check_blocks(base, &self.inventory).await?;
                 // The increment reads the lists of keys in any case.
-                if options.rereads_all || backup % u64::from(count) == u64::from(index) {
+                if options.rereads_all || backup % u64::from(turns) == u64::from(index % turns) {
                     for block in base.iter().flatten() {
                         repository.download(&block.states).await?;
                     }
                 }
                 increment.save(index, base).await
             };
-            match self.unless_damaged(on_base.await)? {
-                Some(segment) => Ok(segment),
-                None => increment.save(index, &[]).await,
-            }
+            let segment = match self.unless_damaged(on_base.await)? {
+                Some(segment) => segment,
+                None => increment.save(index, &[]).await?,
+            };
+            repository.unload(segment, &earlier, layout.directory(index), backup).await
         };
-        let segments = stream::iter(0..count).map(&save_segment).buffered(CONCURRENCY).try_collect().await?;
+        let share = self.part.unwrap_or(Part::WHOLE).of(layout.segments as usize).map(|index| index as u32);
+        let segments = stream::iter(share).map(&save_segment).buffered(CONCURRENCY).try_collect().await?;
         Ok(SavedKeyspace {
             keyspace: keyspace.clone(),
             replicas_read: increment.replicas_read.get(),

@@ -36,6 +36,12 @@ pub enum Error {
     /// Another process committed the backup with this number first.
     #[error("another process finished backup {0} first, so this one was discarded")]
     Overtaken(u64),
+    /// The job of this name was begun in another way.
+    #[error("job {0} was begun with another number of parts or with other options")]
+    OtherJob(String),
+    /// A comparison was asked for before these parts had imported their keys.
+    #[error("the parts {0:?} have not imported their keys yet")]
+    NotImported(Vec<u32>),
     /// The store replaced an object that it was told only to create.
     #[error("the store does not support conditional writes")]
     NoConditionalWrites,

@@ -4,6 +4,7 @@
 //! cannot be read therefore fails the backup.
 
 use crate::error::{Cause, Error, unreadable};
+use crate::index::Layout;
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Page, Replicas, Store};
 use crate::manifest::{Keyspace, Run, Segment, objects};
 use crate::mutant::mutant;
@@ -32,6 +33,7 @@ pub(crate) struct Increment<'a, S, C> {
     pub(crate) repository: &'a Repository<S>,
     pub(crate) cluster: &'a C,
     pub(crate) backup: u64,
+    pub(crate) layout: Layout,
     pub(crate) keyspace: &'a Keyspace,
     /// Whether only the caller's datacenter is read.
     pub(crate) is_local: bool,
@@ -70,10 +72,10 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         let mut old = saved.next().await?;
         let mut output = Output {
             segment: Segment { runs: base.to_vec(), ..Segment::default() },
-            run: RunWriter::new(repository, self.backup),
+            run: RunWriter::new(repository, self.layout.directory(segment), self.backup),
             changes: Vec::new(),
         };
-        let segments = repository.sizes.segments;
+        let segments = self.layout.segments;
         let mut listing =
             Listing { keyspace: &keyspace.name, segments, segment, page: None, digests_only: old.is_some() };
         let mut last = None;

@@ -6,20 +6,26 @@
 //!                 verify, select ◀────┘
 //! ```
 //!
+//! `create_parts` and `restore_parts` spread that work over processes, which leave their reports in the store.
+//!
 //! This crate has no clock, thread, file or socket, and treats states as opaque bytes. The command line and the
 //! simulator both run it, each with its own [`Cluster`] and [`Store`]. `docs/internals/backup-format.md`
 //! describes what is stored.
 #![forbid(unsafe_code)]
 
 mod create;
+mod create_parts;
 mod error;
 mod increment;
+mod index;
 mod interfaces;
 mod manifest;
 mod mutant;
+mod parts;
 mod prune;
 mod repository;
 mod restore;
+mod restore_parts;
 mod run;
 mod select;
 mod tally;
@@ -30,6 +36,7 @@ pub use error::{Cause, Error};
 pub use interfaces::{Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
 pub use manifest::{Keyspace, Manifest, Origin, SavedKeyspace, User, Users};
 pub use mutant::Mutant;
+pub use parts::{Job, Outcome, Part};
 pub use prune::{PrunePlan, Retention};
 pub use repository::{Progress, Repository, Sizes, uploader};
 pub use restore::{Restore, Restored};

@@ -25,6 +25,9 @@ pub struct Manifest {
     /// The cluster's users.
     #[serde(default)]
     pub users: Users,
+    /// The name of the job, if the backup was created in parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
 }
 
 /// What a backup knows of the cluster's users.
@@ -96,12 +99,31 @@ pub struct Origin {
 /// One of several equal parts of the ring.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Segment {
+    /// If this is set, `runs` is empty until the index is loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) index: Option<Index>,
     /// The number of live keys.
     pub(crate) keys: u64,
     /// The size of those keys and their states.
     pub(crate) bytes: u64,
     /// Oldest first. The last run that names a key decides about it.
     pub(crate) runs: Vec<Run>,
+}
+
+/// A reference to the object that lists a segment's runs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Index {
+    pub(crate) object: Object,
+    /// The stored size of the blocks that were uploaded by the same backup as the index.
+    pub(crate) added_bytes: u64,
+}
+
+/// The directory of one segment, which can be listed and pruned without the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Directory {
+    pub(crate) keyspace: u32,
+    pub(crate) segments: u32,
+    pub(crate) segment: u32,
 }
 
 /// The changes that one backup found in a segment, in key order.
@@ -117,6 +139,9 @@ pub(crate) struct Block {
 /// A reference to an immutable, compressed object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Object {
+    /// `None` stands for the common directory, `data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) directory: Option<Directory>,
     /// The backup that uploaded it.
     pub(crate) backup: u64,
     /// The hexadecimal BLAKE3 hash of the stored bytes.
@@ -128,7 +153,8 @@ pub(crate) struct Object {
 impl Manifest {
     /// Returns the stored size of the keys, states and modules that this backup did not take from earlier ones.
     pub fn added_bytes(&self) -> u64 {
-        self.objects().filter(|object| object.backup == self.id).map(|object| object.stored_bytes).sum()
+        let indexes = self.indexes().filter(|index| index.object.backup == self.id);
+        added_bytes(self.objects(), self.id) + indexes.map(|index| index.added_bytes).sum::<u64>()
     }
 
     /// Returns the keyspace of this name.
@@ -136,6 +162,11 @@ impl Manifest {
         self.keyspaces.iter().find(|saved| saved.keyspace.name == name)
     }
 
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = &Index> {
+        self.keyspaces.iter().flat_map(|saved| &saved.segments).filter_map(|segment| segment.index.as_ref())
+    }
+
+    /// Returns the modules, and the blocks that are not in an index.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
         self.keyspaces.iter().flat_map(SavedKeyspace::objects)
     }
@@ -165,4 +196,9 @@ impl SavedKeyspace {
 
 pub(crate) fn objects(runs: &[Run]) -> impl Iterator<Item = &Object> {
     runs.iter().flatten().flat_map(|block| [&block.keys, &block.states])
+}
+
+/// Returns the stored size of those objects that `backup` uploaded.
+pub(crate) fn added_bytes<'a>(objects: impl Iterator<Item = &'a Object>, backup: u64) -> u64 {
+    objects.filter(|object| object.backup == backup).map(|object| object.stored_bytes).sum()
 }

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, failed};
 use crate::interfaces::{Codec, Store};
-use crate::manifest::{Manifest, Object};
+use crate::manifest::{Directory, Manifest, Object};
 use crate::mutant::{Mutant, mutant};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -10,14 +10,17 @@ use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-const FORMAT: u32 = 1;
+/// The format of a backup without indexes, which earlier releases can read.
+const FORMAT_INLINE: u32 = 1;
+const FORMAT_INDEXED: u32 = 2;
 pub(crate) const COMMITS: &str = "commits";
 pub(crate) const PRUNED: &str = "pruned";
 const DATA: &str = "data";
+const SEGMENTS: &str = "segments";
 /// The object with which conditional writes are tested.
 const LABEL: (&str, &str) =
     ("merganser.txt", "Merganser backups. Remove old ones only with `merganser backup prune`.\n");
-/// Most bytes of an object before compression. Only a manifest can reach this, at about 15 TB of runs.
+/// Most bytes of an object before compression. An index reaches this at about 10 TB of runs in one segment.
 const PLAIN_BYTES_MAX: u64 = 1 << 30;
 const COMPRESSION_LEVEL: i32 = 1;
 /// The level for data that hardly shrinks. It takes little more time than a copy.
@@ -43,7 +46,7 @@ pub struct Repository<S> {
 /// How new data is divided. Tests use small values.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
-    /// The number of segments of a keyspace.
+    /// The number of segments of a keyspace, for each part of its first backup.
     pub segments: u32,
     /// The uncompressed size at which a block, or a batch of imports, ends.
     pub block_bytes: usize,
@@ -92,11 +95,20 @@ impl Inventory {
 
 impl Object {
     pub(crate) fn path(&self) -> String {
-        format!("{}/{}", numbered(DATA, self.backup), self.hash)
+        format!("{}/{}", numbered(&path_of(self.directory), self.backup), self.hash)
     }
 
     pub(crate) fn damaged(&self, reason: &'static str) -> Error {
         Error::Damaged(self.path(), reason)
+    }
+}
+
+fn path_of(directory: Option<Directory>) -> String {
+    match directory {
+        Some(Directory { keyspace, segments, segment }) => {
+            format!("{SEGMENTS}/{keyspace}-{segments}-{segment:05}")
+        }
+        None => DATA.into(),
     }
 }
 
@@ -113,7 +125,9 @@ fn number(directory: &str, path: &str) -> Option<u64> {
 /// Returns the backup that uploaded the data object at a path, or `None` for any other path.
 pub fn uploader(path: &str) -> Option<u64> {
     let (directory, hash) = path.rsplit_once('/')?;
-    number(DATA, directory).filter(|_| blake3::Hash::from_hex(hash).is_ok())
+    let (parent, _) = directory.rsplit_once('/')?;
+    let is_ours = parent == DATA || parent.rsplit_once('/').is_some_and(|(top, _)| top == SEGMENTS);
+    number(parent, directory).filter(|_| is_ours && blake3::Hash::from_hex(hash).is_ok())
 }
 
 /// Appends a line with the checksum of `line`.
@@ -170,15 +184,11 @@ impl<S: Store> Repository<S> {
     /// Reads a backup's manifest, and also returns the object that holds it.
     pub(crate) async fn open(&self, id: u64) -> Result<(Object, Manifest), Error> {
         let path = numbered(COMMITS, id);
-        let marker = self.get(&path).await?;
-        let line = marker.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        if with_checksum(line) != marker {
-            return Err(Error::Damaged(path, "its checksum does not match"));
-        }
+        let line = self.get_checked(&path).await?;
         let malformed = |_| Error::Damaged(path.clone(), "it is not a commit marker");
-        let marker: Value = serde_json::from_slice(line).map_err(malformed)?;
+        let marker: Value = serde_json::from_slice(&line).map_err(malformed)?;
         let format = u32::deserialize(&marker["format"]).map_err(malformed)?;
-        if format != FORMAT {
+        if ![FORMAT_INLINE, FORMAT_INDEXED].contains(&format) {
             return Err(Error::UnknownFormat(format));
         }
         let object = Object::deserialize(&marker["manifest"]).map_err(malformed)?;
@@ -186,6 +196,16 @@ impl<S: Store> Repository<S> {
             Ok(manifest) if manifest.id == id => Ok((object, manifest)),
             _ => Err(Error::Damaged(path, "it does not name this backup's manifest")),
         }
+    }
+
+    /// Reads a line that was stored [`with_checksum`].
+    pub(crate) async fn get_checked(&self, path: &str) -> Result<Bytes, Error> {
+        let stored = self.get(path).await?;
+        let line = stored.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if with_checksum(line) != stored {
+            return Err(Error::Damaged(path.into(), "its checksum does not match"));
+        }
+        Ok(stored.slice(..line.len()))
     }
 
     /// Checks that the store refuses to create an object twice. Some ignore the condition silently.
@@ -201,7 +221,8 @@ impl<S: Store> Repository<S> {
     pub(crate) async fn commit(&self, manifest: &Manifest, is_single_writer: bool) -> Result<(), Error> {
         let text = serde_json::to_vec(manifest).expect("a manifest has only strings and numbers");
         let object = self.upload(manifest.id, &text).await?;
-        let marker = with_checksum(json!({ "format": FORMAT, "manifest": object }).to_string().as_bytes());
+        let format = if manifest.indexes().next().is_some() { FORMAT_INDEXED } else { FORMAT_INLINE };
+        let marker = with_checksum(json!({ "format": format, "manifest": object }).to_string().as_bytes());
         let path = numbered(COMMITS, manifest.id);
         if is_single_writer || mutant!(self, NoConditionalCommit) {
             return self.put(&path, marker).await;
@@ -214,14 +235,23 @@ impl<S: Store> Repository<S> {
     }
 
     pub(crate) async fn upload(&self, backup: u64, plain: &[u8]) -> Result<Object, Error> {
+        self.upload_to(None, backup, plain).await
+    }
+
+    pub(crate) async fn upload_to(
+        &self,
+        directory: Option<Directory>,
+        backup: u64,
+        plain: &[u8],
+    ) -> Result<Object, Error> {
         let plain_bytes = plain.len() as u64;
         let stored = match plain_bytes {
             ..=PLAIN_BYTES_MAX => compress(plain).map_err(Into::into),
-            _ => Err("it exceeds 1 GiB; back up fewer keyspaces to one location".into()),
+            _ => Err("it exceeds 1 GiB; use more parts, or back up fewer keyspaces to one location".into()),
         };
         let stored = stored.map_err(failed("compress", "an object"))?;
         let hash = blake3::hash(&stored).to_string();
-        let object = Object { backup, hash, stored_bytes: stored.len() as u64, plain_bytes };
+        let object = Object { directory, backup, hash, stored_bytes: stored.len() as u64, plain_bytes };
         self.put(&object.path(), stored.into()).await?;
         self.progress.uploaded_bytes.update(|bytes| bytes + object.stored_bytes);
         Ok(object)
@@ -238,8 +268,12 @@ impl<S: Store> Repository<S> {
         plain.map(Bytes::from).map_err(|_| object.damaged("it does not decompress"))
     }
 
-    pub(crate) async fn inventory(&self) -> Result<Inventory, Error> {
-        Ok(Inventory(self.store.list(DATA).await.map_err(failed("list", DATA))?.into_iter().collect()))
+    pub(crate) async fn inventory(&self, directory: Option<Directory>) -> Result<Inventory, Error> {
+        self.list(&path_of(directory)).await.map(Inventory)
+    }
+
+    pub(crate) async fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, Error> {
+        Ok(self.store.list(directory).await.map_err(failed("list", directory))?.into_iter().collect())
     }
 
     /// Returns the number of the last commit, or 0.
@@ -250,8 +284,7 @@ impl<S: Store> Repository<S> {
     }
 
     async fn numbers(&self, directory: &str) -> Result<BTreeSet<u64>, Error> {
-        let listed = self.store.list(directory).await.map_err(failed("list", directory))?;
-        Ok(listed.iter().filter_map(|(path, _)| number(directory, path)).collect())
+        Ok(self.list(directory).await?.keys().filter_map(|path| number(directory, path)).collect())
     }
 
     async fn get(&self, path: &str) -> Result<Bytes, Error> {
@@ -262,7 +295,7 @@ impl<S: Store> Repository<S> {
         self.store.put(path, bytes).await.map_err(failed("write", path))
     }
 
-    async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Error> {
+    pub(crate) async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Error> {
         self.store.put_new(path, bytes).await.map_err(failed("write", path))
     }
 

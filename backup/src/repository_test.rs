@@ -1,5 +1,8 @@
 //! Tests with a cluster and a store in memory. The simulator adds concurrency and real nodes.
 
+#[path = "parts_test.rs"]
+mod in_parts;
+
 use crate::repository::with_checksum;
 use crate::run::Position;
 use crate::*;
@@ -148,7 +151,8 @@ impl Cluster for Fake {
             if listing.keyspace == "source" { &self.source } else { &self.restored }.borrow().clone(),
         );
         keys.retain(|(key, _)| {
-            listing.segments == 1 || position(key).token >> 63 == u64::from(listing.segment)
+            (((position(key).token >> 48) + 1) * u64::from(listing.segments) - 1) >> 16
+                == u64::from(listing.segment)
         });
         keys.sort_by_cached_key(|(key, _)| position(key));
         if let Some(left) = self.truncations_left.get().checked_sub(1) {
@@ -351,10 +355,10 @@ fn a_selection_reads_exactly_its_keys() {
 fn a_later_format_is_refused_and_left_as_it_is() {
     let fake = Fake::default();
     fake.back_up(0..4, 1).unwrap();
-    fake.objects.borrow_mut().insert("commits/0000000002".into(), with_checksum(br#"{"format":2}"#));
+    fake.objects.borrow_mut().insert("commits/0000000002".into(), with_checksum(br#"{"format":3}"#));
     fake.writes_left.set(Some(0));
     for result in [fake.back_up(0..4, 2).map(drop), fake.prune(), fake.contents(2).map(drop)] {
-        assert!(matches!(result, Err(Error::UnknownFormat(2))), "{result:?}");
+        assert!(matches!(result, Err(Error::UnknownFormat(3))), "{result:?}");
     }
 }
 

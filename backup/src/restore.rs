@@ -6,10 +6,12 @@
 use crate::error::{Error, failed};
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Replicas, Store};
 use crate::manifest::{Keyspace, Manifest, SavedKeyspace, Segment};
+use crate::parts::Part;
 use crate::repository::{CONCURRENCY, Repository};
 use crate::run::{Loss, Merge, Position, Salvage, salvaged};
 use crate::tally::Tally;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 
 /// Most bytes of the states in one import, unless it has only one.
@@ -36,7 +38,7 @@ pub struct Restore<'a> {
 }
 
 /// A finished restore.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
     /// The keys that were read from the backup. Only a salvage reads others than [`SavedKeyspace::keys`] counts.
     pub keys: u64,
@@ -66,16 +68,9 @@ impl<S: Store> Repository<S> {
         restore: &Restore<'_>,
         salvage: Salvage<'_>,
     ) -> Result<Option<Restored>, Error> {
-        let Restore { saved, name, n, .. } = *restore;
-        self.progress.begin("creating", name, None);
-        let module = match &saved.module {
-            // The cluster may have the plugin already.
-            Some(object) => salvaged(self.download(object).await, salvage, Loss::Object)?,
-            None => None,
-        };
-        let (keyspace, source) =
-            (Keyspace { name: name.into(), n, ..saved.keyspace.clone() }, restore.source());
-        if cluster.begin_restore(&keyspace, module, &source).await.map_err(failed("create keyspace", name))? {
+        let Restore { saved, name, .. } = *restore;
+        let source = restore.source();
+        if self.begin_restore(cluster, restore, &source, salvage).await? {
             return Ok(None);
         }
         let nowhere = vec![None; saved.segments.len()];
@@ -86,7 +81,7 @@ impl<S: Store> Repository<S> {
                 *last = last.take().max(Some(position));
             }
         };
-        self.list_restored(cluster, restore, note).await?;
+        self.list_restored(cluster, restore, Part::WHOLE, note).await?;
         let restored = match self.import(cluster, restore, &reached, salvage).await {
             // The cluster may have lost keys since the interruption.
             Err(Error::Differs(_)) if reached != nowhere => {
@@ -100,12 +95,30 @@ impl<S: Store> Repository<S> {
         Ok(Some(restored))
     }
 
+    /// Creates the hidden keyspace, unless it exists. Returns whether it is already finished.
+    pub(crate) async fn begin_restore(
+        &self,
+        cluster: &impl Cluster,
+        &Restore { saved, name, n, .. }: &Restore<'_>,
+        source: &str,
+        salvage: Salvage<'_>,
+    ) -> Result<bool, Error> {
+        self.progress.begin("creating", name, None);
+        let module = match &saved.module {
+            // The cluster may have the plugin already.
+            Some(object) => salvaged(self.download(object).await, salvage, Loss::Object)?,
+            None => None,
+        };
+        let keyspace = Keyspace { name: name.into(), n, ..saved.keyspace.clone() };
+        cluster.begin_restore(&keyspace, module, source).await.map_err(failed("create keyspace", name))
+    }
+
     /// Counts the live keys of a keyspace whose restore was finished earlier. The backup does not tell, because that
     /// restore may have been a salvage.
     pub async fn count_restored(&self, cluster: &impl Cluster, restore: &Restore<'_>) -> Result<u64, Error> {
         self.progress.begin("counting", restore.name, None);
         let mut keys = 0;
-        self.list_restored(cluster, restore, |_| keys += 1).await?;
+        self.list_restored(cluster, restore, Part::WHOLE, |_| keys += 1).await?;
         Ok(keys)
     }
 
@@ -117,11 +130,35 @@ impl<S: Store> Repository<S> {
         reached: &[Option<Position>],
         salvage: Salvage<'_>,
     ) -> Result<Restored, Error> {
-        let Restore { saved, name, extend_ttl_ms, replicas, .. } = *restore;
-        self.progress.begin("restoring", name, Some(saved.keys()));
         let began_ms = cluster.now_ms();
+        let (expected, restored) = self
+            .import_segments(cluster, restore, &restore.saved.segments, reached, began_ms, salvage)
+            .await?;
+        self.progress.begin("comparing", restore.name, Some(restored.keys));
+        let mut found = Tally::new(began_ms);
+        self.list_restored(cluster, restore, Part::WHOLE, |listed| found.add(&listed.key, listed.summary))
+            .await?;
+        if !found.equals(&expected, cluster.now_ms()) {
+            return Err(Error::Differs(restore.name.into()));
+        }
+        Ok(restored)
+    }
+
+    /// Imports some segments, and returns the tally of their keys.
+    pub(crate) async fn import_segments(
+        &self,
+        cluster: &impl Cluster,
+        restore: &Restore<'_>,
+        segments: &[Segment],
+        reached: &[Option<Position>],
+        began_ms: u64,
+        salvage: Salvage<'_>,
+    ) -> Result<(Tally, Restored), Error> {
+        let Restore { saved, name, extend_ttl_ms, replicas, .. } = *restore;
+        self.progress.begin("restoring", name, Some(segments.iter().map(|segment| segment.keys).sum()));
         let (expected, imported, expired) = (RefCell::new(Tally::new(began_ms)), Cell::new(0), Cell::new(0));
         let import = async |(segment, reached): (&Segment, &Option<Position>)| {
+            let segment = self.load(segment, salvage).await?;
             let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, salvage).await?;
             let mut next = merge.next_state(extend_ttl_ms).await?;
             let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -151,29 +188,33 @@ impl<S: Store> Repository<S> {
             }
             Ok::<(), Error>(())
         };
-        stream::iter(saved.segments.iter().zip(reached))
+        stream::iter(segments.iter().zip(reached))
             .map(Ok)
             .try_for_each_concurrent(CONCURRENCY, &import)
             .await?;
 
         let keys = self.progress.keys.get();
-        self.progress.begin("comparing", name, Some(keys));
-        let mut found = Tally::new(began_ms);
-        self.list_restored(cluster, restore, |listed| found.add(&listed.key, listed.summary)).await?;
-        if !found.equals(&expected.borrow(), cluster.now_ms()) {
-            return Err(Error::Differs(name.into()));
-        }
-        Ok(Restored { keys, imported_keys: imported.get(), expired_keys: expired.get() })
+        Ok((
+            expected.into_inner(),
+            Restored { keys, imported_keys: imported.get(), expired_keys: expired.get() },
+        ))
     }
 
-    /// Visits every live key of the new keyspace.
-    async fn list_restored(
+    /// Visits every live key in a part of the new keyspace.
+    pub(crate) async fn list_restored(
         &self,
         cluster: &impl Cluster,
         &Restore { name, replicas, .. }: &Restore<'_>,
+        part: Part,
         mut visit: impl FnMut(Listed),
     ) -> Result<(), Error> {
-        let mut listing = Listing { keyspace: name, segments: 1, segment: 0, page: None, digests_only: true };
+        let mut listing = Listing {
+            keyspace: name,
+            segments: part.count,
+            segment: part.index,
+            page: None,
+            digests_only: true,
+        };
         loop {
             let page = cluster.list(&listing, replicas).await.map_err(failed("read keyspace", name))?;
             self.progress.advance(page.items.len());

@@ -7,7 +7,7 @@
 
 use crate::error::Error;
 use crate::interfaces::{Store, Summary};
-use crate::manifest::{Block, Keyspace, Run};
+use crate::manifest::{Block, Directory, Keyspace, Run};
 use crate::repository::Repository;
 use bytes::{Bytes, BytesMut};
 use merganser_primitives::id::KeyspaceId;
@@ -33,6 +33,7 @@ impl Position {
 /// Uploads a run block by block.
 pub(crate) struct RunWriter<'a, S> {
     repository: &'a Repository<S>,
+    directory: Option<Directory>,
     backup: u64,
     keys: BytesMut,
     states: Vec<u8>,
@@ -40,8 +41,15 @@ pub(crate) struct RunWriter<'a, S> {
 }
 
 impl<'a, S: Store> RunWriter<'a, S> {
-    pub(crate) fn new(repository: &'a Repository<S>, backup: u64) -> Self {
-        RunWriter { repository, backup, keys: BytesMut::new(), states: Vec::new(), blocks: Vec::new() }
+    pub(crate) fn new(repository: &'a Repository<S>, directory: Option<Directory>, backup: u64) -> Self {
+        RunWriter {
+            repository,
+            directory,
+            backup,
+            keys: BytesMut::new(),
+            states: Vec::new(),
+            blocks: Vec::new(),
+        }
     }
 
     /// Appends the next key with its state, or as gone.
@@ -59,7 +67,7 @@ impl<'a, S: Store> RunWriter<'a, S> {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
-        let upload = |plain| self.repository.upload(self.backup, plain);
+        let upload = |plain| self.repository.upload_to(self.directory, self.backup, plain);
         let (keys, states) = futures::try_join!(upload(&self.keys[..]), upload(&self.states[..]))?;
         self.blocks.push(Block { keys, states });
         self.keys.clear();
@@ -81,7 +89,7 @@ impl<'a, S: Store> RunWriter<'a, S> {
 pub enum Loss {
     /// An object of states or a module is unusable. Each key that needed it is reported too.
     Object(Error),
-    /// A list of keys is unusable. Keys that only this list had are lost, and their names with them.
+    /// A list of keys or an index is unusable. Keys that only this list had are lost, and their names with them.
     KeyList(Error),
     /// This key is left out, because its state is unusable.
     Missing(Bytes),

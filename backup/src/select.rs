@@ -54,6 +54,7 @@ impl<S: Store> Repository<S> {
             if token.is_some_and(|token| saved.segment_of(token) != index) {
                 continue;
             }
+            let segment = self.load(segment, salvage).await?;
             let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, salvage).await?;
             while let Some(entry) = merge.next().await? {
                 if token.is_some_and(|token| entry.position.token > token) {

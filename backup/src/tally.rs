@@ -4,12 +4,14 @@
 //! only minutes that are still ahead are compared.
 
 use crate::interfaces::Summary;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const MINUTE_MS: u64 = 60_000;
 /// Keys that expire more than 30 days ahead share one sum with those that never do.
 const MINUTES_MAX: u64 = 30 * 24 * 60;
 
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Tally {
     began_ms: u64,
     sums: BTreeMap<u64, u128>,
@@ -29,6 +31,14 @@ impl Tally {
         blake3::Hasher::new().update(&summary.digest).update(key).finalize_xof().fill(&mut hash);
         let sum = self.sums.entry(self.minute(summary.expires_at_ms.unwrap_or(u64::MAX))).or_default();
         *sum = sum.wrapping_add(u128::from_le_bytes(hash));
+    }
+
+    /// Adds the keys of a tally that began at the same time.
+    pub(crate) fn merge(&mut self, other: &Tally) {
+        for (minute, added) in &other.sums {
+            let sum = self.sums.entry(*minute).or_default();
+            *sum = sum.wrapping_add(*added);
+        }
     }
 
     /// Returns whether both have the same keys and states, apart from those that a clock which is up to a

@@ -47,16 +47,7 @@ pub(crate) struct ChangesArgs {
 }
 
 fn segment(text: &str) -> Result<(u32, u32), String> {
-    let number = |digits: &str| digits.trim().parse::<u32>().ok();
-    let numbers = text.split_once('/').and_then(|(index, count)| number(index).zip(number(count)));
-    let (index, count) = numbers.ok_or("expected two numbers, such as 2/8")?;
-    if !(1..=SEGMENTS_MAX).contains(&count) {
-        return Err(format!("there can be 1 to {SEGMENTS_MAX} segments"));
-    }
-    if index >= count {
-        return Err(format!("segments are counted from 0, so the last one is {}/{count}", count - 1));
-    }
-    Ok((index, count))
+    crate::args::index_of_count(text, "segments", SEGMENTS_MAX)
 }
 
 pub(crate) async fn run(args: ChangesArgs, global: &Global, output: Output) -> Result<Exit> {

@@ -7,7 +7,8 @@ mod values;
 
 pub(crate) use copies::{PerDatacenter, keyspace_copies, per_datacenter};
 pub(crate) use values::{
-    PORT_DEFAULT, change_feed, conflict_log, dot, duration, keep, list_item, ttl, wan_delay, write_back_delay,
+    PORT_DEFAULT, change_feed, conflict_log, dot, duration, index_of_count, keep, list_item, ttl, wan_delay,
+    write_back_delay,
 };
 
 use clap::Args;

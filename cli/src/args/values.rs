@@ -123,6 +123,20 @@ pub(crate) fn list_item(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().to_owned())
 }
 
+/// Parses `INDEX/COUNT`, which chooses one of up to `count_max` `things`.
+pub(crate) fn index_of_count(text: &str, things: &str, count_max: u32) -> Result<(u32, u32), String> {
+    let number = |digits: &str| digits.trim().parse::<u32>().ok();
+    let numbers = text.split_once('/').and_then(|(index, count)| number(index).zip(number(count)));
+    let (index, count) = numbers.ok_or("expected two numbers, such as 2/8")?;
+    if !(1..=count_max).contains(&count) {
+        return Err(format!("there can be 1 to {count_max} {things}"));
+    }
+    if index >= count {
+        return Err(format!("{things} are counted from 0, so the last one is {}/{count}", count - 1));
+    }
+    Ok((index, count))
+}
+
 /// Completes an address to `HOST:PORT`, keeping its scheme if it has one.
 ///
 /// An invalid address is rejected only when a command connects, because `MERGANSER_NODE` is also parsed for

@@ -1,6 +1,7 @@
 //! `backup create`: backs up a running cluster, and says what the backup lacks.
 
 use super::nodes::Nodes;
+use super::parts::{JobArgs, NODES_DOWN_HINT, job_json};
 use super::report::{self, backup_json, contents, counted, with_progress};
 use super::store::LocationArgs;
 use super::{Rate, open, users};
@@ -9,8 +10,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Output, size};
 use anyhow::Result;
 use clap::Args;
-use merganser_backup::{CreateOptions, Created};
+use merganser_backup::{CreateOptions, Created, Error, Job, Outcome};
 use merganser_client::proto::RecordBackupRequest;
+use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -34,8 +36,10 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     local: bool,
     /// Accept a store without conditional writes. Two backups must then never run at once.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "part")]
     single_writer: bool,
+    #[command(flatten)]
+    parts: JobArgs,
     #[command(flatten)]
     rate: Rate,
 }
@@ -77,12 +81,30 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         pending_hints: nodes.pending_hints().await,
         datacenter: args.local.then(|| topology.datacenter().into()),
     };
-    let created = with_progress(output, &repository.progress, repository.create(&nodes, &options)).await;
     let hint = match !args.local && topology.other_datacenters().next().is_some() {
         true => "start the nodes that are down, or pass --local to read only one datacenter",
-        false => "start the nodes that are down, and run the command again",
+        false => NODES_DOWN_HINT,
     };
-    let created = created.map_err(|error| report::if_nodes_are_down(error, hint))?;
+    let (job, progress) = (args.parts.job(), &repository.progress);
+    let with_hint = |error: Error| report::if_nodes_are_down(error, hint);
+    let created = match job {
+        None => {
+            with_progress(output, progress, repository.create(&nodes, &options)).await.map_err(with_hint)?
+        }
+        Some(job) => {
+            let work =
+                repository.create_part(&nodes, &options, job, |damage| warn_of_damage(&damage, output));
+            match with_progress(output, progress, work).await.map_err(with_hint)? {
+                Outcome::Finished(created) => created,
+                Outcome::Awaits(parts) => {
+                    return show_part(job, &parts, progress.uploaded_bytes.get(), output);
+                }
+                Outcome::FinishedEarlier => {
+                    return show_part(job, &[], progress.uploaded_bytes.get(), output);
+                }
+            }
+        }
+    };
     warn_of_gaps(&created, &options, output);
     let Created { manifest, failures, earlier_damage, .. } = created;
 
@@ -101,13 +123,38 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
     let mut json = backup_json(&manifest);
     json["uploaded_bytes"] = uploaded_bytes.into();
     json["earlier_damage"] = earlier_damage.iter().map(ToString::to_string).collect();
-    let errors = failures.into_iter().map(|error| report::if_nodes_are_down(error, hint));
+    if let Some(job) = job {
+        json["job"] = job_json(job);
+        json["complete"] = true.into();
+        json["awaited_parts"] = json!([]);
+    }
+    let errors = failures.into_iter().map(with_hint);
     let exit = report::add_failures(manifest.failed.iter().cloned().zip(errors).collect(), &mut json, output);
     let text = || {
         format!("created backup {}: {}; uploaded {}", manifest.id, contents(&manifest), size(uploaded_bytes))
     };
     output.result(text, || json)?;
     Ok(exit)
+}
+
+/// Prints the result of a part that did not commit the backup itself.
+fn show_part(job: Job<'_>, awaited: &[u32], uploaded_bytes: u64, output: Output) -> Result<Exit> {
+    let text = match awaited {
+        [] => format!("job {} has already created its backup; another backup needs a new --job", job.name),
+        _ => format!("saved part {}; the backup still needs the parts {awaited:?}", job.part.index),
+    };
+    let json = json!({
+        "job": job_json(job),
+        "complete": awaited.is_empty(),
+        "awaited_parts": awaited,
+        "uploaded_bytes": uploaded_bytes,
+    });
+    output.result(|| format!("{text}; uploaded {}", size(uploaded_bytes)), || json)?;
+    Ok(Exit::Ok)
+}
+
+fn warn_of_damage(damage: &Error, output: Output) {
+    output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
 }
 
 /// Says what a backup lacks although reading it did not fail, and what damage it found.
@@ -127,7 +174,7 @@ fn warn_of_gaps(created: &Created, options: &CreateOptions, output: Output) {
     }
     manifest.keyspaces.iter().for_each(|saved| report::warn_if_older(saved, output));
     for damage in earlier_damage {
-        output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
+        warn_of_damage(damage, output);
     }
     let is_local = options.datacenter.is_some();
     if !is_local && manifest.keyspaces.iter().any(|saved| saved.replicas_read < saved.keyspace.n) {

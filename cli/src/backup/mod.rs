@@ -5,6 +5,7 @@
 mod codec;
 mod create;
 mod nodes;
+mod parts;
 mod placement;
 mod report;
 mod restore;
@@ -19,7 +20,7 @@ use crate::failure::{Exit, describe};
 use crate::output::{Output, size, table};
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
-use merganser_backup::{Error, Manifest, Repository, Retention};
+use merganser_backup::{Error, Manifest, Part, Repository, Retention};
 use report::{backup_json, contents, counted, labels, origin, totals, with_progress};
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
@@ -69,6 +70,9 @@ struct VerifyArgs {
     /// Verify every backup.
     #[arg(long, conflicts_with = "id")]
     all: bool,
+    /// Verify only one of up to 256 parts, counted from 0: four processes use 0/4 to 3/4.
+    #[arg(long, value_name = "INDEX/COUNT", value_parser = parts::parse, requires = "id", conflicts_with = "all")]
+    part: Option<Part>,
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +86,9 @@ struct PruneArgs {
     /// Keep all backups that are younger than this, such as 30d.
     #[arg(long, value_name = "TIME", group = "retention", value_parser = args::duration)]
     keep_within: Option<Duration>,
+    /// Do nothing unless the newest backup is that of this job, so that each part can be followed by a prune.
+    #[arg(long, value_name = "NAME")]
+    after_job: Option<String>,
     /// Only show what would be removed.
     #[arg(long)]
     dry_run: bool,
@@ -155,8 +162,10 @@ async fn list(at: LocationArgs, output: Output) -> Result<Exit> {
 async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
     let repository = open(&args.at).await?;
     let id = repository.find(args.id).await?;
-    let verify =
-        async |id| with_progress(output, &repository.progress, repository.verify(id, |_, _, _| {})).await;
+    let part = args.part.unwrap_or(Part::WHOLE);
+    let verify = async |id| {
+        with_progress(output, &repository.progress, repository.verify_part(id, part, |_, _, _| {})).await
+    };
     if args.all {
         let exit = show_each(&repository, output, verify).await?;
         output.note("the backups in the table are intact");
@@ -164,7 +173,10 @@ async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
     }
     let manifest = verify(id).await.with_context(|| format!("backup {id}"))?;
     output.result(
-        || format!("backup {id} is intact: {}", contents(&manifest)),
+        || match args.part {
+            Some(Part { index, count }) => format!("part {index}/{count} of backup {id} is intact"),
+            None => format!("backup {id} is intact: {}", contents(&manifest)),
+        },
         || json!({ "backups": [backup_json(&manifest)] }),
     )?;
     Ok(Exit::Ok)
@@ -172,6 +184,21 @@ async fn verify(args: VerifyArgs, output: Output) -> Result<Exit> {
 
 async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
     let repository = open(&args.at).await?;
+    if let Some(job) = &args.after_job {
+        let ids = repository.ids().await?;
+        let newest = match ids.last() {
+            Some(id) => Some(repository.manifest(*id).await?),
+            None => None,
+        };
+        let is_due = newest.is_some_and(|it| it.job == args.after_job && it.failed.is_empty());
+        if !is_due {
+            output.result(
+                || format!("removed nothing, because the newest backup is not a whole one of job {job}"),
+                || json!({ "removed": [], "kept": ids, "freed_bytes": 0, "dry_run": args.dry_run }),
+            )?;
+            return Ok(Exit::Ok);
+        }
+    }
     let since_ms = args.keep_within.map(|age| now_ms().saturating_sub(age.as_millis() as u64));
     let retention = Retention { count: args.keep.unwrap_or(1) as usize, since_ms };
     let plan = repository.plan_prune(retention).await.context("nothing was removed")?;
@@ -180,8 +207,14 @@ async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
         let newest = plan.kept.last().copied().unwrap_or(0);
         args.at.remove_leftovers(newest).context("failed to remove partly written files")?;
     }
+    for id in &plan.pinned {
+        output.warn(format_args!(
+            "warning: backup {id} stays for an unfinished restore in parts; if that was abandoned, delete \
+             meta/pins/{id:010} at the location"
+        ));
+    }
     let verb = if args.dry_run { "would remove" } else { "removed" };
-    let (removed, kept) = (counted(plan.removed.len() as u64, "backup"), plan.kept.len());
+    let (removed, kept) = (counted(plan.removed.len() as u64, "backup"), plan.kept.len() - plan.pinned.len());
     output.result(
         || format!("{verb} {removed} and {}, leaving the newest {kept}", size(plan.freed_bytes)),
         || json!({ "removed": plan.removed, "kept": plan.kept, "freed_bytes": plan.freed_bytes, "dry_run": args.dry_run }),

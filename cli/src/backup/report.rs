@@ -172,14 +172,22 @@ pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
         Some(Error::NoSuchKeyspace(_)) => ("not_found", "`merganser keyspace list` shows the keyspaces"),
         Some(Error::NoKeyspaces) => ("not_found", "check that --node names the right cluster"),
         Some(Error::Overtaken(_)) => ("backup_overtaken", "run one backup at a time for each location"),
+        Some(Error::OtherJob(_)) => {
+            ("backup_job_differs", "give all parts the same options, or choose a new --job")
+        }
+        Some(Error::NotImported(_)) => ("restore_parts_missing", "run those parts without --compare first"),
         Some(Error::NoConditionalWrites) => ("backup_store", super::SINGLE_WRITER_HINT),
-        Some(Error::KeepsChanging(_)) => ("backup_keyspace_changed", "run the command again"),
+        Some(Error::KeepsChanging(_)) => {
+            ("backup_keyspace_changed", "run the command again; parts need a new --job")
+        }
         Some(Error::InvalidReply(_)) => {
             ("backup_invalid_reply", "check the disks with `merganser node verify`")
         }
-        Some(Error::Differs(_)) => {
-            ("restore_differs", "check this machine's clock and run the command again, or drop the keyspace")
-        }
+        Some(Error::Differs(_)) => (
+            "restore_differs",
+            "check this machine's clock and run the command again, or drop the keyspace; \
+             parts then need a new --job",
+        ),
     };
     let exit = if code == "not_found" { Exit::NotFound } else { Exit::Error };
     Failure::new(code, format!("{error:#}"), hint).with_exit(exit).into()

@@ -1,6 +1,7 @@
 //! `backup restore`: creates keyspaces from a backup.
 
 use super::nodes::{self, Nodes};
+use super::parts::{self, JobArgs};
 use super::report::{self, counted, if_nodes_are_down, with_progress};
 use super::salvage::Losses;
 use super::store::LocationArgs;
@@ -10,7 +11,7 @@ use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, copies_json, copies_text};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_backup::{Loss, Manifest, Replicas, Restore, Restored, Salvage, SavedKeyspace};
+use merganser_backup::{Job, Loss, Manifest, Replicas, Restore, Restored, Salvage, SavedKeyspace};
 use merganser_client::Topology;
 use merganser_client::proto::Copies;
 use serde_json::{Value, json};
@@ -51,6 +52,11 @@ pub(super) struct RestoreArgs {
     /// Attach plugins even if they fail their law check. Needs the operator right.
     #[arg(long)]
     allow_unlawful_plugin: bool,
+    #[command(flatten)]
+    parts: JobArgs,
+    /// Run the second round of a restore in parts, once all parts are imported. The last part opens the keyspaces.
+    #[arg(long, requires = "part")]
+    compare: bool,
     #[command(flatten)]
     rate: Rate,
 }
@@ -109,13 +115,16 @@ impl RestoreArgs {
 
 /// Refuses names that are taken, before anything is changed. Keyspaces that an interrupted run of this
 /// restore has finished are passed over, but a command that would restore nothing does not report success.
-async fn check_names(nodes: &Nodes, plan: &[Restore<'_>]) -> Result<()> {
+async fn check_names(nodes: &Nodes, plan: &[Restore<'_>], job: Option<Job<'_>>) -> Result<()> {
     let existing = nodes.backups.describe("").await?;
     let mut finished = 0;
     for restore in plan {
         let namesake =
             existing.iter().find(|it| it.keyspace.as_ref().is_some_and(|it| it.name == restore.name));
         let Some(namesake) = namesake else { continue };
+        if job.is_some_and(|job| namesake.restored_from == restore.source_of_job(job.name)) {
+            continue;
+        }
         let is_ours = namesake.restored_from == restore.source();
         finished += 1;
         if !is_ours || finished == plan.len() {
@@ -132,6 +141,10 @@ async fn check_names(nodes: &Nodes, plan: &[Restore<'_>]) -> Result<()> {
 }
 
 pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> Result<Exit> {
+    let job = args.parts.job();
+    if job.is_some() && args.id.is_none() {
+        return Err(Failure::usage("all parts must restore the same backup", "name it with --id").into());
+    }
     let repository = open(&args.at).await?;
     let id = repository.find(args.id).await?;
     let manifest = repository.manifest(id).await?;
@@ -155,10 +168,13 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         nodes.copies.insert(name.clone(), copies);
         report::warn_if_older(saved, output);
     }
-    check_names(&nodes, &plan).await?;
+    check_names(&nodes, &plan, job).await?;
     users::warn_if_open(&repository, &manifest, &client.admin(), output).await;
     for name in report::lacking(&manifest).filter(|_| args.keyspace.is_empty()) {
         output.warn(format_args!("warning: backup {id} lacks keyspace {name}, which it failed to read"));
+    }
+    if let Some(job) = job {
+        return parts::restore(&repository, &nodes, &plan, job, args.compare, args.salvage, output).await;
     }
 
     let (mut keyspaces, mut failures) = (Vec::new(), Vec::new());

@@ -108,23 +108,41 @@ impl LocationArgs {
     /// subdirectories. `object_store` lists neither.
     pub(super) fn remove_leftovers(&self, newest: u64) -> std::io::Result<()> {
         let Location::Directory(root) = &self.location else { return Ok(()) };
-        for dir in fs::read_dir(root.join("data"))? {
-            let dir = dir?;
-            let number = dir.file_name().to_string_lossy().into_owned();
-            let is_over = number.len() == 10 && number.parse().is_ok_and(|id: u64| id <= newest);
-            if !is_over || !dir.file_type()?.is_dir() {
-                continue;
-            }
-            for file in fs::read_dir(dir.path())? {
-                let path = format!("data/{number}/{}", file?.file_name().display());
-                if path.split_once('#').and_then(|(object, _)| merganser_backup::uploader(object)).is_some() {
-                    fs::remove_file(root.join(path))?;
+        let mut parents = Vec::from(["data", "meta/parts", "meta/layouts"].map(String::from));
+        parents.extend(names_in(&root.join("segments"))?.iter().map(|name| format!("segments/{name}")));
+        for parent in parents {
+            for number in names_in(&root.join(&parent))? {
+                let dir = root.join(&parent).join(&number);
+                let is_over = number.len() == 10 && number.parse().is_ok_and(|id: u64| id <= newest);
+                if !is_over || dir.is_symlink() {
+                    continue;
                 }
+                for file in names_in(&dir)? {
+                    let path = format!("{parent}/{number}/{file}");
+                    if path
+                        .split_once('#')
+                        .and_then(|(object, _)| merganser_backup::uploader(object))
+                        .is_some()
+                    {
+                        fs::remove_file(root.join(path))?;
+                    }
+                }
+                // This fails for a directory that still has objects.
+                let _ = fs::remove_dir(dir);
             }
-            // This fails for a directory that still has objects.
-            let _ = fs::remove_dir(dir.path());
         }
         Ok(())
+    }
+}
+
+/// Returns the names in a directory, or none if there is no such directory.
+fn names_in(dir: &Path) -> std::io::Result<Vec<String>> {
+    use std::io::ErrorKind::{NotADirectory, NotFound};
+    match fs::read_dir(dir) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(Vec::new()),
+        entries => {
+            entries?.map(|entry| entry.map(|it| it.file_name().to_string_lossy().into_owned())).collect()
+        }
     }
 }
 

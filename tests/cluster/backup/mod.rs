@@ -4,6 +4,7 @@ mod damage;
 mod datacenters;
 mod keys;
 mod load;
+mod parts;
 mod s3;
 mod seaweed;
 mod users;
