@@ -181,15 +181,20 @@ impl Release {
     }
 
     /// Runs the containers of the CronJob in order, and returns their output. Its Secret is in `certs/clients`.
-    fn run_backup_job(&self) -> String {
+    fn run_backup_job(&self, part: &str) -> String {
         let spec = &self.objects["backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-        let local = |word: &Value| self.localize(PODS.len() - 1, text(word));
+        let local = |word: &Value| {
+            self.localize(PODS.len() - 1, &text(word).replace("$(PART)", part).replace("$(JOB)", "uid"))
+        };
         let mount = PathBuf::from(local(&spec["initContainers"][0]["volumeMounts"][0]["mountPath"]));
         fs::create_dir_all(mount.parent().unwrap()).unwrap();
         let secret = self.path("certs/clients").join(text(&spec["volumes"][0]["secret"]["secretName"]));
-        std::os::unix::fs::symlink(secret, mount).unwrap();
+        if !mount.exists() {
+            std::os::unix::fs::symlink(secret, mount).unwrap();
+        }
         let run = |container: &Value| {
-            let variables = list(&container["env"]).iter().map(|it| (text(&it["name"]), local(&it["value"])));
+            let fixed = list(&container["env"]).iter().filter(|it| it["value"].is_string());
+            let variables = fixed.map(|it| (text(&it["name"]), local(&it["value"])));
             let mut command = merganser(self.dir.path());
             succeeds(command.args(list(&container["args"]).iter().map(local)).env_clear().envs(variables))
         };
@@ -263,8 +268,13 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     assert!(release.objects["backup"]["kind"].is_null());
     release.render(&format!("{values}nodes: 3\nbackup: {{claim: backups, tlsSecret: operator}}"));
     assert_eq!(release.objects["backup"]["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"], 82_800);
-    let log = release.run_backup_job();
+    let log = release.run_backup_job("");
     assert!(log.contains("created backup 1: 8 keys") && log.contains("removed 0 backups"), "{log}");
+    release.render(&format!("{values}nodes: 3\nbackup: {{claim: backups, tlsSecret: operator, parts: 2}}"));
+    assert_eq!(release.objects["backup"]["spec"]["jobTemplate"]["spec"]["completions"], 2);
+    assert!(release.run_backup_job("1").contains("removed nothing"));
+    let log = release.run_backup_job("0");
+    assert!(log.contains("created backup 2: 8 keys") && log.contains("removed 0 backups"), "{log}");
 
     // From here on the nodes' Secrets have only the keys that cert-manager writes.
     fs::create_dir(release.path("certs/nodes/shared")).unwrap();

@@ -59,6 +59,8 @@ backup:
   # Instead of S3: the name of a PersistentVolumeClaim. `location` may then name a directory in it.
   claim: ""
   schedule: "0 3 * * *"
+  # The number of pods that share each backup. With several, a claim must be ReadWriteMany.
+  parts: 1
   # A job is ended after this long, because one that is stuck blocks all later ones. Raise it if a backup takes longer.
   activeDeadlineSeconds: 82800
   # The name of a Secret with a client certificate: ca.crt, tls.crt and tls.key.

@@ -4,6 +4,11 @@
 {{- fail "set either `backup.location` to s3://BUCKET/PREFIX, or `backup.claim`" }}
 {{- end }}
 {{- $location := empty .claim | ternary .location (print "/var/lib/merganser/backups/" .location) }}
+{{- $parts := .parts | default 1 | int }}
+{{- $partFlags := dict "create" list "prune" list }}
+{{- if gt $parts 1 }}
+{{- $partFlags = dict "create" (list (printf "--part=$(PART)/%d" $parts) "--job=$(JOB)") "prune" (list "--after-job=$(JOB)") }}
+{{- end }}
 {{- $nodes := list }}
 {{- range until (int $.Values.nodes) }}
 {{- $nodes = append $nodes (print (include "merganser.host" (dict "root" $ "node" .)) ":7401") }}
@@ -18,7 +23,12 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 2
+      backoffLimit: {{ mul 2 $parts }}
+      {{- if gt $parts 1 }}
+      completionMode: Indexed
+      completions: {{ $parts }}
+      parallelism: {{ $parts }}
+      {{- end }}
       {{- /* `helm upgrade --reuse-values` does not add new defaults. */}}
       activeDeadlineSeconds: {{ .activeDeadlineSeconds | default 82800 | int }}
       template:
@@ -51,10 +61,16 @@ spec:
             - name: {{ $action }}
               image: {{ printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion) | quote }}
               imagePullPolicy: {{ $.Values.image.pullPolicy }}
-              args: {{ concat (list "backup" $action $location) (get . (print $action "Flags")) | toJson }}
+              args: {{ concat (list "backup" $action $location) (get $partFlags $action) (get . (print $action "Flags")) | toJson }}
               env:
                 - { name: MERGANSER_NODE, value: {{ join "," $nodes | quote }} }
                 - { name: MERGANSER_TLS, value: /etc/merganser/certs }
+                {{- if gt $parts 1 }}
+                - name: PART
+                  valueFrom: { fieldRef: { fieldPath: "metadata.annotations['batch.kubernetes.io/job-completion-index']" } }
+                - name: JOB
+                  valueFrom: { fieldRef: { fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']" } }
+                {{- end }}
               {{- with .envSecret }}
               envFrom: [{ secretRef: { name: {{ . | quote }} } }]
               {{- end }}
