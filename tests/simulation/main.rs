@@ -203,6 +203,7 @@ fn backups_hold_what_they_promise_and_restore_exactly() {
         "backup of fewer replicas",
         "backup of all datacenters",
         "backup of one datacenter",
+        "backup in parts",
         "backup overtaken",
         "backup command killed",
         "backup objects pruned",

@@ -9,6 +9,7 @@ mod cluster;
 #[path = "../../../../cli/src/backup/codec.rs"]
 mod codec;
 mod disaster;
+mod parts;
 mod restore;
 mod restore_atomic;
 mod store;
@@ -228,7 +229,7 @@ impl<'w> Stage<'w> {
             let options =
                 CreateOptions { is_full: self.below(8) == 0, datacenter, ..CreateOptions::default() };
             let cluster = self.connect(local);
-            let outcome = match self.unless_killed(self.repository().create(&cluster, &options)).await {
+            let outcome = match self.unless_killed(self.create(&cluster, &options)).await {
                 Some(Ok(it)) if !it.failures.is_empty() => "backup without some keyspaces",
                 Some(Ok(_)) if local.is_some() => "backup of one datacenter",
                 Some(Ok(_)) if has_datacenters => "backup of all datacenters",

@@ -172,6 +172,9 @@ impl Stage<'_> {
     }
 
     pub(super) async fn restore(&self, restore: &Restore<'_>) -> Check {
+        if self.has_parts() {
+            return self.restore_in_parts(restore).await;
+        }
         let attempt = async || match self
             .unless_killed(self.repository().restore(&self.connect(None), restore, None))
             .await
