@@ -10,7 +10,7 @@ use crate::{
 use futures::{StreamExt as _, future::ready, stream::FuturesUnordered};
 use merganser_proto::v1::{self, backups_client::BackupsClient};
 use std::sync::Arc;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 /// A handle for the `Backups` service, which moves raw states. Its `.proto` file describes the calls.
 #[derive(Clone, Debug)]
@@ -58,6 +58,21 @@ impl Backups {
     /// Returns one page of keys, with their digests or states.
     pub async fn list_states(&self, request: v1::ListStatesRequest) -> Result<v1::ListStatesReply, Error> {
         self.call(request, |mut node, request| async move { node.list_states(request).await }).await
+    }
+
+    /// Returns keys that may have changed since a cursor.
+    pub async fn list_changed(&self, request: v1::ListChangedRequest) -> Result<v1::ListChangedReply, Error> {
+        self.call(request, |mut node, request| async move {
+            match node.list_changed(request).await {
+                // An error would be retried until the timeout, and so delay each backup of an earlier release.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    let unknown_reason = "a node runs an earlier release".into();
+                    Ok(Response::new(v1::ListChangedReply { unknown_reason, ..Default::default() }))
+                }
+                reply => reply,
+            }
+        })
+        .await
     }
 
     /// Returns the states of the first of some keys.

@@ -11,11 +11,12 @@ use crate::services::sizes::BATCH_ITEMS_MAX;
 use crate::services::throttle::PageLimits;
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
+use merganser_core::base::ring::Slot;
 use merganser_core::base::wire::{Malformed, Reader};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right, Settings};
 use merganser_core::model::request::{
-    KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan,
-    Segment, Show, Sloppiness, Want,
+    BackupScope, Changes, KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX,
+    SCAN_PAGE_BYTES_MAX, Scan, Segment, Show, Sloppiness, Want,
 };
 use merganser_core::model::version::codec;
 use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
@@ -32,6 +33,8 @@ pub(crate) const IMPORT_BYTES_MAX: usize = RECORD_BYTES_MAX + (1 << 20);
 const TIMEOUT_MS: u32 = 10_000;
 /// Most gets that one call has in flight.
 const GETS_MAX: usize = 128;
+/// Most entries that one call reads of each change log.
+const LOG_ENTRIES_MAX: u32 = 1_024;
 
 /// Implements `merganser.v1.Backups`.
 pub(crate) struct BackupsService {
@@ -281,6 +284,30 @@ impl Backups for BackupsService {
             *self.last_page.lock() = (scope.keyspace, (bytes / items.len()) as u32);
         }
         Ok(Response::new(v1::ListStatesReply { items, next: reply.next.unwrap_or_default() }))
+    }
+
+    async fn list_changed(
+        &self,
+        call: Request<v1::ListChangedRequest>,
+    ) -> Result<Response<v1::ListChangedReply>, Status> {
+        let requester = Requester::of(&call)?;
+        let v1::ListChangedRequest { keyspace, cursor, first_slot, last_slot, local } = call.into_inner();
+        requester.must(Right::Read, &keyspace)?;
+        let slots = match (u16::try_from(first_slot), u16::try_from(last_slot)) {
+            (Ok(first), Ok(last)) if first <= last => (Slot(first), Slot(last)),
+            _ => return Err(problem::invalid("last_slot", "must be from first_slot to 65,535")),
+        };
+        let backup = Some(BackupScope { slots, is_local: local });
+        let changes = Changes { cursor, limit: LOG_ENTRIES_MAX, backup, ..Changes::default() };
+        let scope = Scope { requester, keyspace, quorum: (None, "read") };
+        let mut outcomes = self.execute(&scope, vec![(Bytes::new(), Operation::Changes(changes))]).await?;
+        let Some(Outcome::Changes(reply)) = outcomes.pop() else { return Err(unexpected()) };
+        Ok(Response::new(v1::ListChangedReply {
+            keys: reply.items.into_iter().map(|item| item.key).collect(),
+            cursor: reply.cursor,
+            more: reply.more,
+            unknown_reason: reply.reset.map(|cause| cause.to_string()).unwrap_or_default(),
+        }))
     }
 
     async fn get_states(

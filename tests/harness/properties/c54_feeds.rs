@@ -54,6 +54,8 @@ pub fn on_reply(consumer: usize, reset: Option<ResetCause>, causes: &Causes) -> 
             Exemption::ChangeLogLost.applies_if(causes.is_damaged || causes.may_lose_logs)
         }
         Some(ResetCause::OtherEpoch | ResetCause::Unverifiable) => false,
+        // Only backups get these.
+        Some(ResetCause::NoFeed | ResetCause::Unavailable | ResetCause::OtherLogs) => false,
     };
     match is_right {
         true => Ok(()),

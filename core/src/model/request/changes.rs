@@ -1,6 +1,7 @@
 //! The request and reply of the change feed, which is a long poll for the changed keys of a keyspace.
 
 use super::{Item, Segment};
+use crate::base::ring::Slot;
 use bytes::Bytes;
 
 /// The most segments into which consumers can divide a feed. Each of them reads every log.
@@ -23,6 +24,18 @@ pub struct Changes {
     pub from_now: bool,
     /// Whether the user has so few requests of this kind that a full node still takes this one.
     pub may_use_reserve: bool,
+    /// Set by a backup, which gets keys without states, and cursors of its own. Of the other fields, only `cursor`
+    /// and `limit` apply then, the latter to each log.
+    pub backup: Option<BackupScope>,
+}
+
+/// The changes that a backup asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupScope {
+    /// The first and the last slot of the wanted keys.
+    pub slots: (Slot, Slot),
+    /// Whether the backup reads only this node's datacenter.
+    pub is_local: bool,
 }
 
 /// The current states of some keys of a change feed.
@@ -68,4 +81,13 @@ pub enum ResetCause {
     /// A log has a gap, or was rolled back.
     #[error("disks were lost, restored or replaced, and keys or unread changes may have gone with them")]
     Lost,
+    /// Only for backups: there are no logs.
+    #[error("the keyspace has no change feed")]
+    NoFeed,
+    /// Only for backups: the logs may be incomplete at present.
+    #[error("a node is unavailable or being rebuilt, or a membership change or upgrade is unfinished")]
+    Unavailable,
+    /// Only for backups: the conditions of the cursor no longer hold.
+    #[error("a node has restarted, or the members, the keyspace or the datacenters to read have changed")]
+    OtherLogs,
 }

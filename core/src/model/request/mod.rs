@@ -24,7 +24,7 @@ use bytes::Bytes;
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, OBSERVED_MAX, QueryAnswer};
-pub use changes::{Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause};
+pub use changes::{BackupScope, Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause};
 pub use items::{Item, LoneValue, LoneValues, Piece};
 pub use merge::{MergeOptions, WriteMerge};
 pub use problem::{Problem, UncertainCause, UnresolvedCause};

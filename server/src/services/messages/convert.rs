@@ -204,6 +204,7 @@ pub(crate) fn changes(changes: v1::ChangesRequest) -> Result<Request, Problem> {
         query: changes.query,
         from_now: changes.from_now,
         may_use_reserve: false,
+        backup: None,
     });
     request(changes.keyspace, Bytes::new(), None, "read", (changes.timeout_ms, None, 0), operation)
 }

@@ -107,6 +107,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Operations/Examine", OPERATOR),
     ("merganser.v1.Backups/Describe", Principal),
     ("merganser.v1.Backups/ListStates", READ),
+    ("merganser.v1.Backups/ListChanged", READ),
     ("merganser.v1.Backups/GetStates", READ),
     ("merganser.v1.Backups/Record", READ),
     // Beginning a restore also needs `Read` and `Write`, and importing also `Write`.

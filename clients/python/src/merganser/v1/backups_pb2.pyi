@@ -69,6 +69,32 @@ class ListedState(_message.Message):
     state: bytes
     def __init__(self, key: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., state: _Optional[bytes] = ...) -> None: ...
 
+class ListChangedRequest(_message.Message):
+    __slots__ = ("keyspace", "cursor", "first_slot", "last_slot", "local")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    FIRST_SLOT_FIELD_NUMBER: _ClassVar[int]
+    LAST_SLOT_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    cursor: bytes
+    first_slot: int
+    last_slot: int
+    local: bool
+    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., first_slot: _Optional[int] = ..., last_slot: _Optional[int] = ..., local: bool = ...) -> None: ...
+
+class ListChangedReply(_message.Message):
+    __slots__ = ("keys", "cursor", "more", "unknown_reason")
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_REASON_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    cursor: bytes
+    more: bool
+    unknown_reason: str
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., more: bool = ..., unknown_reason: _Optional[str] = ...) -> None: ...
+
 class GetStatesRequest(_message.Message):
     __slots__ = ("keyspace", "keys", "read", "unthrottled")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]

@@ -25,6 +25,11 @@ class BackupsStub(object):
                 request_serializer=merganser_dot_v1_dot_backups__pb2.ListStatesRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_backups__pb2.ListStatesReply.FromString,
                 )
+        self.ListChanged = channel.unary_unary(
+                '/merganser.v1.Backups/ListChanged',
+                request_serializer=merganser_dot_v1_dot_backups__pb2.ListChangedRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_backups__pb2.ListChangedReply.FromString,
+                )
         self.GetStates = channel.unary_unary(
                 '/merganser.v1.Backups/GetStates',
                 request_serializer=merganser_dot_v1_dot_backups__pb2.GetStatesRequest.SerializeToString,
@@ -66,6 +71,14 @@ class BackupsServicer(object):
     def ListStates(self, request, context):
         """Returns one page of live keys, ordered by ring token and key, and joined over the replicas that were read.
         While a keyspace is being restored, only its digests can be listed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListChanged(self, request, context):
+        """Returns keys that may have changed since a cursor, from the logs of a keyspace that has a change feed. A value
+        that has expired counts only once it is collected. Since release 0.1.4.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -119,6 +132,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.ListStates,
                     request_deserializer=merganser_dot_v1_dot_backups__pb2.ListStatesRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_backups__pb2.ListStatesReply.SerializeToString,
+            ),
+            'ListChanged': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListChanged,
+                    request_deserializer=merganser_dot_v1_dot_backups__pb2.ListChangedRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_backups__pb2.ListChangedReply.SerializeToString,
             ),
             'GetStates': grpc.unary_unary_rpc_method_handler(
                     servicer.GetStates,
@@ -187,6 +205,23 @@ class Backups(object):
         return grpc.experimental.unary_unary(request, target, '/merganser.v1.Backups/ListStates',
             merganser_dot_v1_dot_backups__pb2.ListStatesRequest.SerializeToString,
             merganser_dot_v1_dot_backups__pb2.ListStatesReply.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ListChanged(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/merganser.v1.Backups/ListChanged',
+            merganser_dot_v1_dot_backups__pb2.ListChangedRequest.SerializeToString,
+            merganser_dot_v1_dot_backups__pb2.ListChangedReply.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

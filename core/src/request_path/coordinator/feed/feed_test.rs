@@ -2,11 +2,13 @@
 
 use crate::base::id::RequestId;
 use crate::base::mutant::Mutant;
+use crate::base::ring::Slot;
 use crate::model::catalog::{Change, Policy, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::request::{
-    Basis, Changes, ChangesReply, Level, Operation, Outcome, Presence, Problem, Request, ResetCause, Segment,
+    BackupScope, Basis, Changes, ChangesReply, Level, Operation, Outcome, Presence, Problem, Request,
+    ResetCause, Segment,
 };
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminReply, AdminRequest, When};
@@ -617,4 +619,59 @@ fn a_supplier_that_is_lost_with_its_log_resets_consumers() {
         wait_for_phase(&mut cluster, 0, None);
         consumer.follow(&mut cluster, 0).0 == [ResetCause::Lost]
     });
+}
+
+/// Returns a backup's consumer that has its first cursor.
+fn backup(cluster: &mut Cluster) -> Consumer {
+    let mut backup = Consumer::new();
+    backup.changes.backup = Some(BackupScope { slots: (Slot(0), Slot(u16::MAX)), is_local: false });
+    assert_eq!(backup.follow(cluster, 0), (vec![ResetCause::NoCursor], 0));
+    backup
+}
+
+#[test]
+fn a_backup_gets_only_changed_keys() {
+    let mut cluster = lww(4);
+    write(&mut cluster, 0, 0..50);
+    let mut backup = backup(&mut cluster);
+    write(&mut cluster, 0, 40..80);
+    let mut keys = std::collections::BTreeSet::new();
+    for node in (0..4).cycle() {
+        let reply = backup.next(&mut cluster, node).unwrap();
+        assert_eq!(reply.reset, None);
+        keys.extend(reply.items.into_iter().map(|item| item.key));
+        if !reply.more {
+            break;
+        }
+    }
+    assert_eq!(Vec::from_iter(keys), Vec::from_iter((40..80).map(|key| Bytes::from(key.to_string()))));
+    assert!(backup.next(&mut cluster, 1).unwrap().items.is_empty());
+}
+
+#[test]
+fn a_backup_needs_the_same_logs() {
+    let mut cluster = lww(3);
+    let mut backup = backup(&mut cluster);
+    cluster.crash(2, true);
+    cluster.run_for(5_000);
+    let reply = backup.clone().next(&mut cluster, 0).unwrap();
+    assert!(reply.reset == Some(ResetCause::Unavailable) && reply.cursor.is_empty());
+    cluster.boot(2);
+    cluster.run_for(5_000);
+    assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
+    assert!(backup.follow(&mut cluster, 1).0.is_empty());
+    backup.changes.cursor.truncate(40);
+    assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
+    replace(&mut cluster, 2);
+    assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
+}
+
+#[test]
+fn a_backup_notices_a_trim() {
+    let mut cluster = with_feed(3, Settings { change_feed_ms: Some(1_000), ..Settings::new(Policy::Lww) });
+    let mut backup = backup(&mut cluster);
+    write(&mut cluster, 0, 0..3);
+    wait(&mut cluster, |cluster| entries(cluster, 0).is_empty());
+    assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::Trimmed]);
+    assert!(backup.follow(&mut cluster, 0).0.is_empty());
 }

@@ -9,6 +9,7 @@
 //! Any node serves any request, because the cursor has all the state. Every replica logs each change, so a log that
 //! cannot be reached delays nothing. Its position stays as it is, and its entries are delivered when it is back.
 
+mod backup;
 mod cursor;
 #[cfg(test)]
 mod feed_test;
@@ -28,6 +29,7 @@ use crate::protocol::message::change_log::{LogMessage, LogPage, LogRequest};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
+use backup::BackupPoll;
 use cursor::Cursor;
 use log_ends::LogEnds;
 use lookahead::Lookahead;
@@ -50,6 +52,7 @@ const ENTRIES_MIN: u32 = 256;
 pub(crate) struct Feeds {
     /// Each poll gives its request a new id, so that late pages are ignored.
     requests: BTreeMap<OpId, Box<FeedRequest>>,
+    backups: BTreeMap<OpId, BackupPoll>,
     /// The number of keys that are being read.
     reads: usize,
     log_ends: LogEnds,
@@ -84,7 +87,7 @@ enum Stage {
 impl Feeds {
     /// Returns the number of requests.
     pub(crate) fn len(&self) -> usize {
-        self.requests.len()
+        self.requests.len() + self.backups.len()
     }
 }
 
@@ -198,6 +201,10 @@ impl Coordinator {
         changes: Changes,
         deadline: Millis,
     ) -> Result<(), Problem> {
+        if let Some(scope) = changes.backup {
+            self.poll_for_backup(ctx, cluster_view, origin, entry, (&changes, scope), deadline);
+            return Ok(());
+        }
         check_feed(cluster_view, &entry)?;
         let (mut cursor, mut reset) =
             (Cursor::new(cluster_view, &entry, changes.segment), Some(ResetCause::NoCursor));
@@ -269,6 +276,9 @@ impl Coordinator {
         (op, from): (OpId, NodeId),
         page: Option<LogPage>,
     ) {
+        if self.feeds.backups.contains_key(&op) {
+            return self.on_backup_page(ctx, cluster_view, (op, from), page);
+        }
         if let Some(page) = &page {
             self.feeds.log_ends.on_page(op, page);
         }
@@ -284,7 +294,9 @@ impl Coordinator {
 
     /// Ends the wait of a request, or its poll.
     pub(crate) fn feed_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
-        let Some(mut request) = self.feeds.requests.remove(&op) else { return };
+        let Some(mut request) = self.feeds.requests.remove(&op) else {
+            return self.end_backup_poll(ctx, cluster_view, op);
+        };
         ctx.clear_timer(request.due, Timer::Feed(op));
         let mut logs = match std::mem::replace(&mut request.stage, Stage::Waiting) {
             Stage::Polling { logs, lookahead: None, .. } => logs,
@@ -357,7 +369,7 @@ impl Coordinator {
         cluster_view: &ClusterView,
         peer: NodeId,
     ) {
-        for op in self.feeds.requests.keys().copied().collect::<Vec<_>>() {
+        for op in self.feeds.requests.keys().chain(self.feeds.backups.keys()).copied().collect::<Vec<_>>() {
             self.on_log_page(ctx, cluster_view, (op, peer), None);
         }
     }
