@@ -29,6 +29,8 @@ pub struct CreateOptions {
     pub is_full: bool,
     /// Whether to reread every object that is reused, and not only those of every eighth segment.
     pub rereads_all: bool,
+    /// Whether to reread none of the states that are reused.
+    pub rereads_none: bool,
     /// The keyspaces whose restore has not finished. The cluster does not describe them.
     pub restoring: Vec<String>,
     /// Whether the operator guarantees that no other backup runs, so that no conditional write is needed.
@@ -281,6 +283,8 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         let replicas_read = Cell::new(if is_local { keyspace.n / 2 + 1 } else { keyspace.n });
         let increment =
             Increment { repository, cluster, backup, layout, keyspace, is_local, is_degraded, replicas_read };
+        let share = self.part.unwrap_or(Part::WHOLE).of(layout.segments as usize);
+        let changed = increment.changed(previous, share.clone()).await;
         let save_segment = async |index: u32| {
             let runs_max = repository.sizes.runs_max;
             let mut earlier = Segment::default();
@@ -292,21 +296,24 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
             let on_base = async {
                 repository.check_blocks(base, &self.inventory).await?;
                 // The increment reads the lists of keys in any case.
-                if options.rereads_all || backup % u64::from(turns) == u64::from(index % turns) {
+                let has_turn = backup % u64::from(turns) == u64::from(index % turns);
+                if options.rereads_all || (has_turn && !options.rereads_none) {
                     for block in base.iter().flatten() {
                         repository.download(&block.states).await?;
                     }
                 }
-                increment.save(index, base).await
+                increment.save(index, base, &earlier.runs[base.len()..], &changed).await
             };
             let segment = match self.unless_damaged(on_base.await)? {
                 Some(segment) => segment,
-                None => increment.save(index, &[]).await?,
+                None => increment.save(index, &[], &[], &changed).await?,
             };
             repository.unload(segment, &earlier, layout.directory(index), backup).await
         };
-        let share = self.part.unwrap_or(Part::WHOLE).of(layout.segments as usize).map(|index| index as u32);
-        let segments = stream::iter(share).map(&save_segment).buffered(CONCURRENCY).try_collect().await?;
+        let share = share.map(|index| index as u32);
+        let mut segments: Vec<Segment> =
+            stream::iter(share).map(&save_segment).buffered(CONCURRENCY).try_collect().await?;
+        increment.keep_cursor(&changed, &mut segments);
         Ok(SavedKeyspace {
             keyspace: keyspace.clone(),
             replicas_read: increment.replicas_read.get(),

@@ -1,8 +1,9 @@
 //! Saves one segment: compares the cluster's listing with earlier runs, and writes the difference as a new run.
 //!
 //! A deleted key may have left no tombstone, so a key is gone exactly if the listing lacks it. A page that
-//! cannot be read therefore fails the backup.
+//! cannot be read therefore fails the backup. If the change logs name all changed keys, only those are read instead.
 
+use crate::changed::Changed;
 use crate::error::{Cause, Error, unreadable};
 use crate::index::Layout;
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Page, Replicas, Store};
@@ -12,6 +13,9 @@ use crate::repository::Repository;
 use crate::run::{ENTRY_BYTES_MAX, Merge, Position, RunWriter};
 use bytes::Bytes;
 use std::cell::Cell;
+
+/// How far this process's clock may be behind those of the nodes, which decide whether a key has expired.
+const CLOCK_LAG_MS_MAX: u64 = 60_000;
 
 /// Returns the oldest runs of a segment, on which the next run should build. It replaces the others.
 pub(crate) fn reusable(segment: &Segment, runs_max: usize) -> &[Run] {
@@ -66,15 +70,70 @@ impl Segment {
 }
 
 impl<S: Store, C: Cluster> Increment<'_, S, C> {
-    pub(crate) async fn save(&self, segment: u32, base: &[Run]) -> Result<Segment, Error> {
+    /// Saves a segment on top of `base`. `replaced` are the runs that follow it in the previous backup.
+    pub(crate) async fn save(
+        &self,
+        segment: u32,
+        base: &[Run],
+        replaced: &[Run],
+        changed: &Changed,
+    ) -> Result<Segment, Error> {
+        let mut output = Output {
+            segment: Segment { runs: base.to_vec(), ..Segment::default() },
+            run: RunWriter::new(self.repository, self.layout.directory(segment), self.backup),
+            changes: Vec::new(),
+        };
+        output.run.records_expiry = changed.cursor.is_some();
+        match changed.of(segment, self.layout.segments) {
+            Some(keys) if !base.is_empty() => self.note_logged(&mut output, base, replaced, keys).await?,
+            _ => self.note_listed(&mut output, segment, base).await?,
+        }
+        self.write(&mut output).await?;
+        output.segment.runs.extend(output.run.finish().await?);
+        Ok(output.segment)
+    }
+
+    /// Notes the keys that may differ from `base`: those that the logs or the replaced runs name, and those that
+    /// are due to expire, which no log reports in time.
+    async fn note_logged(
+        &self,
+        output: &mut Output<'_, S>,
+        base: &[Run],
+        replaced: &[Run],
+        logged: &[Position],
+    ) -> Result<(), Error> {
+        let mut base = Merge::open(self.repository, self.keyspace, base, None).await?;
+        let mut replaced = Merge::open(self.repository, self.keyspace, replaced, None).await?;
+        let (mut next_old, mut next_newer) = (base.next().await?, replaced.next_entry().await?);
+        let mut logged = logged.iter().peekable();
+        let due_ms = self.cluster.now_ms() + CLOCK_LAG_MS_MAX;
+        loop {
+            let saved = next_old.iter().chain(&next_newer).map(|entry| &entry.position);
+            let Some(position) = saved.chain(logged.peek().copied()).min().cloned() else { return Ok(()) };
+            let mut may_differ = logged.next_if(|key| **key == position).is_some();
+            let old = next_old.take_if(|entry| entry.position == position);
+            if let Some(old) = &old {
+                may_differ |= old.expires_at_ms.is_some_and(|at| at <= due_ms);
+                next_old = base.next().await?;
+            }
+            if let Some(newer) = next_newer.take_if(|entry| entry.position == position) {
+                may_differ |= newer.state_bytes > 0 || old.is_some();
+                next_newer = replaced.next_entry().await?;
+            }
+            if may_differ {
+                self.note(output, position.key, Change::Unknown).await?;
+            } else if let Some(old) = old {
+                output.segment.count(&position.key, old.state_bytes);
+            }
+            self.repository.progress.advance(1);
+        }
+    }
+
+    /// Lists all keys, and notes those that differ from `base`.
+    async fn note_listed(&self, output: &mut Output<'_, S>, segment: u32, base: &[Run]) -> Result<(), Error> {
         let Increment { repository, keyspace, .. } = *self;
         let mut saved = Merge::open(repository, keyspace, base, None).await?;
         let mut old = saved.next().await?;
-        let mut output = Output {
-            segment: Segment { runs: base.to_vec(), ..Segment::default() },
-            run: RunWriter::new(repository, self.layout.directory(segment), self.backup),
-            changes: Vec::new(),
-        };
         let segments = self.layout.segments;
         let mut listing =
             Listing { keyspace: &keyspace.name, segments, segment, page: None, digests_only: old.is_some() };
@@ -94,9 +153,11 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
                 let mut is_unchanged = false;
                 while let Some(entry) = old.take_if(|entry| entry.position <= position) {
                     old = saved.next().await?;
+                    let lacks_expiry =
+                        output.run.records_expiry && entry.expires_at_ms != summary.expires_at_ms;
                     if entry.position < position {
-                        self.note(&mut output, entry.position.key, Change::Gone).await?;
-                    } else if entry.digest == summary.digest {
+                        self.note(output, entry.position.key, Change::Gone).await?;
+                    } else if entry.digest == summary.digest && !lacks_expiry {
                         output.segment.count(&position.key, entry.state_bytes);
                         is_unchanged = true;
                     }
@@ -104,12 +165,12 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
                 match is_unchanged {
                     true => unchanged += 1,
                     false => {
-                        self.note(&mut output, position.key, state.map_or(Change::Unknown, Change::To))
-                            .await?
+                        self.note(output, position.key, state.map_or(Change::Unknown, Change::To)).await?
                     }
                 }
             }
-            self.write(&mut output).await?;
+            self.write(output).await?;
+            repository.progress.listed_keys.update(|keys| keys + listed as u64);
             repository.progress.advance(listed);
             if next.is_none() {
                 break;
@@ -118,12 +179,10 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
             listing = Listing { page: next, digests_only: unchanged * 4 > listed * 3, ..listing };
         }
         while let Some(entry) = old {
-            self.note(&mut output, entry.position.key, Change::Gone).await?;
+            self.note(output, entry.position.key, Change::Gone).await?;
             old = saved.next().await?;
         }
-        self.write(&mut output).await?;
-        output.segment.runs.extend(output.run.finish().await?);
-        Ok(output.segment)
+        Ok(())
     }
 
     async fn note(&self, output: &mut Output<'_, S>, key: Bytes, change: Change) -> Result<(), Error> {

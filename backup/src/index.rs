@@ -71,8 +71,10 @@ impl<S: Store> Repository<S> {
         backup: u64,
     ) -> Result<Segment, Error> {
         let blocks: usize = segment.runs.iter().map(Vec::len).sum();
+        // An index makes earlier releases refuse the backup, and they would take times of expiry for damage.
+        let has_expiries = segment.runs.iter().flatten().any(|block| block.expiry_bytes.is_some());
         segment.index = None;
-        if blocks == 0 || (directory.is_none() && blocks <= INLINE_BLOCKS_MAX) {
+        if blocks == 0 || (directory.is_none() && blocks <= INLINE_BLOCKS_MAX && !has_expiries) {
             return Ok(segment);
         }
         let runs = std::mem::take(&mut segment.runs);

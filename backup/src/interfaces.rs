@@ -32,6 +32,13 @@ pub trait Cluster {
     async fn module(&self, hash: &str) -> Result<Bytes, Cause>;
     /// Returns one page of live keys.
     async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause>;
+    /// Returns one page of the keys that may have changed since a cursor, in an inclusive range of slots.
+    async fn changed(
+        &self,
+        keyspace: &str,
+        slots: (u16, u16),
+        cursor: Option<Bytes>,
+    ) -> Result<ChangedPage, Cause>;
     /// Returns the states of one or more of the first keys. A key without a live value has `None`.
     async fn get(
         &self,
@@ -92,6 +99,17 @@ pub struct Page {
     pub items: Vec<Listed>,
     /// Where the next page begins, unless this is the last.
     pub next: Option<Bytes>,
+}
+
+/// A page of the change logs.
+#[derive(Clone, Debug)]
+pub struct ChangedPage {
+    /// Keys that may have changed, in any order, or why they are not known.
+    pub keys: Result<Vec<Bytes>, String>,
+    /// Where to go on, unless the logs cannot be used at present.
+    pub cursor: Option<Bytes>,
+    /// Whether the logs have further entries.
+    pub more: bool,
 }
 
 /// One key of a page.

@@ -13,6 +13,7 @@
 //! describes what is stored.
 #![forbid(unsafe_code)]
 
+mod changed;
 mod create;
 mod create_parts;
 mod error;
@@ -33,7 +34,7 @@ mod verify;
 
 pub use create::{CreateOptions, Created};
 pub use error::{Cause, Error};
-pub use interfaces::{Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
+pub use interfaces::{ChangedPage, Cluster, Codec, Listed, Listing, Page, Replicas, Store, Summary};
 pub use manifest::{Keyspace, Manifest, Origin, SavedKeyspace, User, Users};
 pub use mutant::Mutant;
 pub use parts::{Job, Outcome, Part};

@@ -108,6 +108,17 @@ pub(crate) struct Segment {
     pub(crate) bytes: u64,
     /// Oldest first. The last run that names a key decides about it.
     pub(crate) runs: Vec<Run>,
+    /// Only the first segment of a part has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cursor: Option<LogCursor>,
+}
+
+/// The place in the cluster's change logs up to which some segments have every change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LogCursor {
+    /// The number of those segments. Their lists of keys have the expiry of every live key.
+    pub(crate) segments: usize,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// A reference to the object that lists a segment's runs.
@@ -134,6 +145,9 @@ pub(crate) type Run = Vec<Block>;
 pub(crate) struct Block {
     pub(crate) keys: Object,
     pub(crate) states: Object,
+    /// The size of the times of expiry with which `keys` ends, if it has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expiry_bytes: Option<usize>,
 }
 
 /// A reference to an immutable, compressed object.

@@ -65,6 +65,10 @@ pub struct Progress {
     pub keys_total: Cell<Option<u64>>,
     /// The size of all objects that were uploaded, except markers.
     pub uploaded_bytes: Cell<u64>,
+    /// The keys that the cluster has named to a backup, in listings or from its change logs.
+    pub listed_keys: Cell<u64>,
+    /// The keyspaces of which an increment had to list all keys, each with the reason.
+    pub full_listings: RefCell<BTreeMap<String, String>>,
 }
 
 impl Progress {

@@ -2,6 +2,8 @@
 
 #[path = "parts_test.rs"]
 mod in_parts;
+#[path = "changed_test.rs"]
+mod with_logs;
 
 use crate::repository::with_checksum;
 use crate::run::Position;
@@ -27,10 +29,15 @@ struct Fake {
     /// The names of further keyspaces, which are empty.
     others: RefCell<Vec<&'static str>>,
     is_unreadable: Cell<bool>,
+    /// The change log of the source, if it has one.
+    log: RefCell<Option<Vec<Bytes>>>,
+    now_ms: Cell<u64>,
 }
 
 fn check(state: &Bytes) -> Option<Summary> {
-    Some(Summary { digest: *blake3::hash(state).as_bytes().first_chunk()?, expires_at_ms: None })
+    let expires_at_ms =
+        state.strip_prefix(b"until ").map(|at| std::str::from_utf8(at).unwrap().parse().unwrap());
+    Some(Summary { digest: *blake3::hash(state).as_bytes().first_chunk()?, expires_at_ms })
 }
 
 fn now<T>(work: impl Future<Output = T>) -> T {
@@ -126,7 +133,7 @@ impl Store for &Fake {
 
 impl Cluster for Fake {
     fn now_ms(&self) -> u64 {
-        0
+        self.now_ms.get()
     }
 
     async fn describe(&self, name: Option<&str>) -> Result<Vec<Keyspace>, Cause> {
@@ -161,6 +168,10 @@ impl Cluster for Fake {
         }
         let listed = |(key, state)| Listed { key, summary: check(&state).unwrap(), state: None };
         Ok(Page { items: keys.into_iter().map(listed).collect(), next: None })
+    }
+
+    async fn changed(&self, _: &str, slots: (u16, u16), cursor: Option<Bytes>) -> Result<ChangedPage, Cause> {
+        self.read_log(slots, cursor)
     }
 
     async fn get(&self, _: &str, keys: &[Bytes], _: Replicas) -> Result<Vec<Option<Bytes>>, Cause> {

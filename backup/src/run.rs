@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   keys    per key: length │ key │ length of the state, or 0 if the key is gone │ digest, unless it is gone
+//!           then, in some blocks, per key: when it expires, or 0 for never
 //!   states  the states, one after another
 //! ```
 
@@ -37,6 +38,8 @@ pub(crate) struct RunWriter<'a, S> {
     backup: u64,
     keys: BytesMut,
     states: Vec<u8>,
+    expiries: BytesMut,
+    pub(crate) records_expiry: bool,
     blocks: Run,
 }
 
@@ -48,6 +51,8 @@ impl<'a, S: Store> RunWriter<'a, S> {
             backup,
             keys: BytesMut::new(),
             states: Vec::new(),
+            expiries: BytesMut::new(),
+            records_expiry: false,
             blocks: Vec::new(),
         }
     }
@@ -56,6 +61,7 @@ impl<'a, S: Store> RunWriter<'a, S> {
     pub(crate) async fn push(&mut self, key: &[u8], state: Option<(&Bytes, Summary)>) -> Result<(), Error> {
         self.keys.bytes(key);
         self.keys.varint(state.map_or(0, |(state, _)| state.len() as u64));
+        self.expiries.varint(state.and_then(|(_, summary)| summary.expires_at_ms).map_or(0, |at| at.max(1)));
         if let Some((state, summary)) = state {
             self.keys.extend_from_slice(&summary.digest);
             self.states.extend_from_slice(state);
@@ -67,9 +73,15 @@ impl<'a, S: Store> RunWriter<'a, S> {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
+        let mut expiry_bytes = None;
+        if self.records_expiry && self.expiries.iter().any(|byte| *byte != 0) {
+            self.keys.extend_from_slice(&self.expiries);
+            expiry_bytes = Some(self.expiries.len());
+        }
+        self.expiries.clear();
         let upload = |plain| self.repository.upload_to(self.directory, self.backup, plain);
         let (keys, states) = futures::try_join!(upload(&self.keys[..]), upload(&self.states[..]))?;
-        self.blocks.push(Block { keys, states });
+        self.blocks.push(Block { keys, states, expiry_bytes });
         self.keys.clear();
         self.states.clear();
         Ok(())
@@ -121,6 +133,8 @@ pub(crate) struct Entry<'a> {
     /// 0 if the key is gone.
     pub(crate) state_bytes: usize,
     pub(crate) digest: [u8; 16],
+    /// `None` if the key never expires, or its block does not tell.
+    pub(crate) expires_at_ms: Option<u64>,
     /// Where the state begins in the block's states.
     offset: usize,
     block: &'a Block,
@@ -133,6 +147,7 @@ struct Cursor<'a> {
     /// The current block and those after it.
     blocks: &'a [Block],
     keys: Reader,
+    expiries: Reader,
     /// Where the next state begins in the current block.
     offset: usize,
     entry: Option<Entry<'a>>,
@@ -147,6 +162,8 @@ impl<'a> Cursor<'a> {
         let position = Position::of(keyspace, self.keys.bytes("key")?);
         let state_bytes = self.keys.varint_u32("length")? as usize;
         let digest = if state_bytes == 0 { [0; 16] } else { self.keys.array("digest")? };
+        let expiry = if block.expiry_bytes.is_some() { self.expiries.varint("expiry")? } else { 0 };
+        let expires_at_ms = (expiry > 0).then_some(expiry);
         if self.entry.as_ref().is_some_and(|before| before.position >= position) {
             return Err(Malformed("order"));
         }
@@ -155,7 +172,7 @@ impl<'a> Cursor<'a> {
         }
         let offset = self.offset;
         self.offset += state_bytes;
-        Ok(Entry { position, state_bytes, digest, offset, block, run, may_be_outdated: false })
+        Ok(Entry { position, state_bytes, digest, expires_at_ms, offset, block, run, may_be_outdated: false })
     }
 }
 
@@ -180,6 +197,7 @@ impl<'a, S: Store> Merge<'a, S> {
             merge.cursors.push(Cursor {
                 blocks,
                 keys,
+                expiries: Reader::new(Bytes::new()),
                 offset: 0,
                 entry: None,
                 follows_gap: false,
@@ -197,10 +215,12 @@ impl<'a, S: Store> Merge<'a, S> {
         while let Some(block) = cursor.blocks.first() {
             if cursor.keys.remaining() == 0 {
                 let keys = self.repository.download(&block.keys).await;
-                let Some(keys) = salvaged(keys, self.salvage, Loss::KeyList)? else {
+                let Some(mut keys) = salvaged(keys, self.salvage, Loss::KeyList)? else {
                     (cursor.blocks, cursor.follows_gap) = (&cursor.blocks[1..], true);
                     continue;
                 };
+                let keys_end = keys.len().saturating_sub(block.expiry_bytes.unwrap_or(0));
+                cursor.expiries = Reader::new(keys.split_off(keys_end));
                 (cursor.keys, cursor.offset) = (Reader::new(keys), 0);
             }
             let next = cursor.read(self.keyspace, run, block);
@@ -213,22 +233,28 @@ impl<'a, S: Store> Merge<'a, S> {
 
     /// Returns the next live key.
     pub(crate) async fn next(&mut self) -> Result<Option<Entry<'a>>, Error> {
-        loop {
-            let positions = self.cursors.iter().filter_map(|cursor| Some(&cursor.entry.as_ref()?.position));
-            let Some(first) = positions.min().cloned() else { return Ok(None) };
-            let mut newest = None;
-            for run in 0..self.cursors.len() {
-                if self.cursors[run].entry.as_ref().is_some_and(|entry| entry.position == first) {
-                    newest = self.advance(run).await?;
-                } else if let Some(entry) = &mut newest {
-                    // The key lies in the gap of this later run.
-                    entry.may_be_outdated |= self.cursors[run].follows_gap;
-                }
-            }
-            if let Some(entry) = newest.filter(|entry| entry.state_bytes > 0) {
+        while let Some(entry) = self.next_entry().await? {
+            if entry.state_bytes > 0 {
                 return Ok(Some(entry));
             }
         }
+        Ok(None)
+    }
+
+    /// Returns the next key, even if it is gone.
+    pub(crate) async fn next_entry(&mut self) -> Result<Option<Entry<'a>>, Error> {
+        let positions = self.cursors.iter().filter_map(|cursor| Some(&cursor.entry.as_ref()?.position));
+        let Some(first) = positions.min().cloned() else { return Ok(None) };
+        let mut newest = None;
+        for run in 0..self.cursors.len() {
+            if self.cursors[run].entry.as_ref().is_some_and(|entry| entry.position == first) {
+                newest = self.advance(run).await?;
+            } else if let Some(entry) = &mut newest {
+                // The key lies in the gap of this later run.
+                entry.may_be_outdated |= self.cursors[run].follows_gap;
+            }
+        }
+        Ok(newest)
     }
 
     /// Returns the checked state of the entry that [`Merge::next`] returned last, or `None` if it is lost.

@@ -10,9 +10,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Output, size};
 use anyhow::Result;
 use clap::Args;
-use merganser_backup::{CreateOptions, Created, Error, Job, Outcome};
+use merganser_backup::{CreateOptions, Created, Error, Job, Outcome, Progress};
 use merganser_client::proto::RecordBackupRequest;
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -31,6 +31,9 @@ pub(super) struct CreateArgs {
     /// in turn].
     #[arg(long)]
     verify: bool,
+    /// Read none of the values that this backup reuses. This suits frequent backups, if some others use --verify.
+    #[arg(long, conflicts_with = "verify")]
+    no_verify: bool,
     /// Read only the copies in one datacenter (see --datacenter), at LOCAL_QUORUM. This works while others are
     /// unreachable, and lacks their writes that have not arrived.
     #[arg(long)]
@@ -75,6 +78,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         keyspaces: args.keyspace,
         is_full: args.full,
         rereads_all: args.verify,
+        rereads_none: args.no_verify,
         restoring,
         users: users::read(&client.admin(), output).await,
         is_single_writer: args.single_writer,
@@ -97,10 +101,10 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
             match with_progress(output, progress, work).await.map_err(with_hint)? {
                 Outcome::Finished(created) => created,
                 Outcome::Awaits(parts) => {
-                    return show_part(job, &parts, progress.uploaded_bytes.get(), output);
+                    return show_part(job, &parts, progress, output);
                 }
                 Outcome::FinishedEarlier => {
-                    return show_part(job, &[], progress.uploaded_bytes.get(), output);
+                    return show_part(job, &[], progress, output);
                 }
             }
         }
@@ -122,6 +126,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
     let uploaded_bytes = repository.progress.uploaded_bytes.get();
     let mut json = backup_json(&manifest);
     json["uploaded_bytes"] = uploaded_bytes.into();
+    add_listings(progress, &mut json, output);
     json["earlier_damage"] = earlier_damage.iter().map(ToString::to_string).collect();
     if let Some(job) = job {
         json["job"] = job_json(job);
@@ -138,19 +143,32 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
 }
 
 /// Prints the result of a part that did not commit the backup itself.
-fn show_part(job: Job<'_>, awaited: &[u32], uploaded_bytes: u64, output: Output) -> Result<Exit> {
+fn show_part(job: Job<'_>, awaited: &[u32], progress: &Progress, output: Output) -> Result<Exit> {
+    let uploaded_bytes = progress.uploaded_bytes.get();
     let text = match awaited {
         [] => format!("job {} has already created its backup; another backup needs a new --job", job.name),
         _ => format!("saved part {}; the backup still needs the parts {awaited:?}", job.part.index),
     };
-    let json = json!({
+    let mut json = json!({
         "job": job_json(job),
         "complete": awaited.is_empty(),
         "awaited_parts": awaited,
         "uploaded_bytes": uploaded_bytes,
     });
+    add_listings(progress, &mut json, output);
     output.result(|| format!("{text}; uploaded {}", size(uploaded_bytes)), || json)?;
     Ok(Exit::Ok)
+}
+
+/// Says how many keys this process listed, and where the change logs could not be used.
+fn add_listings(progress: &Progress, json: &mut Value, output: Output) {
+    let mut listings = Vec::new();
+    for (name, reason) in progress.full_listings.take() {
+        output.note(format_args!("note: all keys of {name} were listed, because {reason}"));
+        listings.push(json!({ "keyspace": name, "reason": reason }));
+    }
+    json["listed_keys"] = progress.listed_keys.get().into();
+    json["full_listings"] = listings.into();
 }
 
 fn warn_of_damage(damage: &Error, output: Output) {

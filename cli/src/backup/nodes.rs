@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use bytes::Bytes;
-use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
+use merganser_backup::{Cause, ChangedPage, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_client::proto::{self, quorum};
 use merganser_client::{Admin, Backups, Client, Topology};
 use prost::Message as _;
@@ -169,6 +169,25 @@ impl Cluster for Nodes {
         };
         let items = reply.items.into_iter().map(convert).collect::<Result<_, Cause>>()?;
         Ok(Page { items, next: unless_empty(reply.next) })
+    }
+
+    async fn changed(
+        &self,
+        keyspace: &str,
+        slots: (u16, u16),
+        cursor: Option<Bytes>,
+    ) -> Result<ChangedPage, Cause> {
+        let request = proto::ListChangedRequest {
+            keyspace: keyspace.into(),
+            cursor: cursor.unwrap_or_default(),
+            first_slot: slots.0.into(),
+            last_slot: slots.1.into(),
+            local: self.local.is_some(),
+        };
+        let reply = self.backups.list_changed(request).await?;
+        self.pace(&reply).await;
+        let keys = if reply.unknown_reason.is_empty() { Ok(reply.keys) } else { Err(reply.unknown_reason) };
+        Ok(ChangedPage { keys, cursor: unless_empty(reply.cursor), more: reply.more })
     }
 
     async fn get(

@@ -2,6 +2,7 @@
 
 mod damage;
 mod datacenters;
+mod increments;
 mod keys;
 mod load;
 mod parts;

@@ -144,6 +144,7 @@ impl Profile {
                 } else if rng.chance(500) {
                     options.tune_for_backups_of_datacenters(rng);
                 }
+                options.tune_for_logged_backups();
             }
             Profile::Scopes => {
                 options.tune_for_scopes(rng);

@@ -31,7 +31,10 @@ impl Options {
         match rng.below(10) {
             0..=2 => self.tune_for_moves(rng),
             3..=5 => self.tune_for_datacenters(rng),
-            6 => self.tune_for_backups(rng),
+            6 => {
+                self.tune_for_backups(rng);
+                self.tune_for_logged_backups();
+            }
             _ => {}
         }
         if self.backup_period_us > 0 && rng.chance(300) {

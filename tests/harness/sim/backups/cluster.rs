@@ -4,12 +4,12 @@ use super::{Stage, TICKETS, codec};
 use crate::sim::bug::Bug;
 use crate::sim::machine::EPOCH_MS;
 use bytes::Bytes;
-use merganser_backup::{Cause, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
+use merganser_backup::{Cause, ChangedPage, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_core::base::id::ClientTicket;
-use merganser_core::base::ring::Datacenter;
+use merganser_core::base::ring::{Datacenter, Slot};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore};
 use merganser_core::model::request::{
-    KeyExport, Level, Operation, Outcome, Request, Scan, Segment, Show, Want,
+    BackupScope, Changes, KeyExport, Level, Operation, Outcome, Request, Scan, Segment, Show, Want,
 };
 use merganser_core::protocol::admin::{AdminReply, AdminRequest};
 use merganser_core::protocol::event::Event;
@@ -197,6 +197,35 @@ impl Cluster for Connection<'_, '_> {
             state: record.as_ref().map(codec::encode),
         };
         Ok(Page { items: reply.states.into_iter().map(listed).collect(), next: reply.next })
+    }
+
+    async fn changed(
+        &self,
+        keyspace: &str,
+        slots: (u16, u16),
+        cursor: Option<Bytes>,
+    ) -> Result<ChangedPage, Cause> {
+        if self.stage.world().options.feed_ms == 0 {
+            return Err("this run has no change feeds".into());
+        }
+        let scope = BackupScope { slots: (Slot(slots.0), Slot(slots.1)), is_local: self.local.is_some() };
+        let changes = Changes {
+            cursor: cursor.unwrap_or_default(),
+            limit: 1 + self.stage.below(64) as u32,
+            backup: Some(scope),
+            ..Changes::default()
+        };
+        let request =
+            self.stage.request(keyspace, &Bytes::new(), Level::Keyspace, Operation::Changes(changes));
+        let Outcome::Changes(reply) = self.send(request).await? else { panic!("a feed returns changes") };
+        let keys = match reply.reset {
+            Some(cause) => Err(cause.to_string()),
+            None => {
+                self.stage.world().count("backup follows the logs");
+                Ok(reply.items.into_iter().map(|item| item.key).collect())
+            }
+        };
+        Ok(ChangedPage { keys, cursor: Some(reply.cursor).filter(|it| !it.is_empty()), more: reply.more })
     }
 
     async fn get(

@@ -89,6 +89,14 @@ impl Options {
         self.faults &= !(FaultKind::SecondProcess.bit() | FaultKind::RolledBackDisk.bit());
     }
 
+    /// Gives half of the runs change logs for their increments. Some logs are trimmed during the run.
+    pub(super) fn tune_for_logged_backups(&mut self) {
+        if self.seed % 2 == 1 {
+            self.feed_ms = if self.seed % 5 == 1 { 1_000 } else { 86_400_000 };
+            (self.upgrade, self.interval_keyspaces, self.none_keyspaces) = (0, 0, 0);
+        }
+    }
+
     /// Spreads a run with backups over datacenters. Backups take longer there, so they are smaller and rarer.
     pub(super) fn tune_for_backups_of_datacenters(&mut self, rng: &mut SeededRng) {
         self.tune_for_datacenters(rng);
