@@ -74,6 +74,10 @@ impl Buffer {
     }
 }
 
+fn have_same_keys(one: &Rows, other: &Rows) -> bool {
+    one.iter().map(|row| row.key).eq(other.iter().map(|row| row.key))
+}
+
 impl ReadAhead {
     /// Notes how many records the answers for `part` hold.
     pub(super) fn observe(&mut self, answers: &[Answer], part: &Range) {
@@ -102,7 +106,7 @@ impl<W> Leg<W> {
         self.buffered_answers(&part, &required, &ranked(place, &required)).is_some()
     }
 
-    /// Returns the answers for a run, if enough of its `primaries` have sent them ahead.
+    /// Returns the answers for a run, if enough of its `primaries` have sent them ahead, all with the same keys.
     pub(super) fn buffered_answers(
         &self,
         part: &Range,
@@ -118,6 +122,11 @@ impl<W> Leg<W> {
             return None;
         }
         let answers = Vec::from_iter(replicas.iter().map(|node| buffers[node].answer(part)));
+        // The buffers were read at different times. In between, one replica's outdated value may have been
+        // repaired and the other's tombstone collected, so their join would bring back a deleted key.
+        if !answers.iter().skip(1).all(|answer| have_same_keys(&answers[0].records, &answer.records)) {
+            return None;
+        }
         let needs_values =
             self.wanted.show.bytes_max().is_some() && answers.iter().any(|answer| answer.records.count() > 0);
         let has_values = replicas.iter().any(|node| buffers[node].has_values);

@@ -1,6 +1,7 @@
 //! Scenario tests of scans and counts of a keyspace that has far fewer keys than the ring has tokens.
 
 use super::Pages;
+use crate::base::id::RequestId;
 use crate::base::ring::Datacenter;
 use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::request::{
@@ -117,6 +118,43 @@ fn one_empty_replica_hides_no_key() {
     cluster.holds = |to, message| to > 1 && matches!(message, Message::Pages(_, Pages::ReadAhead(_)));
     assert_eq!(cluster.list(0, Level::Quorum, 100), Ok(expected));
     assert!(!cluster.held.is_empty());
+}
+
+#[test]
+fn an_old_buffer_revives_no_key() {
+    const DELETED: usize = 10;
+    let mut cluster = filled(Cluster::new(5), DELETED, "v");
+    let mut outdated = cluster.disks[0].clone();
+    outdated.retain(|key, _| storage_key::parse_object(key).is_some());
+    assert!(!outdated.is_empty());
+    for number in 0..DELETED {
+        cluster.key = format!("key {number}").into();
+        let basis = Basis::Context(cluster.get(0, Level::All).context);
+        let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
+        let outcome = cluster.request(0, Level::All, Operation::Delete { basis, request_id });
+        assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
+    }
+    // The coordinator has missed the deletes, and is the first to read ahead.
+    cluster.disks[0].extend(outdated);
+    cluster.holds = |to, message| to != 0 && matches!(message, Message::Pages(..));
+    let scan = Operation::Scan(Scan { limit: SCAN_KEYS_MAX, show: Show::Keys, ..Scan::default() });
+    let ticket = cluster.send(0, Request::strict("k".into(), Bytes::new(), Level::Quorum, scan));
+    let reads_ahead = |(_, event): &(usize, Event)| {
+        matches!(event, Event::Message { message: Message::Pages(_, Pages::ReadAhead(_)), .. })
+    };
+    while !cluster.held.iter().any(reads_ahead) {
+        assert!(!cluster.held.is_empty());
+        cluster.queue.extend(std::mem::take(&mut cluster.held));
+        cluster.run();
+    }
+    // Repair and collection remove the keys before the others read.
+    for disk in &mut cluster.disks {
+        disk.retain(|key, _| storage_key::parse_object(key).is_none());
+    }
+    cluster.release();
+    let Some(Outcome::Scanned(page)) = cluster.outcomes.remove(&ticket) else { panic!("no page") };
+    assert_eq!(page.items().len(), 0);
+    assert!(page.next.is_none());
 }
 
 #[test]
