@@ -10,7 +10,7 @@ use crate::model::request::{
 use crate::model::storage_key;
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
-use crate::scenario::Cluster;
+use crate::scenario::{Cluster, named};
 use bytes::Bytes;
 
 const KEYS: usize = 100;
@@ -20,12 +20,16 @@ const ROUND_TRIPS_MAX: usize = 8;
 const BACKUP_SEGMENTS: u32 = 8;
 const VALUES: Show = Show::Values { bytes_max: SCAN_BYTES_MAX };
 
-fn filled(mut cluster: Cluster, keys: usize, value: &str) -> Cluster {
-    cluster.keyspace("k", Policy::Siblings);
+fn filled(cluster: Cluster, keys: usize, value: &str) -> Cluster {
+    filled_as(cluster, Policy::Siblings, keys, value)
+}
+
+fn filled_as(mut cluster: Cluster, policy: Policy, keys: usize, value: &str) -> Cluster {
+    cluster.keyspace("k", policy);
     cluster.run_for(1_000);
     for number in 0..keys {
         cluster.key = format!("key {number}").into();
-        cluster.wrote(0, Level::All, value, Basis::Blind);
+        cluster.wrote(0, Level::Keyspace, value, Basis::Blind);
     }
     cluster
 }
@@ -95,6 +99,21 @@ fn few_keys_cost_few_wan_round_trips() {
     let names = ["eu", "eu", "eu", "eu", "us", "us", "us", "us"];
     let datacenters = names.map(|name| name.parse::<Datacenter>().unwrap());
     assert_cheap(Cluster::in_datacenters(&datacenters), Level::EachQuorum);
+}
+
+/// A fresh `lww` key must be read to be counted, which takes a request for its run but none for the empty ones.
+#[test]
+fn other_policies_cost_few_messages() {
+    for policy in
+        [Policy::Lww, Policy::Resolver(named("union")), Policy::Lattice(named("join")), Policy::Atomic]
+    {
+        println!("{policy:?}");
+        let mut cluster = filled_as(Cluster::new(8), policy, KEYS, "v");
+        for show in [Show::KeptCounts, Show::Keys] {
+            let cost = cost(&mut cluster, Level::Keyspace, show, 1);
+            assert!(cost.keys == KEYS && cost.messages < MESSAGES_MAX, "{show:?}: {cost:?}");
+        }
+    }
 }
 
 #[test]
