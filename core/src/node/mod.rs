@@ -246,7 +246,7 @@ impl Node {
                 });
             }
             Message::Read { op, keyspace, key, unless, as_fallback, is_local, is_durable, .. } => {
-                let read = PeerRead { from, op, unless, is_local, is_durable };
+                let read = PeerRead { from, op, unless, is_local, is_durable, began_incomplete: false };
                 self.enter_replica(now, effects, |component, ctx, components| {
                     component.serve_read(ctx, &components.cluster_view(), read, keyspace, &key, as_fallback)
                 });

@@ -36,6 +36,8 @@ impl Reads {
         read.awaits = Awaits::Replicas;
         read.is_local =
             read.need.scope == Scope::Local && cluster_view.replica_map(&read.target).spans_datacenters();
+        let slot = (read.target.entry.id, read.target.token.slot());
+        read.began_incomplete = !cluster_view.has_complete_data(slot, read.is_local);
         let mut candidates = read.order(cluster_view, &self.latencies);
         if read.durable.is_some() {
             candidates.sort_by_key(|node| read.is_logger(*node));
@@ -104,8 +106,9 @@ impl Reads {
             state => state,
         };
         let slot = (read.target.entry.id, read.target.token.slot());
+        let counts = !read.began_incomplete && cluster_view.has_complete_data(slot, read.is_local);
         let answer = match &state {
-            Ok(state) if cluster_view.has_complete_data(slot, read.is_local) => Answer::Holds(state.digest()),
+            Ok(state) if counts => Answer::Holds(state.digest()),
             Ok(state) => Answer::Rebuilding(state.digest()),
             // A damaged copy must not count as "not found". Other replicas are asked instead.
             Err(_) => Answer::Refused,

@@ -106,6 +106,8 @@ struct Read {
     need: Need,
     /// Whether the keyspace spans datacenters, and the read counts only one of them. Set when the read starts.
     is_local: bool,
+    /// Whether the key's slot was not yet rebuilt when the local copy was requested from the disk.
+    began_incomplete: bool,
     /// Whether the request began under an earlier plan, and this node is no longer a primary of the key. Its own
     /// copy then does not count.
     is_orphaned: bool,
@@ -165,6 +167,7 @@ impl Read {
             at_least: Context::default(),
             quorum: quorum_of(ctx.config.node, required, sloppy),
             is_local: false,
+            began_incomplete: false,
             need,
             is_orphaned,
             call: None,

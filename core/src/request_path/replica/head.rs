@@ -124,7 +124,7 @@ impl Replica {
             }
             Err(_) => false,
         };
-        if is_same && cluster_view.has_complete_data(slot, read.is_local) {
+        if is_same && read.counts(cluster_view, slot) {
             return read.reply(ctx, ReadAnswer::Same);
         }
         let ticket = self.tasks.ticket(ctx, Task::PeerRead(read, slot));

@@ -25,6 +25,8 @@ pub(crate) struct PeerRead {
     pub(crate) unless: Option<Digest>,
     /// Whether the read counts only this datacenter.
     pub(crate) is_local: bool,
+    /// Whether the slot was not yet rebuilt when the read began. Set by [`Replica::serve_read`].
+    pub(crate) began_incomplete: bool,
     /// Whether only the state on disk may be returned.
     pub(crate) is_durable: bool,
 }
@@ -133,7 +135,7 @@ impl Replica {
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
-        read: PeerRead,
+        mut read: PeerRead,
         keyspace: KeyspaceId,
         key: &[u8],
         as_fallback: bool,
@@ -149,8 +151,9 @@ impl Replica {
         }
         let storage_key = storage_key::object(keyspace, key);
         let slot = (keyspace, storage_key::slot_at(&storage_key));
+        read.began_incomplete = !cluster_view.has_complete_data(slot, read.is_local);
         if let Some(state) = self.state(&storage_key).filter(|_| !read.is_durable) {
-            let answer = match cluster_view.has_complete_data(slot, read.is_local) {
+            let answer = match read.counts(cluster_view, slot) {
                 true => read.answer(state, || codec::record(state)),
                 false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),
             };
@@ -166,6 +169,11 @@ impl Replica {
 }
 
 impl PeerRead {
+    /// Returns whether the answer counts for a quorum. The disk may have been read at any time since the read began.
+    pub(super) fn counts(self, cluster_view: &ClusterView, slot: (KeyspaceId, Slot)) -> bool {
+        !self.began_incomplete && cluster_view.has_complete_data(slot, self.is_local)
+    }
+
     pub(super) fn answer_from_disk(
         self,
         ctx: &mut StepContext,
@@ -174,12 +182,10 @@ impl PeerRead {
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let answer = match result {
-            Ok(record) if !cluster_view.has_complete_data(slot, self.is_local) => {
-                match record.as_ref().map(codec::state) {
-                    Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
-                    _ => ReadAnswer::Rebuilding(record),
-                }
-            }
+            Ok(record) if !self.counts(cluster_view, slot) => match record.as_ref().map(codec::state) {
+                Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
+                _ => ReadAnswer::Rebuilding(record),
+            },
             Ok(None) => ReadAnswer::State(None),
             Ok(Some(record)) => match codec::state(&record) {
                 Ok(state) => self.answer(&state, || record),

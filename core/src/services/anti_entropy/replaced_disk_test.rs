@@ -1,9 +1,10 @@
 //! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
 
+use crate::base::id::ClientTicket;
 use crate::base::ring::token;
 use crate::model::catalog::{Policy, Settings};
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Scan};
-use crate::protocol::event::Notice;
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Scan, Want};
+use crate::protocol::event::{Event, Notice};
 use crate::scenario::*;
 
 /// Returns three nodes. The first two acknowledged a value, and then the second's disk was replaced.
@@ -209,5 +210,39 @@ fn a_range_waits_only_for_its_own_replicas() {
         }
         println!("the new disk serves {served} keys, and {refused} wait for a replica");
         assert!(served > 0 && refused > 0);
+    }
+}
+
+/// Returns the outcome of a request that reads the new disk before its rebuild, and gets the result afterwards.
+fn with_slow_disk(via: usize, request: Request) -> Outcome {
+    let (mut cluster, ticket) = (second_disk_is_lost(), ClientTicket(u64::MAX));
+    cluster.queue.push_back((via, Event::Client { ticket, request }));
+    cluster.run_until(|it| {
+        matches!(it.queue.front(), Some((1, Event::ReadDone { .. } | Event::ScanDone { .. })))
+    });
+    let result = cluster.queue.pop_front().unwrap();
+    while cluster.nodes[1].is_rebuilding() {
+        cluster.advance(50);
+        assert!(!cluster.outcomes.contains_key(&ticket));
+    }
+    cluster.queue.push_back(result);
+    cluster.run_for(100);
+    cluster.outcomes.remove(&ticket).unwrap()
+}
+
+#[test]
+fn a_read_from_before_the_rebuild_does_not_count() {
+    let get = || Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    let outcome = with_slow_disk(1, Request::strict("k".into(), "key".into(), Level::One, get()));
+    assert!(matches!(&outcome, Outcome::Got(reply) if values(reply) == ["v"]), "{outcome:?}");
+    for via in [1, 2] {
+        for (key, operation) in [("key", get()), ("", Operation::Scan(Scan { limit: 10, ..Scan::default() }))]
+        {
+            let outcome = with_slow_disk(via, Request::strict("k".into(), key.into(), Level::All, operation));
+            assert!(
+                matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { rebuilding: 1, .. })),
+                "{outcome:?}"
+            );
+        }
     }
 }

@@ -128,10 +128,11 @@ pub(crate) struct Scans<W> {
     ended: Vec<(W, Ended)>,
 }
 
-/// The purpose of a page of records that is being read.
+/// The purpose of a page of records that is being read. `was_complete` says whether its range counted when the read
+/// began, because the page may lack the keys that a rebuild has stored since.
 enum Task {
-    Own(OpId),
-    Peer { to: NodeId, op: OpId, range: Range, skip: Option<Skip> },
+    Own { op: OpId, was_complete: bool },
+    Peer { to: NodeId, op: OpId, range: Range, skip: Option<Skip>, was_complete: bool },
     Ahead(serve_ahead::Reading),
 }
 
@@ -336,9 +337,10 @@ impl<W: Copy> Scans<W> {
     ) {
         round.waiting.push(replica);
         let (range, records_max) = (round.part.clone(), round.records_max);
+        let was_complete = place.has_complete_data(&range.from, &range.to);
         if let Some(skip) = round.skip {
             if replica == place.own {
-                return self.tasks.page(ctx, Task::Own(op), range, skip::page(skip));
+                return self.tasks.page(ctx, Task::Own { op, was_complete }, range, skip::page(skip));
             }
             return ctx.send(replica, Message::Pages(ctx.plan, Pages::Skip { op, range, skip }));
         }
@@ -352,7 +354,7 @@ impl<W: Copy> Scans<W> {
         let only_conflicts = round.only_conflicts;
         if replica == place.own && !only_conflicts {
             let page = page(records_max, bytes_max, with_values);
-            return self.tasks.page(ctx, Task::Own(op), range, page);
+            return self.tasks.page(ctx, Task::Own { op, was_complete }, range, page);
         }
         let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
         ctx.send(
@@ -395,8 +397,9 @@ impl<W: Copy> Scans<W> {
                 ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
             }
             Pages::Request { op, mut range, records_max, bytes_max, with_values, only_conflicts } => {
+                let was_complete = place.has_complete_data(&range.from, &range.to);
                 // A slot that is not rebuilt may lack a conflict, so it must not be skipped.
-                if only_conflicts && place.has_complete_data(&range.from, &range.to) {
+                if only_conflicts && was_complete {
                     let Some(next) = trees.next_conflicts(ctx, &range) else {
                         let (records, in_full) = (Rows::default(), true);
                         return ctx.send(
@@ -407,13 +410,14 @@ impl<W: Copy> Scans<W> {
                     range = next;
                 }
                 self.serving += 1;
-                let task = Task::Peer { to: from, op, range: range.clone(), skip: None };
+                let task = Task::Peer { to: from, op, range: range.clone(), skip: None, was_complete };
                 let page = page(records_max as usize, bytes_max as usize, with_values);
                 self.tasks.page(ctx, task, range, page);
             }
             Pages::Skip { op, range, skip } => {
                 self.serving += 1;
-                let task = Task::Peer { to: from, op, range: range.clone(), skip: Some(skip) };
+                let was_complete = place.has_complete_data(&range.from, &range.to);
+                let task = Task::Peer { to: from, op, range: range.clone(), skip: Some(skip), was_complete };
                 self.tasks.page(ctx, task, range, skip::page(skip));
             }
             Pages::Reply { op, records, upto, in_full } => {
@@ -447,19 +451,21 @@ impl<W: Copy> Scans<W> {
         result: Result<ScanPage, StorageFailure>,
     ) {
         let always_counts = mutant!(ctx, ListsUnfilled);
-        let counts = |range: &Range| always_counts || place.has_complete_data(&range.from, &range.to);
+        let counts = |range: &Range, was_complete: bool| {
+            always_counts || (was_complete && place.has_complete_data(&range.from, &range.to))
+        };
         // It is unknown which keys a damaged range holds, so the page is unusable.
         let page = result.ok().filter(|page| page.damaged.is_empty());
         match self.tasks.remove(ticket) {
-            Some(Task::Own(op)) => {
+            Some(Task::Own { op, was_complete }) => {
                 let Some(round) = self.rounds.get(&op) else { return };
                 let answer = page.map(|page| Answer::of(ctx, page, &round.part, round.skip));
-                let in_full = counts(&round.part);
+                let in_full = counts(&round.part, was_complete);
                 self.answered(ctx, place, (op, place.own), answer, in_full);
             }
-            Some(Task::Peer { to, op, range, skip }) => {
+            Some(Task::Peer { to, op, range, skip, was_complete }) => {
                 self.serving -= 1;
-                let in_full = counts(&range);
+                let in_full = counts(&range, was_complete);
                 let reply = match page.map(|page| Answer::of(ctx, page, &range, skip)) {
                     Some(Answer { upto, stretch: Some(stretch), .. }) => {
                         Pages::Skipped { op, stretch, upto, in_full }
