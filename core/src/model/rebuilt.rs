@@ -26,12 +26,12 @@ impl Branches {
     }
 }
 
-/// What anti-entropy has proven of this disk. It is valid under one plan, and is not stored.
+/// What anti-entropy has proven of this disk. It is valid while its slots keep their replicas, and is not stored.
 #[derive(Debug)]
 pub(crate) struct RebuiltRanges {
     pub(crate) own: NodeId,
-    /// Whether the plan is newer than every vote that this node may have lost.
-    pub(crate) is_fenced: bool,
+    /// The fence that precedes the proofs, or `None` if a round may still count a vote that this node has lost.
+    pub(crate) fence: Option<u64>,
     /// The members whose disks are no longer accepted, and so are not waited for.
     pub(crate) forgotten: Vec<NodeId>,
     /// For each keyspace and peer, the branches in which this disk has everything that the peer had.
@@ -41,7 +41,7 @@ pub(crate) struct RebuiltRanges {
 impl RebuiltRanges {
     /// Returns whether all slots from `first` to `last` are rebuilt.
     pub(crate) fn cover(&self, keyspace: KeyspaceId, map: &ReplicaMap, first: Slot, last: Slot) -> bool {
-        self.is_fenced
+        self.fence.is_some()
             && map
                 .overlaps_between(first, last)
                 .all(|it| self.proven_peers(keyspace, &it, |_| true).is_some())

@@ -121,10 +121,15 @@ impl Node {
 
     /// Returns how far the rebuild of this node's disk is.
     pub(super) fn rebuild_progress(&self) -> RebuildProgress {
+        self.anti_entropy.rebuild_progress(&self.placement_now())
+    }
+
+    /// Returns the current placement, for queries that change nothing.
+    pub(super) fn placement_now(&self) -> Placement<'_> {
         let (own, members) = (self.node_services.config.node, self.members_now());
         let (ring, metadata_service, copies) =
             (self.metadata_service.ring(), &self.metadata_service, &self.replica);
-        self.anti_entropy.rebuild_progress(&Placement { own, ring, metadata_service, copies, members })
+        Placement { own, ring, metadata_service, copies, members }
     }
 
     /// Returns the Merkle leaf of a slot, or `None` if it is not currently known. Used by checkers.

@@ -76,8 +76,11 @@ impl Node {
             self.membership.renew(&mut self.node_services.step_context(now, effects));
         }
         self.transfers.replan(has_other_holders);
-        self.anti_entropy.replan();
-        self.membership.rebuilt_ranges = None;
+        let keeps_proofs = !has_other_holders && self.anti_entropy.can_keep_proofs(&self.placement_now());
+        self.anti_entropy.replan(keeps_proofs);
+        if !keeps_proofs {
+            self.membership.rebuilt_ranges = None;
+        }
         self.hints.replan(now, &mut self.node_services.timers);
         self.enter_scrub(now, effects, |component, ctx, _| component.replan(ctx));
         self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {

@@ -29,6 +29,11 @@ impl MetadataService {
         self.fences.chosen == self.fences.requested || !self.has_atomic_keyspace()
     }
 
+    /// Identifies the last plan that this process has had raised. Returns `None` while it needs another.
+    pub(crate) fn fence(&self) -> Option<u64> {
+        self.is_fenced().then_some(self.fences.chosen)
+    }
+
     /// Returns whether a peer may rebuild from this node. With a plan that is not durable, this node could crash
     /// and then vote in a round that the plan was meant to end.
     pub(crate) fn may_serve_rebuild(&self) -> bool {

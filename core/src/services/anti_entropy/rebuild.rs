@@ -31,7 +31,7 @@ impl AntiEntropy {
         }
         let mut ranges = RebuiltRanges {
             own: place.own,
-            is_fenced: place.metadata_service.is_fenced(),
+            fence: place.metadata_service.fence(),
             forgotten: place.members.forgotten.clone(),
             proven: BTreeMap::new(),
         };
@@ -41,6 +41,16 @@ impl AntiEntropy {
             ranges.proven.insert(entry.id, proven.collect());
         }
         self.actions.push(Action::RangesRebuilt(Arc::new(ranges)));
+    }
+
+    /// Returns whether a rebuild's proofs hold under a new plan: this node shares the same slots with the same peers,
+    /// and has not asked for the plan as a fence. None of its arcs moves during a rebuild, so that is the usual case.
+    pub(crate) fn can_keep_proofs(&self, place: &Placement) -> bool {
+        let Some(ranges) = &place.members.rebuilt_ranges else { return false };
+        ranges.fence.is_some()
+            && ranges.fence == place.metadata_service.fence()
+            && !awaits_listing(place)
+            && self.shared.is_unchanged(place.metadata_service.replica_maps(), place.own)
     }
 
     /// Returns the branches in which this disk has everything that a peer had.

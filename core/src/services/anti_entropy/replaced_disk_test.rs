@@ -1,10 +1,12 @@
 //! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
 
+use super::shared::Shared;
 use crate::base::id::ClientTicket;
-use crate::base::ring::token;
+use crate::base::ring::{ReplicationFactor, token};
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Scan, Want};
 use crate::protocol::event::{Event, Notice};
+use crate::protocol::message::Message;
 use crate::scenario::*;
 
 /// Returns three nodes. The first two acknowledged a value, and then the second's disk was replaced.
@@ -245,4 +247,42 @@ fn a_read_from_before_the_rebuild_does_not_count() {
             );
         }
     }
+}
+
+#[test]
+fn proofs_outlast_a_plan_but_not_an_own_fence() {
+    let mut cluster = Cluster::new(6);
+    cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Atomic) });
+    cluster.run_for(3_000);
+    cluster.crash(5, true);
+    cluster.crash(1, true);
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    cluster.run_for(15_000);
+    let serving = |cluster: &Cluster| {
+        let metrics = cluster.nodes[1].status(cluster.now).metrics;
+        metrics.iter().find(|metric| metric.0 == "rebuild_serving_percent").unwrap().2 as u64
+    };
+    let before = serving(&cluster);
+    assert!(before > 0);
+    // Nothing can be proven again.
+    cluster.holds = |_, message| matches!(message, Message::Tree(..));
+    for (node, expected) in [(0, before), (0, before), (1, 0)] {
+        let plan = cluster.nodes[1].ring().version();
+        cluster.nodes[node].metadata_service.request_fence();
+        cluster.run_for(3_000);
+        assert!(cluster.nodes[1].ring().version() > plan);
+        assert_eq!(serving(&cluster), expected);
+    }
+}
+
+#[test]
+fn proofs_do_not_outlast_other_replicas() {
+    let clusters = [3, 4].map(Cluster::new);
+    let [before, after] =
+        clusters.each_ref().map(|it| it.nodes[0].ring().replica_map(ReplicationFactor::of(3), None));
+    let (mut shared, own) = (Shared::default(), clusters[0].id(0));
+    shared.sets(&before, own);
+    assert!(shared.is_unchanged(std::iter::once(&before), own));
+    assert!(!shared.is_unchanged(std::iter::once(&after), own));
 }

@@ -213,10 +213,14 @@ impl AntiEntropy {
 
     /// Handles a plan change: the shared slots may differ, and the rounds' requests will no longer be
     /// answered.
-    pub(crate) fn replan(&mut self) {
-        (self.shared, self.roots, self.rounds, self.compared) = Default::default();
+    pub(crate) fn replan(&mut self, keeps_proofs: bool) {
+        self.rounds.clear();
         // A sum for a peer counts in `serving` until it ends.
         self.outbox.retain(|paced| matches!(paced, Paced::Sum(_)));
+        if keeps_proofs {
+            return;
+        }
+        (self.shared, self.roots, self.compared) = Default::default();
         self.proofs
             .values_mut()
             .for_each(|known| (known.all_proven, known.proven, known.differing) = Default::default());

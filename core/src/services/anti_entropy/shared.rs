@@ -93,6 +93,12 @@ impl Shared {
         self.sets(replica_map, own).get(&peer).cloned()
     }
 
+    /// Returns whether the replica maps of a new plan give exactly the sets that are cached.
+    pub(super) fn is_unchanged<'a>(&self, maps: impl Iterator<Item = &'a ReplicaMap>, own: NodeId) -> bool {
+        let new: BTreeMap<_, _> = maps.map(|map| (map.factors().clone(), sets(map, own))).collect();
+        self.0 == new
+    }
+
     /// Returns the largest number of peers in any of the sets computed so far.
     pub(crate) fn partners(&self) -> usize {
         self.0.values().map(BTreeMap::len).max().unwrap_or(0)
