@@ -32,6 +32,8 @@ pub(crate) struct RebuiltRanges {
     pub(crate) own: NodeId,
     /// The fence that precedes the proofs, or `None` if a round may still count a vote that this node has lost.
     pub(crate) fence: Option<u64>,
+    /// Whether this disk has had a round with every reachable peer, and so has about its final size.
+    pub(crate) is_filled: bool,
     /// The members whose disks are no longer accepted, and so are not waited for.
     pub(crate) forgotten: Vec<NodeId>,
     /// For each keyspace and peer, the branches in which this disk has everything that the peer had.

@@ -32,11 +32,14 @@ impl AntiEntropy {
         let mut ranges = RebuiltRanges {
             own: place.own,
             fence: place.metadata_service.fence(),
+            is_filled: true,
             forgotten: place.members.forgotten.clone(),
             proven: BTreeMap::new(),
         };
         for entry in place.metadata_service.all() {
             let peers = self.shared.peers(place.replica_map(&entry), place.own);
+            ranges.is_filled &=
+                !peers.iter().any(|peer| place.is_reachable(*peer) && self.pull.is_due(place, *peer));
             let proven = peers.into_iter().map(|peer| (peer, self.proven_with(peer, entry.id)));
             ranges.proven.insert(entry.id, proven.collect());
         }

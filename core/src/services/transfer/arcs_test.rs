@@ -7,12 +7,13 @@ use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::plugin::{PluginFacts, World};
 use crate::model::request::{Basis, Level};
+use crate::model::storage_key;
 use crate::protocol::admin::{AdminRequest, ChangeControl};
 use crate::protocol::event::{Effect, Event};
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, named, values};
 use crate::services::transfer::Transfer;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Makes every node report enough data for `arcs` arcs, and `free_factor` times as much free space.
@@ -276,5 +277,34 @@ fn a_chunk_waits_for_a_key_that_is_being_read_and_is_not_hidden_by_its_write() {
         cluster.advance(10);
         cluster.advance(10);
         assert_eq!(cluster.disks[joiner][&storage_key] == cluster.disks[0][&storage_key], mutant.is_none());
+    }
+}
+
+#[test]
+fn a_new_disk_sends_only_rebuilt_ranges() {
+    let (mut cluster, emptied, down) = (filled(6), 1, 5);
+    let joiner = cluster.invite(0);
+    cluster.crash(down, true);
+    cluster.crash(emptied, true);
+    cluster.disks[emptied].clear();
+    cluster.boot(emptied);
+    cluster.run_for(15_000);
+    let slots = Rc::new(RefCell::new(Vec::new()));
+    let sent = Rc::clone(&slots);
+    cluster.watcher = Box::new(move |node, effect| {
+        if let Effect::Export { order, .. } = effect
+            && node == emptied
+        {
+            sent.borrow_mut().extend(order.spans.iter().map(|(from, _)| storage_key::slot_at(from)));
+        }
+    });
+    stores(&mut cluster, 64, 10);
+    commit(&mut cluster, vec![Edit::Replace(name(emptied), name(joiner))]);
+    cluster.run_for(5_000);
+    assert!(cluster.nodes[emptied].is_rebuilding() && !slots.borrow().is_empty());
+    let map = cluster.nodes[0].replica_map(&cluster.nodes[0].catalog().keyspaces["k"]);
+    for slot in slots.take() {
+        let primaries = map.primaries(slot.first_token());
+        assert!(primaries.contains(&cluster.id(emptied)) && !primaries.contains(&cluster.id(down)));
     }
 }

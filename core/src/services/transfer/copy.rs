@@ -130,6 +130,7 @@ impl Transfers {
     /// Returns the copy progress to report to the voters, if it is known and some arc has yet to be switched.
     pub(crate) fn copied(&self, place: &Placement) -> Option<Copied> {
         place.metadata_service.layout().moving.as_ref().filter(|moving| moving.needs_copies())?;
+        // No arc may move before the rebuild has copied the change logs, which needs the present replicas.
         if place.members.is_rebuilding {
             return Some(Copied { arcs: Arcs::NONE, arc_sectors: SECTORS });
         }
@@ -140,11 +141,12 @@ impl Transfers {
     /// Sends the next chunk or begins the next verification scan, unless one is in flight.
     pub(super) fn poll_copy(&mut self, ctx: &mut StepContext, place: &Placement) {
         let Some(moving) = place.metadata_service.layout().moving.as_ref() else { return };
+        // The width of the arcs follows from the size of the disk.
+        let is_filled = !place.members.is_rebuilding
+            || place.members.rebuilt_ranges.as_ref().is_some_and(|it| it.is_filled);
         // The change must be durable first. A node that a crash takes back to before it could agree to
         // collect keys that it has sent.
-        let may_give = place.members.is_serving
-            && !place.members.is_rebuilding
-            && place.metadata_service.is_placed_durably();
+        let may_give = place.members.is_serving && is_filled && place.metadata_service.is_placed_durably();
         if !may_give || moving.is_paused || !moving.needs_copies() || self.copying.is_waiting {
             return;
         }
@@ -189,6 +191,9 @@ impl Transfers {
             receivers.retain(|_| !mutant!(ctx, SwitchBeforePasses));
             if receivers.iter().any(|to| !place.is_reachable(*to)) {
                 self.copying.waits_for.extend(receivers.into_iter().filter(|to| !place.is_reachable(*to)));
+                continue;
+            }
+            if !routes.are_rebuilt(place) {
                 continue;
             }
             if !receivers.is_empty() && is_rehearsed {

@@ -182,6 +182,7 @@ impl Transfers {
     pub(crate) fn is_done(&self, place: &Placement) -> bool {
         let layout = place.metadata_service.layout();
         match layout.phase() {
+            Some(Phase::Copy) if place.members.is_rebuilding => false,
             Some(Phase::Copy) => layout.moving.iter().all(|moving| self.copying.is_done(moving)),
             // Reads must not move here, and tombstone GC must not resume, while a chunk is being imported.
             _ if !self.unlogged.is_empty() => false,

@@ -72,6 +72,18 @@ impl Routes {
         });
         &routes[routes.partition_point(|route| route.last < slot)..]
     }
+
+    /// Returns whether none of the slots that have a route is still being rebuilt.
+    pub(super) fn are_rebuilt(&mut self, place: &Placement) -> bool {
+        if !place.members.is_rebuilding {
+            return true;
+        }
+        let Some(ranges) = &place.members.rebuilt_ranges else { return false };
+        place.metadata_service.all().all(|entry| {
+            let map = place.replica_map(&entry);
+            self.from(place, map, Slot(0)).iter().all(|it| ranges.cover(entry.id, map, it.first, it.last))
+        })
+    }
 }
 
 /// Returns the keyspaces with storage keys at or after `cursor`, each with the first such slot.
