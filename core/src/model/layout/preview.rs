@@ -5,8 +5,13 @@
 
 use super::{Layout, Phase};
 use crate::base::id::{Millis, NodeId};
-use crate::base::ring::{Datacenter, Overlap, ReplicationFactor, RingArc, SLOT_BITS};
+use crate::base::ring::{Datacenter, Overlap, ReplicaMap, ReplicationFactor, Ring, RingArc, SLOT_BITS};
+use crate::model::catalog::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A replica that stays copies this many ranges for each one that a leaving member copies. The leaving member has all
+/// the ranges that move, so an equal turn would leave it with a third of the work.
+const TURNS_OF_STAYING: usize = 2;
 
 /// The predicted effect of a membership change, in fractions of all keys.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -70,6 +75,33 @@ impl Layout {
         partner.into_iter().chain(unpaired).collect()
     }
 
+    /// Returns the replica that copies the keys for which `source` is responsible. If that is leaving the cluster, the
+    /// replicas of its datacenter take turns. Its pass still sends whatever they lacked.
+    pub(crate) fn donor(
+        &self,
+        protocol: Protocol,
+        ring: &Ring,
+        replica_map: &ReplicaMap,
+        overlap: &Overlap,
+        source: NodeId,
+    ) -> NodeId {
+        let is_leaving =
+            self.moving.as_ref().is_some_and(|it| !it.record.is_aborted && it.leavers.contains(&source));
+        // A node of an earlier release would not take its turn.
+        if !is_leaving || protocol < Protocol::V9 {
+            return source;
+        }
+        let mut turns = vec![source];
+        for &node in overlap.read.iter() {
+            if node != source && !self.is_absent(node) && !ring.are_remote(source, node) {
+                turns.extend([node; TURNS_OF_STAYING]);
+            }
+        }
+        // Nodes divide the ring into different arcs, and so into different overlaps, but agree on the territories.
+        let territory = replica_map.territories().partition_point(|it| it.last < overlap.first);
+        turns[territory % turns.len()]
+    }
+
     /// Returns the primaries that are not lost. If all are lost, it returns all, so that they are waited for
     /// and the last copy of a key is never given up.
     pub(crate) fn present_or_all(&self, primaries: &[NodeId]) -> Vec<NodeId> {
@@ -78,8 +110,13 @@ impl Layout {
     }
 
     /// Predicts the effect of this layout's change on keys with this replication factor, which may change to
-    /// `next_factor`.
-    pub fn forecast(&self, factor: ReplicationFactor, next_factor: Option<ReplicationFactor>) -> Forecast {
+    /// `next_factor`, in a cluster that is finalized for `protocol`.
+    pub fn forecast(
+        &self,
+        factor: ReplicationFactor,
+        next_factor: Option<ReplicationFactor>,
+        protocol: Protocol,
+    ) -> Forecast {
         let (ring, copies) = (self.ring(), next_factor.as_ref().unwrap_or(&factor).total() as usize);
         let replica_map = ring.replica_map(factor, next_factor);
         let mut after = self.clone();
@@ -91,13 +128,15 @@ impl Layout {
         };
         let has_zones = after.members.iter().any(|member| !member.ring.zone.is_empty());
         let mut forecast = Forecast { copies, voters: after.voters.clone(), ..Forecast::default() };
-        for Overlap { first, last, read, other, .. } in replica_map.overlaps(RingArc::WHOLE) {
+        for overlap in replica_map.overlaps(RingArc::WHOLE) {
+            let Overlap { first, last, read, other, .. } = overlap;
             let share = f64::from(u32::from(last.0 - first.0) + 1) / f64::from(1u32 << SLOT_BITS);
             for node in read.iter() {
                 forecast.shares.entry(*node).or_default().0 += share;
                 let receivers = self.receivers(*node, (read, other), |node| ring.datacenter_of(node));
                 for receiver in receivers.into_iter().filter(|to| !read.contains(to)) {
-                    *forecast.flows.entry((*node, receiver)).or_default() += share;
+                    let donor = self.donor(protocol, &ring, &replica_map, &overlap, *node);
+                    *forecast.flows.entry((donor, receiver)).or_default() += share;
                 }
             }
             for node in other.iter() {

@@ -7,15 +7,11 @@ use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::mutant::{Mutant, mutant};
 use crate::base::ring::{Arcs, Factors, Overlap, ReplicaMap, SECTORS, Slot};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// A replica that stays copies this many ranges for each one that a leaving member copies. The leaving member has all
-/// the ranges that move, so an equal turn would leave it with a third of the work.
-const TURNS_OF_STAYING: usize = 2;
 
 /// Why keys are being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,27 +102,6 @@ pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), curso
         .min(1.0)
 }
 
-/// Returns the replica that copies the keys for which `source` is responsible. If that is leaving the cluster, the
-/// replicas of its datacenter take turns. Its pass still sends whatever they lacked.
-fn donor(place: &Placement, replica_map: &ReplicaMap, overlap: &Overlap, source: NodeId) -> NodeId {
-    let layout = place.metadata_service.layout();
-    let is_leaving =
-        layout.moving.as_ref().is_some_and(|it| !it.record.is_aborted && it.leavers.contains(&source));
-    // A node of an earlier release would not take its turn.
-    if !is_leaving || place.metadata_service.catalog().protocol() < Protocol::V9 {
-        return source;
-    }
-    let mut turns = vec![source];
-    for &node in overlap.read.iter() {
-        if node != source && !layout.is_absent(node) && !place.ring.are_remote(source, node) {
-            turns.extend([node; TURNS_OF_STAYING]);
-        }
-    }
-    // Nodes divide the ring into different arcs, and so into different overlaps, but agree on the territories.
-    let territory = replica_map.territories().partition_point(|it| it.last < overlap.first);
-    turns[territory % turns.len()]
-}
-
 fn receivers(
     place: &Placement,
     replica_map: &ReplicaMap,
@@ -147,7 +122,10 @@ fn receivers(
         }
         let sources = read.iter().filter(|node| receivers_of(**node).contains(to));
         let source = sources.min_by_key(|node| place.ring.are_remote(**node, *to));
-        source.is_some_and(|source| donor(place, replica_map, overlap, *source) == place.own)
+        let protocol = place.metadata_service.catalog().protocol();
+        source.is_some_and(|source| {
+            layout.donor(protocol, place.ring, replica_map, overlap, *source) == place.own
+        })
     };
     let correct: Vec<NodeId> = match purpose {
         Purpose::Copy => other.iter().copied().filter(copies_to).collect(),
