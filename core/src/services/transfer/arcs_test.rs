@@ -2,7 +2,7 @@
 
 use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
 use crate::base::ring::{Arcs, Transition, token};
-use crate::model::catalog::{Policy, Settings};
+use crate::model::catalog::{Policy, Protocol, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::plugin::{PluginFacts, World};
@@ -307,4 +307,23 @@ fn a_new_disk_sends_only_rebuilt_ranges() {
         let primaries = map.primaries(slot.first_token());
         assert!(primaries.contains(&cluster.id(emptied)) && !primaries.contains(&cluster.id(down)));
     }
+}
+
+#[test]
+fn finalizing_during_a_replacement_skips_no_range() {
+    let mut cluster = filled(3);
+    let joiner = cluster.invite(0);
+    let mut settings = cluster.nodes[0].catalog().cluster_settings.clone().unwrap();
+    settings.protocol = Protocol::V8;
+    cluster.decree(0, |decree| decree.entries.cluster_settings = Some(settings));
+    cluster.run_for(2_000);
+    // The first chunks fail, so that all keys are left when the donors change.
+    cluster.chunk_keys_max = 0;
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    cluster.run_for(600);
+    cluster.admin_request(0, AdminRequest::Finalize);
+    assert_eq!((cluster.nodes[0].catalog().protocol(), stored(&cluster, joiner)), (Protocol::NEWEST, 0));
+    cluster.chunk_keys_max = 8;
+    until(&mut cluster, Some(Phase::Join));
+    assert_eq!(stored(&cluster, joiner), KEYS);
 }

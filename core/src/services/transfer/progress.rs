@@ -10,6 +10,7 @@ use crate::base::id::NodeId;
 use crate::base::ring::{Arcs, RingArc, SECTORS};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::cluster::placement::Placement;
+use crate::model::catalog::Protocol;
 use crate::model::storage_key;
 use crate::protocol::event::{Record, WriteOp};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -52,6 +53,11 @@ impl Progress {
             [place.metadata_service.metadata().head.generation, layout.placed.0].into_iter().chain(disks)
         {
             hasher.update(&word.to_be_bytes());
+        }
+        // Finalization gives a leaving member's ranges to donors that have already reported them as copied.
+        let has_leavers = layout.moving.as_ref().is_some_and(|moving| !moving.leavers.is_empty());
+        if has_leavers && place.metadata_service.catalog().protocol() >= Protocol::V9 {
+            hasher.update(b"donors");
         }
         let hash = hasher.finalize();
         u64::from_be_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
