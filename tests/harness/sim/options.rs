@@ -116,6 +116,8 @@ options! {
     type_reads_percent,
     /// How often hints are replayed; 0 means every 100 ms.
     hint_period_ms,
+    /// The rate of rebalancing and of a rebuild's pulls; 0 means the default.
+    transfer_bytes_per_s,
     /// The probability that keyspaces use sloppy quorums; 0 means 750.
     sloppy_permille,
     /// The shortest duration of a fault; 0 means 1 ms.
@@ -273,6 +275,8 @@ impl Options {
             if rng.chance(permille) { value } else { 0 }
         };
         let mut options = Options { seed, ops, ..Options::default() };
+        // At these rates, a single key overdraws the budget.
+        options.transfer_bytes_per_s = some(&mut SeededRng::new(seed).fork(31), 250, 32 << 10, 128 << 10);
         options.nodes = rng.between(3, 5);
         options.clients = if rng.chance(800) { rng.between(2, 6) } else { rng.between(8, 16) };
         options.keyspaces = loop {

@@ -525,6 +525,9 @@ impl World {
         if self.options.page_keys_max > 0 {
             config.large_slot_keys = self.options.page_keys_max;
         }
+        if self.options.transfer_bytes_per_s > 0 {
+            config.transfer_bytes_per_s = self.options.transfer_bytes_per_s;
+        }
         // GC markers must outlast late duplicates of messages.
         config.collect_period_ms = self.options.collect_period_ms;
         config.gc_marker_ms = GC_MARKER_MS;
