@@ -159,6 +159,8 @@ pub enum Exchange {
         /// The keys that differ, in storage key order, each with the responder's head. The head is empty if
         /// it lacks the key.
         heads: Vec<(Bytes, Bytes)>,
+        /// Whether the responder could read all its heads in the compared range. Never set before protocol 9.
+        is_complete: bool,
     },
     /// Requests the states of keys.
     AskStates {
@@ -360,8 +362,8 @@ impl Exchange {
                     b.bytes(to);
                 }
             }
-            Exchange::Differing { op, upto, heads } => {
-                start(7, op);
+            Exchange::Differing { op, upto, heads, is_complete } => {
+                start(if *is_complete { 19 } else { 7 }, op);
                 b.bytes(upto.as_deref().unwrap_or_default());
                 b.varint(heads.len() as u64);
                 for (key, head) in heads {
@@ -472,7 +474,7 @@ impl Exchange {
                 let unread = (0..unread_count).map(range).collect::<Result<_, Malformed>>()?;
                 Exchange::Keys { op, keyspace, slots, from, to, keys, unread }
             }
-            7 => {
+            7 | 19 => {
                 let upto = Some(r.bytes("range")?).filter(|upto| !upto.is_empty());
                 // Both the initiator's keys and the responder's may differ.
                 let count = r.count(2, "heads")?;
@@ -481,7 +483,7 @@ impl Exchange {
                 }
                 let entry = |_| Ok((r.bytes("key")?, r.bytes("head")?));
                 let heads = (0..count).map(entry).collect::<Result<_, Malformed>>()?;
-                Exchange::Differing { op, upto, heads }
+                Exchange::Differing { op, upto, heads, is_complete: kind == 19 }
             }
             8 => {
                 let keyspace = keyspace(r)?;
@@ -609,8 +611,18 @@ mod tests {
                 keys: vec![(key.clone(), digest); 3],
                 unread: vec![(key.clone(), Bytes::from_static(b"to")); 2],
             },
-            Exchange::Differing { op, upto: None, heads: vec![(key.clone(), Bytes::new())] },
-            Exchange::Differing { op, upto: Some(key.clone()), heads: vec![(key.clone(), key.clone())] },
+            Exchange::Differing {
+                op,
+                upto: None,
+                heads: vec![(key.clone(), Bytes::new())],
+                is_complete: false,
+            },
+            Exchange::Differing {
+                op,
+                upto: Some(key.clone()),
+                heads: vec![(key.clone(), key.clone())],
+                is_complete: true,
+            },
             Exchange::AskStates { op, keyspace, keys: vec![key.clone(); 2] },
             Exchange::States { op, keyspace, processed: 4, states: vec![(key.clone(), record.clone())] },
             Exchange::Take { op, keyspace, states: vec![(key, record); 2] },

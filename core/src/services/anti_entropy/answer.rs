@@ -288,7 +288,8 @@ impl AntiEntropy {
         {
             self.settle_leaf(ctx, keyspace, slot, begun, sum);
         }
-        self.send_paced(ctx, to, Exchange::Differing { op, upto, heads });
+        let is_complete = self.splits_ranges && page.damaged.is_empty() && !undecodable;
+        self.send_paced(ctx, to, Exchange::Differing { op, upto, heads, is_complete });
     }
 
     fn on_states_request(

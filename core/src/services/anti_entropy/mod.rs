@@ -7,6 +7,7 @@
 //!           ─▶ sums of ever smaller parts of a large slot            range_sums, range_digests
 //!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare
 //!           ─▶ raw states, rate-limited, to the side that lacks them ingest
+//!           ─▶ a branch whose slots all count is proven              unproven
 //!   a peer's request ─▶ a reply                                      answer
 //!   a new disk ─▶ rounds with all peers ─▶ rebuilt ranges            pull, rebuild, rebuild_progress
 //!   a key count ─▶ the counts in the leaves, or a scan of heads      counting
@@ -35,6 +36,7 @@ mod schedule;
 mod shared;
 mod slot_work;
 mod tree;
+mod unproven;
 mod upkeep;
 
 pub use crate::model::leaf;
@@ -68,7 +70,8 @@ pub(crate) struct AntiEntropy {
     /// Whether leaves are stored with their slot counts. This is set once no node can be downgraded to a
     /// release that cannot read such leaves. Until then, the counts are kept only in memory.
     stores_counts: bool,
-    /// Whether every node answers [`Exchange::AskParts`]. Until then, all keys of a differing slot are listed.
+    /// Whether every node answers [`Exchange::AskParts`]. Until then, all keys of a differing slot are listed, and
+    /// no [`Exchange::Differing`] is marked as complete.
     splits_ranges: bool,
     /// The number of count requests that are waiting for the disk.
     counting: usize,
@@ -192,3 +195,5 @@ mod large_partition_test;
 mod rebuild_cost_test;
 #[cfg(test)]
 mod replaced_disk_test;
+#[cfg(test)]
+mod unproven_test;

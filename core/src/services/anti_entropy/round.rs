@@ -15,7 +15,8 @@ use super::datacenters::Comparison;
 use super::rescans::AfterRescan;
 use super::shared::SlotSet;
 use super::slot_work::SlotWork;
-use super::tree::Tree;
+use super::tree::{Tree, branch_of};
+use super::unproven::Unproven;
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
@@ -81,6 +82,7 @@ pub(crate) struct Pass {
     suspects: BTreeMap<u8, Vec<Slot>>,
     /// When each of those branches is due to be requested again, in that order.
     rechecks: VecDeque<(Millis, u8)>,
+    unproven: Unproven,
     pub(super) slots: VecDeque<Slot>,
     pub(super) works: BTreeMap<OpId, SlotWork>,
     pub(super) repaired: u64,
@@ -124,6 +126,14 @@ impl RepairRound {
             asked: BTreeMap::new(),
             unanswered: 0,
             idle: true,
+        }
+    }
+
+    /// Keeps what has been compared so far from becoming a proof, because one of the two disks is new.
+    pub(super) fn forget_progress(&mut self) {
+        self.comparison = None;
+        if let Some(pass) = &mut self.pass {
+            pass.unproven = Unproven::default();
         }
     }
 }
@@ -322,6 +332,7 @@ impl AntiEntropy {
             in_flight: BTreeSet::new(),
             suspects: BTreeMap::new(),
             rechecks: VecDeque::new(),
+            unproven: Unproven::new(place.members.is_rebuilding),
             slots: VecDeque::new(),
             works: BTreeMap::new(),
             repaired: 0,
@@ -438,8 +449,8 @@ impl AntiEntropy {
         let mine = leaf_sums(tree, &pass.shared, branch);
         let mut slots: Vec<Slot> =
             pass.shared.of_branch(branch).filter(|slot| !mine.is_same(theirs, slot.0 as u8)).collect();
-        if slots.is_empty() {
-            return self.proven(ctx.now, peer, keyspace, branch);
+        if let Some(since) = pass.unproven.compared(ctx.now, branch, &slots) {
+            return self.proven(since, peer, keyspace, branch);
         }
         round.idle = false;
         pass.differing += slots.len() as u64;
@@ -457,6 +468,16 @@ impl AntiEntropy {
             }
         }
         pass.slots.extend(slots);
+    }
+
+    /// Records that all keys of some slots were compared with a peer, and that all differences are stored.
+    pub(super) fn slots_repaired(&mut self, peer: NodeId, keyspace: KeyspaceId, slots: SlotRange) {
+        for slot in (slots.first.0..=slots.last.0).map(Slot) {
+            let pass = self.rounds.get_mut(&peer).and_then(|round| round.pass.as_mut());
+            if let Some(since) = pass.and_then(|pass| pass.unproven.repaired(slot)) {
+                self.proven(since, peer, keyspace, branch_of(slot));
+            }
+        }
     }
 
     /// Handles the timer that checks the rounds in progress.

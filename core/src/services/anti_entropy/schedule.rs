@@ -207,6 +207,7 @@ impl AntiEntropy {
         self.proofs.clear();
         self.pull.visited.clear();
         self.pull.began_running_ms = None;
+        self.rounds.values_mut().for_each(RepairRound::forget_progress);
         self.last_round_with.clear();
         self.compared.clear();
     }
@@ -231,7 +232,7 @@ impl AntiEntropy {
         self.proofs.retain(|(_, of), _| *of != peer);
         self.last_round_with.remove(&peer);
         self.compared.remove(&peer);
-        self.rounds.get_mut(&peer).into_iter().for_each(|round| round.comparison = None);
+        self.rounds.get_mut(&peer).into_iter().for_each(RepairRound::forget_progress);
     }
 
     /// Handles the period timer: schedules the next one, and starts a round with each datacenter if possible.

@@ -65,6 +65,8 @@ pub(crate) struct SlotWork {
     runs: VecDeque<Run>,
     /// The number of states that are being stored, here or on the peer.
     storing: u32,
+    /// Whether it is known that neither side has skipped a key so far.
+    is_complete: bool,
     /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
     /// `None` if the result cannot settle the leaf.
     sum: Option<(Slot, u64, Total)>,
@@ -117,6 +119,9 @@ impl AntiEntropy {
         if let Some(round) = self.round_of_work(id) {
             round.comparison = None;
         }
+        if let Some((work, _)) = work_of(&mut self.rounds, id) {
+            work.is_complete = false;
+        }
     }
 
     /// Sends a request for a slot work to the peer of its round.
@@ -150,6 +155,7 @@ impl AntiEntropy {
             pending: Vec::new(),
             runs: VecDeque::new(),
             storing: 0,
+            is_complete: true,
             sum,
         };
         pass.works.insert(id, work);
@@ -258,7 +264,7 @@ impl AntiEntropy {
                 Ok(_) => {}
                 // Treat the key as absent, so that the peer sends its copy. The undecodable record is
                 // reported separately.
-                Err(_) => work.sum = None,
+                Err(_) => (work.sum, work.is_complete) = (None, false),
             }
         }
         let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
@@ -281,7 +287,10 @@ impl AntiEntropy {
     ) {
         match answer {
             Exchange::Parts { parts, .. } => self.parts_answered(ctx, id, parts),
-            Exchange::Differing { upto, heads, .. } => {
+            Exchange::Differing { upto, heads, is_complete, .. } => {
+                if let Some((work, _)) = work_of(&mut self.rounds, id) {
+                    work.is_complete &= is_complete;
+                }
                 self.keys_answered(ctx, place, id, upto, heads);
                 self.next_run(ctx, id);
             }
@@ -316,7 +325,7 @@ impl AntiEntropy {
         let own = std::mem::take(&mut work.own);
         let Some(entry) = place.metadata_service.by_id(keyspace) else {
             // The keyspace is gone. Its keys are not added up, so the sum must not correct its leaf.
-            work.sum = None;
+            (work.sum, work.is_complete) = (None, false);
             return;
         };
         let kind = entry.settings.policy.kind();
@@ -334,7 +343,10 @@ impl AntiEntropy {
             let index = own.partition_point(|own| own.storage_key < storage_key);
             let mine = own.get(index).filter(|own| own.storage_key == storage_key);
             let mine = mine.map(|own| own.head.clone()).unwrap_or_default();
-            let Ok(lack) = lack(kind, &mine, &theirs) else { continue };
+            let Ok(lack) = lack(kind, &mine, &theirs) else {
+                work.is_complete = false;
+                continue;
+            };
             differing += u64::from(lack.here || lack.there || lack.too_large.is_some());
             if let Some(size_bytes) = lack.too_large {
                 too_large.push((Target::new(entry.clone(), &key), size_bytes as usize));
@@ -398,7 +410,10 @@ impl AntiEntropy {
                     }
                     return self.pace(ctx, Paced::Heads(id));
                 }
-                let sum = work.sum.take();
+                let (sum, slots, is_complete) = (work.sum.take(), work.slots, work.is_complete);
+                if is_complete && let Some(peer) = self.peer_of_work(id) {
+                    self.slots_repaired(peer, keyspace, slots);
+                }
                 self.end_work(id);
                 if let Some((slot, begun, sum)) = sum {
                     self.settle_leaf(ctx, keyspace, slot, begun, sum);
@@ -459,6 +474,8 @@ impl AntiEntropy {
         let states: Vec<_> =
             states.into_iter().filter(|(key, _)| asked.iter().any(|(_, asked)| asked == key)).collect();
         work.storing = states.len() as u32;
+        // A missing state was collected meanwhile, or is unreadable.
+        work.is_complete &= states.len() == asked.len();
         self.pull.charge(place, &states);
         self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
     }
