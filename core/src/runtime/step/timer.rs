@@ -39,7 +39,7 @@ pub(crate) enum Timer {
     AntiEntropy,
     /// Check the anti-entropy round in progress.
     Exchange,
-    /// The repair budget allows another leaf to be recomputed.
+    /// The repair budget allows another leaf to be recomputed, or a peer cannot wait for that any longer.
     Rescans,
     /// The repair budget allows more work, or a round is due to compare leaves again.
     Budget,

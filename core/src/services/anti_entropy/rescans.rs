@@ -10,8 +10,9 @@
 
 use super::AntiEntropy;
 use super::answer::LeavesRequest;
+use super::round::TIMEOUT_FACTOR;
 use super::shared::SlotSet;
-use crate::base::id::{KeyspaceId, NodeId};
+use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::slot_range::SlotRange;
@@ -56,6 +57,8 @@ struct Wait {
     keyspace: KeyspaceId,
     left: BTreeSet<Slot>,
     then: AfterRescan,
+    /// When a peer gets its reply even if leaves are still stale. After a timeout, it would skip the branch.
+    reply_at: Option<Millis>,
 }
 
 /// What to do once the stale leaves of a branch have been rescanned.
@@ -91,12 +94,28 @@ impl AntiEntropy {
                 rescans.queue.push_back((keyspace, *slot));
             }
         }
-        rescans.waits.push(Wait { keyspace, left, then });
+        let latest = ctx.now.after((TIMEOUT_FACTOR - 1) * ctx.config.timeout_ms);
+        let reply_at = matches!(then, AfterRescan::Answer(_)).then_some(latest);
+        rescans.waits.push(Wait { keyspace, left, then, reply_at });
         self.poll_rescans(ctx, place);
+    }
+
+    /// Answers the requests that cannot wait for their rescans any longer.
+    fn answer_overdue(&mut self, ctx: &mut StepContext, place: &Placement) {
+        let now = ctx.now;
+        let is_overdue = |wait: &mut Wait| wait.reply_at.is_some_and(|at| at <= now);
+        let overdue: Vec<Wait> = self.rescans.waits.extract_if(.., is_overdue).collect();
+        for wait in overdue {
+            self.freshened(ctx, place, wait.keyspace, wait.then);
+        }
+        if let Some(at) = self.rescans.waits.iter().filter_map(|wait| wait.reply_at).min() {
+            ctx.set_timer(at, Timer::Rescans);
+        }
     }
 
     /// Starts queued scans, up to the concurrency and rate limits.
     pub(crate) fn poll_rescans(&mut self, ctx: &mut StepContext, place: &Placement) {
+        self.answer_overdue(ctx, place);
         while self.rescans.in_flight < IN_FLIGHT_MAX {
             if self.rescans.queue.is_empty() {
                 return;

@@ -104,3 +104,13 @@ fn a_rebuild_waits_for_an_unreadable_key() {
     assert_waits_for_damage(rebuilding(Cluster::new(2), Policy::Siblings), lists_keys);
     assert_waits_for_damage(rebuilding(Cluster::new(2), Policy::Siblings), asks_for_states);
 }
+
+#[test]
+fn a_rebuild_does_not_wait_for_slow_rescans() {
+    let mut cluster = rebuilding(Cluster::new(2), Policy::Lww);
+    // The peer has just rescanned large slots, and may not start another scan for minutes.
+    cluster.nodes[0].anti_entropy.scan_budget.spend(2 << 30);
+    assert!(cluster.nodes[0].anti_entropy.stale_leaves() > 0);
+    advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
+    cluster.assert_equal(KEYS);
+}
