@@ -60,6 +60,8 @@ pub(crate) struct StatesRequest {
     op: OpId,
     keyspace: KeyspaceId,
     keys: Vec<(Bytes, Bytes)>,
+    /// Whether the peer is in another datacenter.
+    is_remote: bool,
 }
 
 impl AntiEntropy {
@@ -313,7 +315,7 @@ impl AntiEntropy {
         }
         self.serving += 1;
         let (from, end) = (first.0.clone(), storage_key::after(&last.0));
-        let asked = StatesRequest { to, op, keyspace, keys };
+        let asked = StatesRequest { to, op, keyspace, keys, is_remote: place.is_remote(to) };
         let page = PageSize::records(KEYS_MAX, BYTES_MAX);
         self.tasks.scan(ctx, Task::States(asked), (from, end), page);
         Some(())
@@ -327,8 +329,10 @@ impl AntiEntropy {
         result: Result<ScanPage, StorageFailure>,
     ) {
         self.serving = self.serving.saturating_sub(1);
-        let StatesRequest { to, op, keyspace, keys } = asked;
-        let Ok(page) = result else { return send(ctx, to, Exchange::Unable { op }) };
+        let StatesRequest { to, op, keyspace, keys, is_remote } = asked;
+        // Another datacenter would take an unreadable state for a collected one, and its round for complete.
+        let page = result.ok().filter(|page| page.damaged.is_empty() || !is_remote);
+        let Some(page) = page else { return send(ctx, to, Exchange::Unable { op }) };
         let looked_at = match &page.next {
             Some(next) => keys.partition_point(|(storage_key, _)| storage_key < next),
             None => keys.len(),

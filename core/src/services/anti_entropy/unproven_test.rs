@@ -114,3 +114,9 @@ fn a_rebuild_does_not_wait_for_slow_rescans() {
     advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
     cluster.assert_equal(KEYS);
 }
+
+#[test]
+fn a_remote_round_is_incomplete_without_a_state() {
+    let cluster = Cluster::in_datacenters(&["eu", "us"].map(|name| name.parse().unwrap()));
+    assert_waits_for_damage(rebuilding(cluster, Policy::Siblings), asks_for_states);
+}
