@@ -62,7 +62,13 @@ impl AntiEntropy {
         };
         let Some(peer) = peer else { return };
         let shared = self.shared_with(place, peer, keyspace);
-        let (Some(shared), Some(entry)) = (shared, place.metadata_service.by_id(keyspace)) else { return };
+        let (Some(shared), Some(entry)) = (shared, place.metadata_service.by_id(keyspace)) else {
+            // The keyspace is gone. The work has no request that could time out, so its round would never end.
+            if let Waiter::Work(id) = waiter {
+                self.end_work(id);
+            }
+            return;
+        };
         if let Waiter::Peer(to, op) = waiter
             && self.ingests.in_flight.len() >= BATCHES_MAX
         {

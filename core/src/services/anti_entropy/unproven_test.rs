@@ -8,6 +8,7 @@ use crate::base::ring::Slot;
 use crate::model::catalog::Policy;
 use crate::model::request::Level;
 use crate::model::storage_key;
+use crate::protocol::admin::AdminRequest;
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::scenario::Cluster;
@@ -119,4 +120,19 @@ fn a_rebuild_does_not_wait_for_slow_rescans() {
 fn a_remote_round_is_incomplete_without_a_state() {
     let cluster = Cluster::in_datacenters(&["eu", "us"].map(|name| name.parse().unwrap()));
     assert_waits_for_damage(rebuilding(cluster, Policy::Siblings), asks_for_states);
+}
+
+#[test]
+fn a_round_ends_if_its_keyspace_is_dropped() {
+    let mut cluster = rebuilding(Cluster::new(2), Policy::Siblings);
+    advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
+    cluster.exchanges.clear();
+    cluster.isolate(0);
+    cluster.write(0, Level::One, &item(KEYS), "v");
+    cluster.blocked_links.clear();
+    cluster.holds = |_, it| matches!(it, Message::Tree(_, Exchange::States { .. } | Exchange::Take { .. }));
+    advance_until(&mut cluster, |it| it.exchanges.iter().any(|it| matches!(it, Exchange::States { .. })));
+    cluster.admin_request(0, AdminRequest::DropKeyspace { name: "k".into(), keep_ms: 0, force: true });
+    cluster.release();
+    advance_until(&mut cluster, |it| it.nodes[1].anti_entropy.rounds.is_empty());
 }
