@@ -204,3 +204,23 @@ fn a_restore_needs_all_parts_and_keeps_its_backup() {
     fake.prune().unwrap();
     assert_eq!(fake.backups(), [2]);
 }
+
+#[test]
+fn a_repeated_part_hides_no_loss() {
+    for is_damaged in [false, true] {
+        let fake = Fake::default();
+        fake.fill(0..40, 1);
+        let manifest = fake.all_parts("a", 2);
+        if is_damaged {
+            fake.flip(&manifest.indexes().next().unwrap().object.path());
+        }
+        let ignore: &dyn Fn(crate::Loss) = &drop;
+        let (repository, jobs) = (fake.repository(), [job("a", 0, 2), job("a", 1, 2)]);
+        for job in [jobs, jobs].concat() {
+            now(repository.import_part(&fake, &restore(&manifest), job, Some(ignore))).unwrap();
+        }
+        fake.compare(&manifest, jobs[0]).unwrap();
+        let outcome = fake.compare(&manifest, jobs[1]).unwrap();
+        assert!(matches!(outcome, Outcome::Finished(restored) if restored.has_losses == is_damaged));
+    }
+}

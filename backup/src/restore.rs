@@ -46,6 +46,8 @@ pub struct Restored {
     pub imported_keys: u64,
     /// The keys that had expired when the restore began.
     pub expired_keys: u64,
+    /// Whether a salvage left out keys, or could not read a list of keys.
+    pub has_losses: bool,
 }
 
 impl Restore<'_> {
@@ -157,6 +159,16 @@ impl<S: Store> Repository<S> {
         let Restore { saved, name, extend_ttl_ms, replicas, .. } = *restore;
         self.progress.begin("restoring", name, Some(segments.iter().map(|segment| segment.keys).sum()));
         let (expected, imported, expired) = (RefCell::new(Tally::new(began_ms)), Cell::new(0), Cell::new(0));
+        let has_losses = Cell::new(false);
+        let on_loss = |loss: Loss| {
+            if matches!(loss, Loss::Missing(_) | Loss::KeyList(_)) {
+                has_losses.set(true);
+            }
+            if let Some(report) = salvage {
+                report(loss);
+            }
+        };
+        let salvage: Salvage<'_> = if salvage.is_some() { Some(&on_loss) } else { None };
         let import = async |(segment, reached): (&Segment, &Option<Position>)| {
             let segment = self.load(segment, salvage).await?;
             let mut merge = Merge::open(self, &saved.keyspace, &segment.runs, salvage).await?;
@@ -196,7 +208,12 @@ impl<S: Store> Repository<S> {
         let keys = self.progress.keys.get();
         Ok((
             expected.into_inner(),
-            Restored { keys, imported_keys: imported.get(), expired_keys: expired.get() },
+            Restored {
+                keys,
+                imported_keys: imported.get(),
+                expired_keys: expired.get(),
+                has_losses: has_losses.get(),
+            },
         ))
     }
 

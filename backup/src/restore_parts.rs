@@ -117,6 +117,7 @@ impl<S: Store> Repository<S> {
             total.keys += restored.keys;
             total.imported_keys += restored.imported_keys;
             total.expired_keys += restored.expired_keys;
+            total.has_losses |= restored.has_losses;
             if has_keys {
                 found.merge(&self.read_record::<Tally>(&listings.path(index)).await?);
             }

@@ -4,7 +4,7 @@ use super::nodes::Nodes;
 use super::report::{self, counted, if_nodes_are_down, with_progress};
 use super::salvage::Losses;
 use super::store::Objects;
-use crate::failure::Exit;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use anyhow::Result;
 use clap::Args;
@@ -65,6 +65,18 @@ pub(super) async fn restore(
         };
         let outcome = with_progress(output, &repository.progress, work).await;
         let outcome = outcome.map_err(|error| if_nodes_are_down(error, NODES_DOWN_HINT))?;
+        // A part names its losses only once, and succeeds when it is repeated.
+        if let Outcome::Finished(restored) = &outcome
+            && restored.has_losses
+        {
+            let (keys, saved) = (counted(restored.keys, "key"), restore.saved.keys());
+            let what = format!(
+                "the keyspace is open, but was salvaged: it got {keys}, and the backup lists {saved}"
+            );
+            let failure =
+                Failure::new("restore_incomplete", what, "the parts listed their losses in the first round");
+            failures.push((name.to_owned(), failure.into()));
+        }
         let is_open = !matches!(outcome, Outcome::Awaits(_));
         let (status, awaited) = match outcome {
             Outcome::Awaits(parts) if parts.is_empty() => {

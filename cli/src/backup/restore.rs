@@ -233,7 +233,7 @@ enum Outcome {
 
 /// Prints the outcome for one keyspace, and returns it as JSON.
 fn show(restore: &Restore<'_>, outcome: Outcome, output: Output) -> Value {
-    let (Restored { keys, imported_keys, expired_keys }, is_earlier) = match outcome {
+    let (Restored { keys, imported_keys, expired_keys, .. }, is_earlier) = match outcome {
         Outcome::Now(restored) => (restored, false),
         Outcome::Earlier { keys } => (Restored { keys, ..Restored::default() }, true),
     };
