@@ -3,7 +3,7 @@
 //! The plan fixes the backup's number, so pruning treats the parts as it treats any running backup.
 
 use crate::create::{CreateOptions, Created, Plan, Read};
-use crate::error::Error;
+use crate::error::{Error, failed};
 use crate::interfaces::{Cluster, Store};
 use crate::manifest::SavedKeyspace;
 use crate::parts::{JOBS, Job, Outcome, PARTS, Reports, encode, fingerprint};
@@ -124,9 +124,18 @@ impl<S: Store> Repository<S> {
                 shares.push(share);
             }
         }
-        backup
-            .commit(plan, keyspaces.into_iter().map(join).collect(), Some(name))
-            .await
-            .map(Outcome::Finished)
+        let mut reads = Vec::new();
+        for (keyspace, shares) in plan.keyspaces.iter().zip(keyspaces) {
+            let mut read = join(shares);
+            // The word of one part must not remove a keyspace that exists, because pruning would take its last copy.
+            if matches!(read, Ok(None)) {
+                let found = cluster.describe(Some(&keyspace.name)).await;
+                if !found.map_err(failed("look up keyspace", &keyspace.name))?.is_empty() {
+                    read = Err(Error::KeepsChanging(keyspace.name.clone()));
+                }
+            }
+            reads.push(read);
+        }
+        backup.commit(plan, reads, Some(name)).await.map(Outcome::Finished)
     }
 }

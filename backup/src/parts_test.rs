@@ -224,3 +224,21 @@ fn a_repeated_part_hides_no_loss() {
         assert!(matches!(outcome, Outcome::Finished(restored) if restored.has_losses == is_damaged));
     }
 }
+
+#[test]
+fn a_keyspace_that_one_part_missed_is_kept() {
+    for comes_back in [false, true] {
+        let fake = Fake::default();
+        fake.others.replace(vec!["other"]);
+        fake.all_parts("a", 3);
+        fake.part(job("b", 0, 3)).unwrap();
+        let others = fake.others.take();
+        fake.part(job("b", 1, 3)).unwrap();
+        if comes_back {
+            fake.others.replace(others);
+        }
+        let Ok(Outcome::Finished(created)) = fake.part(job("b", 2, 3)) else { panic!("not finished") };
+        assert_eq!(created.manifest.keyspace("other").is_some(), comes_back);
+        assert_eq!(created.failures.len(), usize::from(comes_back));
+    }
+}
