@@ -47,11 +47,21 @@ fn first_slot(segment: usize, segments: u32) -> u64 {
 
 impl<S: Store, C: Cluster> Increment<'_, S, C> {
     /// Reads the logs for a part's share of the segments, which is never empty. A failure only costs a listing.
-    pub(crate) async fn changed(&self, previous: Option<&SavedKeyspace>, share: Range<usize>) -> Changed {
+    pub(crate) async fn changed(
+        &self,
+        previous: Option<&SavedKeyspace>,
+        share: Range<usize>,
+        verifies: bool,
+    ) -> Changed {
         let segments = self.layout.segments;
         let slots = (first_slot(share.start, segments) as u16, (first_slot(share.end, segments) - 1) as u16);
         let earlier = previous.map_or(&[][..], |saved| &saved.segments[share]);
-        let changed = match self.read_logs(earlier, slots).await {
+        // Whatever one increment misses, all later ones lack too, until the keys are compared again.
+        let read = match verifies {
+            true => self.start_anew(slots, "this backup verifies what it reuses").await,
+            false => self.read_logs(earlier, slots).await,
+        };
+        let changed = match read {
             Ok(changed) => changed,
             Err(cause) => {
                 Changed { keys: Err(format!("its change logs were not read: {cause}")), cursor: None }

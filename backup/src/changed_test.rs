@@ -143,3 +143,15 @@ fn doubt_costs_a_listing() {
     fake.change(10..20, None);
     assert_eq!(fake.increment(1), (70, true), "the log cannot be read");
 }
+
+#[test]
+fn verifying_finds_what_no_log_names() {
+    let fake = Fake::with_log();
+    fake.change(0..40, Some("old"));
+    let overlooked = fake.source.borrow_mut().pop_first();
+    fake.increment(1);
+    fake.source.borrow_mut().extend(overlooked);
+    let options = CreateOptions { rereads_all: true, ..CreateOptions::default() };
+    now(fake.repository().create(&fake, &options)).unwrap();
+    assert_eq!(fake.increment(1), (0, false));
+}

@@ -27,7 +27,8 @@ pub struct CreateOptions {
     pub keyspaces: Vec<String>,
     /// Whether to reuse nothing of earlier backups.
     pub is_full: bool,
-    /// Whether to reread every object that is reused, and not only those of every eighth segment.
+    /// Whether to reread every object that is reused, and not only those of every eighth segment, and to compare
+    /// every key with the cluster instead of following the change logs.
     pub rereads_all: bool,
     /// Whether to reread none of the states that are reused.
     pub rereads_none: bool,
@@ -284,7 +285,7 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         let increment =
             Increment { repository, cluster, backup, layout, keyspace, is_local, is_degraded, replicas_read };
         let share = self.part.unwrap_or(Part::WHOLE).of(layout.segments as usize);
-        let changed = increment.changed(previous, share.clone()).await;
+        let changed = increment.changed(previous, share.clone(), options.rereads_all).await;
         let save_segment = async |index: u32| {
             let runs_max = repository.sizes.runs_max;
             let mut earlier = Segment::default();
