@@ -67,6 +67,10 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
                 Changed { keys: Err(format!("its change logs were not read: {cause}")), cursor: None }
             }
         };
+        if changed.cursor.is_some() {
+            // Every node has just answered, so a failed read of an earlier keyspace need not cost this one its cursor.
+            self.is_degraded.set(false);
+        }
         if let (Some(_), Err(reason)) = (previous, &changed.keys) {
             self.repository
                 .progress

@@ -155,3 +155,12 @@ fn verifying_finds_what_no_log_names() {
     now(fake.repository().create(&fake, &options)).unwrap();
     assert_eq!(fake.increment(1), (0, false));
 }
+
+#[test]
+fn a_failed_read_costs_only_one_cursor() {
+    let fake = Fake::with_log();
+    fake.others.replace(vec!["other"]);
+    fake.fails_next_listing.set(true);
+    let saved = fake.back_up(0..4, 1).unwrap().manifest.keyspaces;
+    assert!(saved[0].segments[0].cursor.is_none() && saved[1].segments[0].cursor.is_some());
+}

@@ -29,6 +29,7 @@ struct Fake {
     /// The names of further keyspaces, which are empty.
     others: RefCell<Vec<&'static str>>,
     is_unreadable: Cell<bool>,
+    fails_next_listing: Cell<bool>,
     /// The change log of the source, if it has one.
     log: RefCell<Option<Vec<Bytes>>>,
     now_ms: Cell<u64>,
@@ -150,7 +151,7 @@ impl Cluster for Fake {
     }
 
     async fn list(&self, listing: &Listing<'_>, _: Replicas) -> Result<Page, Cause> {
-        if listing.keyspace == "source" && self.is_unreadable.get() {
+        if self.fails_next_listing.take() || (listing.keyspace == "source" && self.is_unreadable.get()) {
             return Err("too few replicas".into());
         }
         let position = |key: &Bytes| Position::of(&self.keyspace(), key.clone());
